@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import ast
+import dis
 import importlib
 import inspect
 import json
@@ -17,6 +19,7 @@ from typing import Any
 import typer.main
 
 import kraft.client
+from chaos.__main__ import app as chaos_app
 from cli.app import app
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 
@@ -28,10 +31,12 @@ WIRE_MODULES = ("batch_builder", "batch_header", "batch_reader", "compression", 
 
 
 def surface() -> dict[str, Any]:
-    """Names of the SDK and of the wire format with their parameters, commands with their flags, and keys."""
+    """Names and parameters of the SDK and the wire format, commands and flags, keys, log events."""
     return {
         "python": dict(_python()),
-        "commands": dict(_commands(typer.main.get_command(app), "kraft")),
+        "commands": dict(_commands(typer.main.get_command(app), "kraft"))
+        | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
+        "events": _events(),
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
     }
 
@@ -65,8 +70,29 @@ def _describe(value: Any) -> Any:
     if inspect.isclass(value):
         own = [each for each in value.__mro__ if each.__module__.startswith(("kraft", "kafkawire"))]
         names = {name for each in own for name in vars(each) if not name.startswith("_")}
-        return {"()": _parameters(value)} | {name: _parameters(getattr(value, name)) for name in names}
+        names |= {name for each in own for name in _instance_attributes(each)}
+        return {"()": _parameters(value)} | {name: _parameters(getattr(value, name, None)) for name in names}
     return _parameters(value)
+
+
+def _instance_attributes(owner: type) -> list[str]:
+    """Public attributes that a class's constructor assigns."""
+    constructor = vars(owner).get("__init__")
+    if not inspect.isfunction(constructor):
+        return []
+    stored = (each.argval for each in dis.get_instructions(constructor) if each.opname == "STORE_ATTR")
+    return [name for name in stored if not name.startswith("_")]
+
+
+def _events() -> dict[str, list[str]]:
+    """The events of a node's log with their fields, which `--log-format json` prints."""
+    fields: dict[str, set[str]] = {}
+    for path in Path(kraft.__file__).parent.rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+            match node:
+                case ast.Call(ast.Attribute(attr="info" | "warning" | "error"), [ast.Constant(str(event))]):
+                    fields.setdefault(event, set()).update(each.arg for each in node.keywords if each.arg)
+    return {event: sorted({"event", *names}) for event, names in fields.items()}
 
 
 def _parameters(value: Any) -> list[str] | None:

@@ -26,7 +26,7 @@ def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
                     yield from _broken_calls(f"{name}.{member}", of_member, members[member])
         else:
             yield from _broken_calls(name, parameters, new["python"][name])
-    for kind in ("commands", "keys"):
+    for kind in ("commands", "keys", "events"):
         for name, words in old[kind].items():
             yield from (f"{name} {word}" for word in words if word not in new[kind].get(name, ()))
 
@@ -59,6 +59,7 @@ def test_what_would_be_missed_is_named() -> None:
         "python": {"a.kept": ["x", "y?"], "a.gone": [], "a.Class": {"()": [], "method": ["self", "*z?"]}},
         "commands": {"kraft run": ["--role"]},
         "keys": {"topic": ["retention.ms"]},
+        "events": {"log.cut": ["topic"]},
     }
     more = {
         "python": {
@@ -68,11 +69,13 @@ def test_what_would_be_missed_is_named() -> None:
         },
         "commands": {"kraft run": ["--role", "--new"]},
         "keys": {"topic": ["a", "retention.ms"]},
+        "events": {"log.cut": ["offset", "topic"]},
     }
     less = {
         "python": {"a.kept": ["y", "x", "w"], "a.Class": {"()": ["needed"], "method": ["self"]}},
         "commands": {"kraft run": []},
         "keys": {"topic": []},
+        "events": {},
     }
     assert list(taken_away(old, more)) == []
     assert list(taken_away(old, less)) == [
@@ -84,4 +87,5 @@ def test_what_would_be_missed_is_named() -> None:
         "a.Class.method(z)",
         "kraft run --role",
         "topic retention.ms",
+        "log.cut topic",
     ]
