@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import os
 import shutil
 import sys
@@ -197,7 +196,6 @@ async def with_kafka_python(bootstrap: str, topic: str, rounds: Rounds) -> Read:
 JAVA = every_client()["java"]
 
 
-@functools.cache
 def why_not_java() -> str:
     """What keeps the Java client from being built and run here; empty if nothing does.
 
@@ -217,12 +215,7 @@ async def with_java(bootstrap: str, topic: str, rounds: Rounds) -> Read:
     return await with_children(writer, [*lines, "read", bootstrap, topic, str(RECORDS)], rounds)
 
 
-CLIENTS = [with_lz4, with_zstd, with_aiokafka, with_kafka_python, *([with_kcat] if KCAT else [])]
-
-
-async def test_every_client_reads_back_what_it_wrote(world: Any) -> None:
-    why_not = await asyncio.to_thread(why_not_java)
-    clients = [*CLIENTS, *([] if why_not else [with_java])]
+async def write_and_read_through_kills(world: Any, *clients: Callable[..., Any]) -> None:
     topics = [await world.create_topic(1) for _ in clients]
     rounds = Rounds()
     working = [
@@ -251,11 +244,16 @@ async def test_every_client_reads_back_what_it_wrote(world: Any) -> None:
         assert found == wanted, client.__name__
 
 
+async def test_python_clients_read_back_what_they_wrote(world: Any) -> None:
+    await write_and_read_through_kills(world, with_lz4, with_zstd, with_aiokafka, with_kafka_python)
+
+
 @pytest.mark.skipif(KCAT is None, reason="kcat is not installed")
-async def test_kcat_is_among_them() -> None:
-    assert with_kcat in CLIENTS
+async def test_kcat_reads_back_what_it_wrote(world: Any) -> None:
+    await write_and_read_through_kills(world, with_kcat)
 
 
-async def test_the_java_client_is_among_them() -> None:
+async def test_the_java_client_reads_back_what_it_wrote(world: Any) -> None:
     if why_not := await asyncio.to_thread(why_not_java):
         pytest.skip(why_not)
+    await write_and_read_through_kills(world, with_java)

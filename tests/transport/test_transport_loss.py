@@ -102,11 +102,14 @@ async def test_a_peer_follows_its_address(loopback: Any) -> None:
         assert (await peer.call("where", None, timeout=5)).value == "moved"
 
 
-async def test_a_new_address_is_dialled_without_waiting_out_the_backoff(loopback: Any) -> None:
+async def test_a_new_address_is_dialled_without_waiting_out_the_backoff(
+    loopback: Any, watch: Callable[[str], Any]
+) -> None:
     _, port = await echo_server(loopback)
-    up = asyncio.Event()
+    down, up = watch("peer.down"), asyncio.Event()
     peer = loopback.peer(1, PeerOptions(backoff_min=3600, backoff_max=3600), on_up=up.set)
     peer.start()
+    await down.first()
     peer.address = ("127.0.0.1", port)
     await loopback.soon(up)
 

@@ -226,7 +226,7 @@ def test_a_member_that_falls_silent_is_lost_after_its_session(groups: Any) -> No
         assert groups.heartbeat(first, 2) is ErrorCode.NONE
     groups.pass_time(0.5)
     assert groups.heartbeat(first, 2) is ErrorCode.REBALANCE_IN_PROGRESS
-    assert groups.join(first).reply.members == groups.join(first).reply.members
+    assert [member.member_id for member in groups.join(first).reply.members] == [first]
     assert waiting.reply.generation == 2
 
 
