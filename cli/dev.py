@@ -9,14 +9,17 @@ import signal
 import socket
 import tempfile
 import time
+from collections.abc import Awaitable
 from pathlib import Path
 
 import msgspec
 
-from kraft.complaints import FAILURE, MISUSE, complain
+from cli.output import announce, counted
+from kraft.complaints import FAILURE, MISUSE, complain, complaints_in
 from kraft.config import ConfigError
 from kraft.config_sources import from_assignments
 from kraft.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
+from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
@@ -110,46 +113,51 @@ def _check_ports(plan: ClusterPlan) -> None:
 
 async def _supervise(cluster: LocalCluster, *, kept: bool) -> int:
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
-            loop.add_signal_handler(number, stop.set)
+    for number in stop_signals():
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with cluster:
-        starting = asyncio.create_task(_start(cluster, kept=kept))
-        stopping = asyncio.create_task(stop.wait())
-        await asyncio.wait([starting, stopping], return_when=asyncio.FIRST_COMPLETED)
-        if not starting.done():
-            starting.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await starting
+        if not await _completes(_start(cluster, kept=kept), stop):
             return 0
-        stopping.cancel()
-        starting.result()
-        watchers = [asyncio.create_task(_report_end(each, stop)) for each in cluster.processes.values()]
-        await stop.wait()
-        print("stopping …", flush=True)
+        if await _completes(asyncio.gather(*map(_report_end, cluster.processes.values())), stop):
+            advice = "See their logs." if kept else "Start with --data-dir to keep their logs."
+            return complain("the cluster has stopped: all nodes have ended", advice=advice)
+        announce("stopping …")
         await cluster.stop()
-        await asyncio.gather(*watchers)
     return 0
+
+
+async def _completes(work: Awaitable[object], stop: asyncio.Event) -> bool:
+    """Await `work`; cancel it and return False if `stop` is set first."""
+    working = asyncio.ensure_future(work)
+    stopping = asyncio.create_task(stop.wait())
+    await asyncio.wait([working, stopping], return_when=asyncio.FIRST_COMPLETED)
+    stopping.cancel()
+    working.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await working
+    return not stop.is_set()
 
 
 async def _start(cluster: LocalCluster, *, kept: bool) -> None:
     before = time.monotonic()
     await cluster.start()
     took = time.monotonic() - before
-    for node in cluster.plan.nodes:
+    plan = cluster.plan
+    width = max(len(node.name) for node in plan.nodes)
+    for node in plan.nodes:
         process = cluster.processes[node.node_id]
         kafka = "" if node.kafka_port is None else f"  kafka {HOST}:{node.kafka_port}"
-        print(f"  {node.name}  pid {process.pid}  http {HOST}:{node.node_port}{kafka}")
-    count = len(cluster.plan.nodes)
-    print(f"{count} node{'s' if count > 1 else ''} ready in {took:.1f} s")
-    print(f"data in {cluster.plan.directory}, {'kept' if kept else 'removed at the end'}")
-    print(f"bootstrap: {cluster.plan.bootstrap}   (Ctrl-C stops)", flush=True)
+        announce(f"  {node.name:<{width}}  pid {process.pid}  http {HOST}:{node.node_port}{kafka}")
+    announce(f"{counted(len(plan.nodes), 'node')} ready in {took:.1f} s")
+    announce(f"data in {plan.directory}, {'kept' if kept else 'removed at the end'}")
+    announce(f"logs in {plan.directory}/*.log")
+    announce(f"bootstrap: {plan.bootstrap}   (Ctrl-C stops)")
 
 
-async def _report_end(process: ManagedProcess, stop: asyncio.Event) -> None:
-    """Say so if a node ends before it is told to."""
+async def _report_end(process: ManagedProcess) -> None:
+    """Report the exit of a node, with the error that the node printed."""
     status = await process.wait()
-    if not stop.is_set():
-        how = f"status {status}" if status >= 0 else signal.Signals(-status).name
-        print(f"{process.name} ended ({how}); its log: {process.log_path}", flush=True)
+    how = f"status {status}" if status >= 0 else signal.Signals(-status).name
+    announce(f"{process.name} ended ({how}); its log: {process.log_path}")
+    for reason in complaints_in(process.log_tail()):
+        announce(f"  {reason}")

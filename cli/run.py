@@ -15,7 +15,7 @@ from kraft.config import ConfigError, NodeConfig, ProcessConfig, Setting, build_
 from kraft.config_sources import from_assignments, from_environment, read_file
 from kraft.events import LogFormat
 from kraft.formatting import FormatError
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 
 KEYS: Final = {
     "--role": "process.roles",

@@ -20,7 +20,8 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from interop.targets import SETTINGS, Target, Unavailable
-from kraft.processes import StartError, die_with_parent, reserve_port
+from kraft.process.parent_exit import die_with_parent
+from kraft.processes import StartError, reserve_port
 
 POM = Path(__file__).parent / "shared" / "apache-kafka.xml"
 CACHE = Path(__file__).parent.parent / ".interop"

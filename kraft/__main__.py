@@ -10,6 +10,8 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from kraft.process.signals import exit_on_stop_signals
+
 
 def find_server() -> None:
     """Put `kraft/_server` first on `sys.path` where that folder exists."""
@@ -20,6 +22,8 @@ def find_server() -> None:
 
 def main() -> None:
     """The console scripts `kraft-node` and `kraft`, and `python -m kraft`."""
+    if sys.argv[1:2] in (["run"], ["dev"]):
+        exit_on_stop_signals()
     find_server()
     if sys.argv[1:2] == ["run"]:
         from cli.plain_arguments import read_arguments

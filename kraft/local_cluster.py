@@ -97,7 +97,7 @@ def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | No
 
 def kraft_program(_: NodePlan) -> Sequence[str]:
     """The command that runs a node."""
-    return (sys.executable, "-m", "kraft")
+    return (sys.executable, "-P", "-m", "kraft")  # -P: import nothing from the working directory
 
 
 class LocalCluster:

@@ -8,7 +8,6 @@ import contextlib
 import gc
 import random
 import signal
-import sys
 import uuid
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -20,6 +19,7 @@ from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.peers.lifecycle import BrokerSupersededError
 from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.clock import Clock, SystemClock
+from kraft.complaints import complain
 from kraft.config import NodeConfig
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
 from kraft.events import Events, configure_logging
@@ -28,6 +28,7 @@ from kraft.process.huge_pages import gather_heap
 from kraft.process.long_lived import LongLived
 from kraft.process.loop_watch import LoopWatch
 from kraft.process.open_files import raise_limit
+from kraft.process.signals import stop_signals
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.storage.disk import ThreadDiskWorker
 from kraft.readiness import NodeAddresses, announce_ready
@@ -268,11 +269,16 @@ def _explained(failure: BaseException) -> BaseException:
 
 
 async def run_node(config: NodeConfig, *, ready: Callable[[NodeAddresses], None] | None = None) -> None:
-    """Run one node until SIGTERM or SIGINT; `ready` is called once when it serves. Raises as `Node.run`."""
+    """Run one node until a stop signal; `ready` is called once when it serves. Raises as `Node.run`."""
     node = Node(config, ready or (lambda _: None))
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, node.stop)
+
+    def stop(number: signal.Signals) -> None:
+        Events("node").info("node.signalled", signal=number.name)
+        node.stop()
+
+    for number in stop_signals():
+        loop.add_signal_handler(number, stop, number)
     # What exists by now lives as long as the node: the collector need not look at it again and again.
     gc.collect()
     gc.freeze()
@@ -301,8 +307,7 @@ def main(config: NodeConfig) -> int:
         with locked_directories(directories_of(config)):
             _run(run_node(config, ready=ready))
     except (NodeFailureError, FormatError) as error:
-        print(f"kraft-node: {error}", file=sys.stderr)
-        return 1
+        return complain(str(error))
     return 0
 
 

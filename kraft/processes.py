@@ -1,15 +1,13 @@
-"""Processes that are started, watched, hurt and always cleaned up: what `kraft-node dev` and chaos stand on.
+"""Starts, signals and cleans up the child processes of `kraft-node dev` and the chaos harness.
 
-A `ManagedProcess` is one program that announces itself on `--ready-fd` (see `kraft.readiness`). Nothing here
-polls: readiness is a pipe, the end of a process is its pidfd (Linux 5.3). A child that is started with
-`--parent-pid` calls `die_with_parent`, so that it does not outlive whoever started it, even by SIGKILL.
+A `ManagedProcess` is one program that announces itself on `--ready-fd` (see `kraft.readiness`). The program
+passes its `--parent-pid` to `die_with_parent`, so that it never outlives its supervisor.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import signal
 import socket
@@ -17,9 +15,10 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from kraft.complaints import complaints_in
+from kraft.process.child_exit import watch_exit
 from kraft.readiness import NodeAddresses, parse_ready_line
 
-_PR_SET_PDEATHSIG = 1
 _MAX_READY_BYTES = 4096
 _LOG_TAIL_BYTES = 4096
 _PORT_ATTEMPTS = 3
@@ -32,16 +31,6 @@ class StartError(Exception):
 
 class PortInUseError(StartError):
     """It did not start because another process listens where it wanted to."""
-
-
-def die_with_parent(parent_pid: int) -> None:
-    """Ask the kernel to kill this process when the thread that started it ends; leave now if it is gone."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    if os.getppid() != parent_pid:
-        raise SystemExit(1)
 
 
 def reserve_port(host: str = "127.0.0.1") -> int:
@@ -77,6 +66,7 @@ class ManagedProcess:
     ) -> None:
         self.name = name
         self.log_path = log_path
+        self._log_start = 0
         self._arguments = tuple(arguments)
         self._environment = os.environ if environment is None else environment
         self._process: subprocess.Popen[bytes] | None = None
@@ -113,16 +103,16 @@ class ManagedProcess:
     async def _start_once(self, timeout: float) -> NodeAddresses:
         if self.running:
             raise ValueError(f"{self.name} is running already")
-        log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
+        self._log_start = self.log_path.stat().st_size if self.log_path.exists() else 0
         self._process, read_end = self._spawn()
-        self._ended = _watch(self._process)
+        self._ended = watch_exit(self._process)
         try:
             async with asyncio.timeout(timeout):
                 line = await _read_line(read_end)
             return parse_ready_line(line)
         except (TimeoutError, ValueError) as error:
             await self.kill()
-            raise self._start_error(error, log_start) from None
+            raise self._start_error(error) from None
         except BaseException:
             await self.kill()
             raise
@@ -148,17 +138,25 @@ class ManagedProcess:
             os.close(write_end)
         return child, read_end
 
-    def _start_error(self, error: Exception, log_start: int) -> StartError:
-        with open(self.log_path, "rb") as log:
-            log.seek(log_start)
-            said = log.read()[-_LOG_TAIL_BYTES:].decode(errors="replace").strip()
+    def log_tail(self) -> str:
+        """The last lines that the latest process has logged; empty if the log was removed."""
+        try:
+            with open(self.log_path, "rb") as log:
+                log.seek(max(self._log_start, log.seek(0, os.SEEK_END) - _LOG_TAIL_BYTES))
+                return log.read().decode(errors="replace").strip()
+        except FileNotFoundError:
+            return ""
+
+    def _start_error(self, error: Exception) -> StartError:
+        said = self.log_tail()
         what = "was not ready in time" if isinstance(error, TimeoutError) else "did not start"
         kind = PortInUseError if _IN_USE in said.lower() else StartError
-        return kind(f"{self.name} {what}: {said or 'it said nothing'}")
+        return kind(f"{self.name} {what}: {' '.join(complaints_in(said)) or said or 'its log is empty'}")
 
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal: SIGSTOP pauses, SIGCONT resumes. Raises ValueError while nothing runs."""
-        os.kill(self.pid, number)
+        with contextlib.suppress(ProcessLookupError):  # reaped, and the loop is about to be notified
+            os.kill(self.pid, number)
 
     async def wait(self) -> int:
         """Wait for the process to end. Returns its exit status, or the negative number of the signal."""
@@ -193,23 +191,6 @@ class ManagedProcess:
         if self._process is not None and self._process.returncode is None:
             self._process.kill()
             self._process.wait()
-
-
-def _watch(process: subprocess.Popen[bytes]) -> asyncio.Future[int]:
-    """A future with the exit status, set when the process has ended."""
-    loop = asyncio.get_running_loop()
-    ended: asyncio.Future[int] = loop.create_future()
-    descriptor = os.pidfd_open(process.pid)
-
-    def reap() -> None:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
-        status = process.wait()
-        if not ended.done():
-            ended.set_result(status)
-
-    loop.add_reader(descriptor, reap)
-    return ended
 
 
 async def _read_line(descriptor: int) -> str:

@@ -12,7 +12,7 @@ from typing import Any
 
 from interop.shared.telling import PATIENCE, Unexpected
 from kafkawire.errors import ErrorCode
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 
 SEPARATOR = "|"
 """Between key and value, where records are given and taken as lines."""

@@ -22,9 +22,13 @@ def gather_heap() -> int:
 
     Takes about two milliseconds for each. Where it cannot be done nothing happens.
     """
+    try:
+        mappings = _MAPPINGS.read_text(errors="replace")
+    except OSError:  # macOS, or Linux without /proc
+        return 0
     madvise = ctypes.CDLL(None).madvise
     gathered = 0
-    for start, end in tuple(_full_ranges(_MAPPINGS.read_text())):
+    for start, end in tuple(_full_ranges(mappings)):
         for page in range(start, end, HUGE_PAGE):
             if madvise(ctypes.c_void_p(page), ctypes.c_size_t(HUGE_PAGE), _MADV_COLLAPSE) == 0:
                 gathered += HUGE_PAGE

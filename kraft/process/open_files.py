@@ -16,14 +16,18 @@ KEPT_SHARE: Final = 4
 """Clients leave a quarter of the limit to logs and to links between nodes."""
 COUNTED_FOR: Final = 1.0
 """Seconds until open files are counted again."""
+_MACOS_OPEN_MAX: Final = 10240
+"""macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
 
 
 def raise_limit() -> None:
     """Raise the limit to the one above which only the system's administrator may raise it. Java's virtual
     machine does the same for Kafka (`MaxFDLimit`)."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):  # some systems allow less than they say
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    for wanted in (most, max(limit(), _MACOS_OPEN_MAX)):
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+            return
 
 
 def limit() -> int:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import socket
 from collections.abc import Callable, Coroutine
 from struct import Struct
@@ -37,6 +38,9 @@ class Socket(Protocol):
 
 def silence_of(link: Socket) -> Silence:
     """What the kernel knows of a TCP connection; OSError when it is closed."""
+    if not hasattr(socket, "TCP_INFO"):
+        # macOS: always ping. Calls, sessions and Raft notice a silent peer by their own timeouts.
+        return Silence(sent=math.inf, received=0.0)
     info = link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     sent, received = _TCP_INFO.unpack(info)
     return Silence(sent / 1000, received / 1000)

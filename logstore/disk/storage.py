@@ -12,6 +12,7 @@ import os
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
+from logstore.disk.data_sync import sync_data
 from logstore.disk.write_back import PIECE, write_back
 
 Buffer = bytes | bytearray | memoryview
@@ -166,7 +167,7 @@ class LocalFile:
 
     def sync(self) -> None:
         try:
-            os.fdatasync(self._descriptor)
+            sync_data(self._descriptor)
         except OSError as error:
             raise _storage_error(error, self._path) from error
 

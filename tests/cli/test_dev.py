@@ -3,41 +3,16 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
+
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("processes")]
-
-
-@contextmanager
-def dev_cluster(*arguments: str, temporary: Path) -> Iterator[tuple[subprocess.Popen[str], list[str]]]:
-    """A running `dev` and what it said until it named the bootstrap address."""
-    # These tests may run under nohup, and what a process ignores, those that it starts ignore as well.
-    heard = ["env", "--default-signal=HUP"]
-    command = [*heard, sys.executable, "-m", "kraft", "dev", "--port", "0", *arguments]
-    environment = {**os.environ, "TMPDIR": str(temporary)}
-    with subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment
-    ) as process:
-        try:
-            assert process.stdout is not None
-            said: list[str] = []
-            for line in process.stdout:
-                said.append(line)
-                if line.startswith("bootstrap: "):
-                    break
-            assert said[-1].startswith("bootstrap: "), "".join(said)
-            yield process, said
-        finally:
-            process.send_signal(signal.SIGINT)
-            process.wait(30)
 
 
 def kraft(bootstrap: str, *arguments: str) -> str:
@@ -49,14 +24,6 @@ def kraft(bootstrap: str, *arguments: str) -> str:
         check=True,
         env=environment,
     ).stdout
-
-
-def bootstrap_in(said: list[str]) -> str:
-    return said[-1].split()[1]
-
-
-def pids_in(said: list[str]) -> list[int]:
-    return [int(pid) for line in said for pid in re.findall(r"pid (\d+)", line)]
 
 
 def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
@@ -151,3 +118,21 @@ def test_a_node_cannot_have_a_directory_that_is_in_use(tmp_path: Path) -> None:
     assert second.returncode == 1
     assert "is in use by another process" in second.stderr
     assert second.stderr.count("\n") == 1
+
+
+def test_nodes_shut_down_in_order_when_the_output_is_gone(tmp_path: Path) -> None:
+    with dev_cluster("--data-dir", str(tmp_path), temporary=tmp_path) as (process, _):
+        process.stdout.close()
+        process.send_signal(signal.SIGHUP)
+        assert process.wait(30) == 0
+    assert "node.leaving" in (tmp_path / "controller-broker-1.log").read_text()
+
+
+def test_sighup_shuts_a_node_down_and_dev_ends_with_its_last_node(tmp_path: Path) -> None:
+    with dev_cluster("--data-dir", str(tmp_path), temporary=tmp_path) as (process, said):
+        os.kill(*pids_in(said), signal.SIGHUP)
+        assert "ended (status 0)" in process.stdout.readline()
+        assert process.wait(30) == 1
+        assert "error: the cluster has stopped: " in process.stdout.read()
+    assert f"logs in {tmp_path}/*.log\n" in said
+    assert "node.signalled signal=SIGHUP" in (tmp_path / "controller-broker-1.log").read_text()

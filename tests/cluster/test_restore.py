@@ -128,7 +128,7 @@ async def test_controllers_without_their_directories_are_refused_and_older_ones_
     brokers = [plan.directory / node.name for node in plan.nodes if node.serves]
     logs = [contents(broker) for broker in brokers]
     async with LocalCluster(plan, SETTINGS, secret=secret) as nodes:
-        with pytest.raises(StartError, match=r"kraft-node: broker [12] holds logs of another cluster"):
+        with pytest.raises(StartError, match=r"did not start: broker [12] holds logs of another cluster"):
             await nodes.start(60)
     assert [contents(broker) for broker in brokers] == logs
     shutil.rmtree(controller)

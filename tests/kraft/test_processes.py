@@ -19,7 +19,7 @@ from kraft.readiness import NodeAddresses, announce_ready, parse_ready_line, rea
 
 READY = """
 import os, signal, socket, sys
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 port, descriptor, parent = int(sys.argv[1]), int(sys.argv[3]), int(sys.argv[5])
 die_with_parent(parent)
@@ -101,7 +101,7 @@ async def test_a_process_that_fails_to_start_says_why(child: Start) -> None:
 
 async def test_a_process_that_stays_silent_is_killed(child: Start) -> None:
     process = child("import signal; signal.pause()")
-    with pytest.raises(StartError, match="child-0 was not ready in time: it said nothing"):
+    with pytest.raises(StartError, match="child-0 was not ready in time: its log is empty"):
         await process.start(timeout=0.2)
     assert not process.running
 

@@ -61,7 +61,7 @@ async def test_nothing_acknowledged_is_lost_when_the_disk_is_full(nodes: LocalCl
     assert await process.wait() == 1
     said = process.log_path.read_text()
     assert "Traceback" not in said
-    (line,) = [line for line in said.splitlines() if line.startswith("kraft-node: ")]
+    (line,) = [line for line in said.splitlines() if line.startswith("error: ")]
     assert f"{TOPIC}-0" in line
     assert "File too large" in line
 

@@ -43,9 +43,9 @@ def only_line(ended: subprocess.CompletedProcess[str]) -> str:
     """What it said besides its log, which is one line; and it failed."""
     assert ended.returncode == 1, ended
     assert "Traceback" not in ended.stderr
-    said = [line for line in ended.stderr.splitlines() if line.startswith("kraft-node: ")]
+    said = [line for line in ended.stderr.splitlines() if line.startswith("error: ")]
     assert len(said) == 1, ended.stderr
-    return said[0].removeprefix("kraft-node: ")
+    return said[0].removeprefix("error: ")
 
 
 @pytest.fixture

@@ -107,7 +107,7 @@ def refused(data: Path, script: str) -> str:
     )
     assert ended.returncode == 1, ended
     assert "Traceback" not in ended.stderr
-    (line,) = [line for line in ended.stderr.splitlines() if line.startswith("kraft-node: ")]
+    (line,) = [line for line in ended.stderr.splitlines() if line.startswith("error: ")]
     return line
 
 
@@ -172,7 +172,7 @@ def test_a_vote_that_cannot_be_read(data: Path) -> None:
         assert state.read_bytes() == kept[:-9]
     finally:
         state.write_bytes(kept)
-    assert line == f"kraft-node: {state}: not a quorum state"
+    assert line == f"error: {state}: not a quorum state"
 
 
 def test_no_room_for_a_first_start(tmp_path: Path) -> None:
@@ -185,5 +185,5 @@ def test_no_permission_for_a_first_start(tmp_path: Path) -> None:
     place = tmp_path / "data"
     place.mkdir(mode=0o500)
     line = refused(place, WITHOUT_PRIVILEGE)
-    assert line == f"kraft-node: {place}: Permission denied"
+    assert line == f"error: {place}: Permission denied"
     assert os.listdir(place) == []

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from chaos.harness.clients.journal import Journal
 from chaos.harness.clients.tasks import Library, decode_task
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 
 GAVE_UP = 3

@@ -18,7 +18,7 @@ from typing import Any
 
 from chaos.harness.network.callers import Address, callers
 from chaos.harness.network.forwarding import CUT, Direction, End, join
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 
 HOST = "127.0.0.1"

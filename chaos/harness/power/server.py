@@ -21,7 +21,7 @@ from chaos.harness.power import protocol
 from chaos.harness.power.mounting import mount_fuse
 from chaos.harness.power.protocol import Opcode, Request, answer, failure, parse_request
 from chaos.harness.power.volume import Node, Volume, VolumeError
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 
 CAPACITY = 4 * 1024**3

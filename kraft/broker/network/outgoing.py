@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from kraft.process.sending import MORE_FOLLOWS, send_file
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 
@@ -126,7 +127,7 @@ class Outgoing:
             assert self.socket is not None
             try:
                 # Held back to leave together with what follows.
-                sent = self.socket.send(piece, socket.MSG_MORE if self._is_more_than(count) else 0)
+                sent = self.socket.send(piece, MORE_FOLLOWS if self._is_more_than(count) else 0)
             except BlockingIOError:
                 sent = 0
             except OSError:
@@ -195,9 +196,7 @@ class Outgoing:
         assert isinstance(segment, LogSlice)
         left = min(segment.size - self._sent, AT_ONCE)
         try:
-            sent = os.sendfile(
-                self.socket.fileno(), segment.file.fileno(), segment.position + self._sent, left
-            )
+            sent = send_file(self.socket.fileno(), segment.file.fileno(), segment.position + self._sent, left)
         except BlockingIOError:
             return None if self._watch() else self._send_piece(is_direct=False)
         except OSError:

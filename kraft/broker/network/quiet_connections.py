@@ -78,6 +78,8 @@ class QuietConnections:
                 self._end(self._gathered)
 
     def _begin(self) -> None:
+        if not hasattr(select, "epoll"):
+            return  # macOS: the event loop keeps watching every connection
         try:
             poll = select.epoll()
         except OSError:

@@ -38,7 +38,7 @@ def test_replicas_are_compared_whatever_their_segments(tmp_path: Path) -> None:
 
 WRITER = """
 import os, signal, sys
-from kraft.processes import die_with_parent
+from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 die_with_parent(int(sys.argv[5]))
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])

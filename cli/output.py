@@ -1,0 +1,24 @@
+"""Prints plain lines. The reader of stdout may go away: a closed terminal, or `| head`."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+
+def discard_output() -> None:
+    """Send further output nowhere, including the buffer that Python flushes at exit."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
+def announce(line: str) -> None:
+    """Print a line at once, and carry on if stdout is closed."""
+    try:
+        print(line, flush=True)
+    except OSError:
+        discard_output()
+
+
+def counted(count: int, noun: str) -> str:
+    """`1 topic`, `2 topics`."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"

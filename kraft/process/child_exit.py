@@ -1,0 +1,38 @@
+"""Notifies the event loop when a child process exits: by a pidfd (Linux 5.3), or else from a thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import threading
+
+
+def watch_exit(child: subprocess.Popen[bytes]) -> asyncio.Future[int]:
+    """A future of the child's exit status."""
+    loop = asyncio.get_running_loop()
+    ended: asyncio.Future[int] = loop.create_future()
+
+    def reap() -> None:
+        status = child.wait()
+        if not ended.done():
+            ended.set_result(status)
+
+    def wait_in_thread() -> None:
+        child.wait()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(reap)
+
+    def readable() -> None:
+        loop.remove_reader(descriptor)
+        os.close(descriptor)
+        reap()
+
+    try:
+        descriptor = os.pidfd_open(child.pid)
+    except (AttributeError, OSError):
+        threading.Thread(target=wait_in_thread, name="child-exit", daemon=True).start()
+    else:
+        loop.add_reader(descriptor, readable)
+    return ended

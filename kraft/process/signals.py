@@ -1,0 +1,22 @@
+"""The signals that stop a node or a development cluster."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+
+def stop_signals() -> list[signal.Signals]:
+    """SIGTERM, SIGINT and SIGHUP. Under `nohup`, SIGHUP stays ignored."""
+    under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    return [signal.SIGTERM, signal.SIGINT, *([] if under_nohup else [signal.SIGHUP])]
+
+
+def exit_on_stop_signals() -> None:
+    """Exit at once with status 0, until the event loop installs the handlers for a controlled shutdown.
+
+    The kernel drops signals for which PID 1 has no handler, so a starting container would miss its SIGTERM.
+    """
+    for number in stop_signals():
+        # Python would swallow a SystemExit that interrupts a finalizer, and imports run many finalizers.
+        signal.signal(number, lambda *_: os._exit(0))

@@ -1,0 +1,47 @@
+"""Runs `kraft-node dev` as a process and reads its output."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+KRAFT = (sys.executable, "-m", "kraft")
+
+
+@contextmanager
+def dev_cluster(
+    *arguments: str, temporary: Path, program: Sequence[str | Path] = KRAFT
+) -> Iterator[tuple[subprocess.Popen[str], list[str]]]:
+    """A `dev` that runs in the folder `temporary`, and its output up to the bootstrap address."""
+    # The tests may run under nohup, and child processes inherit ignored signals.
+    command = ["env", "--default-signal=HUP", *program, "dev", "--port", "0", *arguments]
+    environment = {**os.environ, "TMPDIR": str(temporary)}
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment, cwd=temporary
+    ) as process:
+        try:
+            assert process.stdout is not None
+            said: list[str] = []
+            for line in process.stdout:
+                said.append(line)
+                if line.startswith("bootstrap: "):
+                    break
+            assert said[-1].startswith("bootstrap: "), "".join(said)
+            yield process, said
+        finally:
+            process.send_signal(signal.SIGINT)
+            process.wait(30)
+
+
+def bootstrap_in(said: list[str]) -> str:
+    return said[-1].split()[1]
+
+
+def pids_in(said: list[str]) -> list[int]:
+    return [int(pid) for line in said for pid in re.findall(r"pid (\d+)", line)]

@@ -1,0 +1,57 @@
+"""Removes the calls that macOS lacks from every Python process that has this folder on its PYTHONPATH."""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import mmap
+import os
+import resource
+import select
+import socket
+import sys
+
+LINUX_ONLY = {
+    os: "fdatasync pidfd_open posix_fadvise posix_fallocate pipe2 eventfd memfd_create splice waitid "
+    "copy_file_range sched_getaffinity O_DIRECT O_TMPFILE O_NOATIME",
+    socket: "MSG_MORE TCP_INFO TCP_CORK TCP_QUICKACK TCP_KEEPIDLE TCP_USER_TIMEOUT SOCK_NONBLOCK",
+    select: "epoll EPOLLIN EPOLLRDHUP POLLRDHUP",
+    mmap: "MADV_HUGEPAGE MADV_NOHUGEPAGE MAP_POPULATE",
+    resource: "prlimit",
+}
+OPEN_MAX = 10240
+
+linux_sendfile, linux_setrlimit = os.sendfile, resource.setrlimit
+
+
+class Library(ctypes.CDLL):
+    def __getitem__(self, name: str) -> object:
+        if name in ("prctl", "sync_file_range", "syncfs", "malloc_trim", "mallopt"):
+            raise AttributeError(name)
+        return super().__getitem__(name)
+
+
+def sendfile(target: int, source: int, offset: int, count: int, /) -> int:
+    """The offset is mandatory, and a count of 0 means the rest of the file."""
+    return linux_sendfile(target, source, int(offset), count or os.fstat(source).st_size)
+
+
+def setrlimit(kind: int, limits: tuple[int, int]) -> None:
+    if kind == resource.RLIMIT_NOFILE and limits[0] > OPEN_MAX:
+        raise ValueError("current limit exceeds maximum limit")
+    linux_setrlimit(kind, limits)
+
+
+def hide_proc(event: str, arguments: tuple[object, ...]) -> None:
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc/", "/sys/")):
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), arguments[0])
+
+
+for module, names in LINUX_ONLY.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
+setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+sys.addaudithook(hide_proc)
+sys.modules["uvloop"] = None  # its Linux build uses epoll
+del sys.modules["selectors"]  # imported by `socket` while there was epoll

@@ -1,0 +1,65 @@
+"""A development cluster runs without the calls that only Linux has."""
+
+from __future__ import annotations
+
+import os
+import resource
+import select
+import socket
+from pathlib import Path
+
+import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+
+from kraft.broker.network.quiet_connections import QuietConnections
+from kraft.client.admin import Admin
+from kraft.client.cluster import Cluster
+from kraft.transport.pulse import silence_of
+from tests.cli.dev_process import KRAFT, bootstrap_in, dev_cluster, pids_in
+
+LIKE_MACOS = ("env", f"PYTHONPATH={Path(__file__).with_name('like_macos')}", *KRAFT)
+
+
+@pytest.mark.cluster
+async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None:
+    value = bytes(range(256)) * 2000  # large enough for sendfile
+    arguments = ("--brokers", "2", "--data-dir", str(tmp_path))
+    with dev_cluster(*arguments, temporary=tmp_path, program=LIKE_MACOS) as (process, said):
+        servers = bootstrap_in(said)
+        async with Cluster(servers) as cluster:
+            await Admin(cluster).create_topic("t", replication_factor=2, configs={"flush.messages": "1"})
+        async with AIOKafkaProducer(bootstrap_servers=servers, acks="all") as producer:
+            await producer.send_and_wait("t", value)
+        async with AIOKafkaConsumer("t", bootstrap_servers=servers, auto_offset_reset="earliest") as consumer:
+            fetched = await consumer.getmany(timeout_ms=30_000)
+        assert [record.value for records in fetched.values() for record in records] == [value]
+        soft, hard = resource.prlimit(pids_in(said)[0], resource.RLIMIT_NOFILE)
+        assert soft == min(hard, 10240)
+    assert process.returncode == 0
+    for log in tmp_path.glob("*.log"):
+        assert "Traceback" not in log.read_text()
+
+
+@pytest.mark.cluster
+def test_nodes_do_not_outlive_a_killed_dev(tmp_path: Path) -> None:
+    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (process, said):
+        node = os.pidfd_open(*pids_in(said))
+        process.kill()
+    exit_of_node = select.poll()
+    exit_of_node.register(node)
+    assert exit_of_node.poll(30_000)
+    os.close(node)
+
+
+def test_quiet_connections_stay_with_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(select, "epoll")
+    quiet = QuietConnections(worth_while=1)
+    with socket.socket() as connection:
+        quiet.join(connection)
+        assert not quiet.gathering
+
+
+def test_a_link_is_pinged_and_never_taken_for_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(socket, "TCP_INFO")
+    with socket.socket() as link:
+        assert silence_of(link) == (float("inf"), 0)

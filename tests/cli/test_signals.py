@@ -1,0 +1,34 @@
+"""Signals that reach a node before its event loop runs."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.cli.dev_process import KRAFT
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.mark.parametrize(
+    ("ignored", "sent", "stops"),
+    [("TERM", signal.SIGTERM, True), ("TERM", signal.SIGINT, True), ("HUP", signal.SIGHUP, False)],
+    ids=["as PID 1", "Ctrl-C", "under nohup"],
+)
+def test_a_signal_while_the_configuration_is_read(
+    tmp_path: Path, ignored: str, sent: signal.Signals, stops: bool
+) -> None:
+    """The kernel drops an ignored signal, just as it drops a signal for which PID 1 has no handler."""
+    pipe = tmp_path / "server.properties"
+    os.mkfifo(pipe)
+    command = ["env", f"--ignore-signal={ignored}", *KRAFT, "run", "--config", pipe]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as node:
+        with pipe.open("w") as configuration:  # returns when the node has opened the other end
+            print("node.id=none", file=configuration, flush=True)
+            node.send_signal(sent)
+        _, errors = node.communicate(timeout=30)
+    assert (node.returncode, bool(errors)) == ((0, False) if stops else (2, True)), errors
