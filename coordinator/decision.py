@@ -58,7 +58,7 @@ class TransactionMarker(msgspec.Struct, frozen=True):
     """The leader epoch of the transaction coordinator's partition: an older one is refused."""
 
 
-class Producer(msgspec.Struct, frozen=True):
+class TransactionOwner(msgspec.Struct, frozen=True):
     """In whose transaction records are written."""
 
     producer_id: int
@@ -78,7 +78,7 @@ class Answer(msgspec.Struct, frozen=True):
     reply: Any
 
 
-class Decision(msgspec.Struct, Generic[R_co], frozen=True):
+class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     """What a command comes to.
 
     `reply` leaves when `records` and all before them are committed, or later if it is a Ticket: then some
@@ -89,7 +89,7 @@ class Decision(msgspec.Struct, Generic[R_co], frozen=True):
     records: tuple[LogRecord, ...]
     reply: R_co | Ticket
     answers: tuple[Answer, ...] = ()
-    producer: Producer | None = None
+    producer: TransactionOwner | None = None
 
 
 class Shard(Protocol):
@@ -111,7 +111,7 @@ class Shard(Protocol):
         """Everything that the log holds has been replayed: start timers. What has to be decided at once is
         for `tick`, so that `next_deadline` is over."""
 
-    def tick(self, now: float, now_ms: int) -> Iterable[Decision[Any] | None]:
+    def tick(self, now: float, now_ms: int) -> Iterable[ShardDecision[Any] | None]:
         """Decide on everything whose time has come, in steps; None is a step that decided nothing. A decision
         is replayed before the next step is asked for.
 

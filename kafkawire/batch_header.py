@@ -11,10 +11,9 @@ from typing import NamedTuple
 
 from crc32c import crc32c
 
+from kafkawire.aliases import Buffer
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
-
-Buffer = bytes | bytearray | memoryview
 
 BATCH_OVERHEAD = 61
 """Bytes of a batch's header."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kafkawire.batch_header import BATCH_OVERHEAD, SMALLEST_RECORD, BatchHeader, Buffer, read_header
+from kafkawire.aliases import Buffer
+from kafkawire.batch_header import BATCH_OVERHEAD, SMALLEST_RECORD, BatchHeader, read_header
 from kafkawire.compression import DEFAULT_LIMIT, decompress
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.varints import read_varint, read_varlong

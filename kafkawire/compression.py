@@ -15,9 +15,8 @@ from typing import assert_never
 
 import cramjam
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
-
-Buffer = bytes | bytearray | memoryview
 
 DEFAULT_LIMIT = 128 * 1024 * 1024
 """Most bytes that one record batch may decompress to, unless the caller says otherwise."""

@@ -28,6 +28,7 @@ from struct import Struct
 from typing import Any
 
 from kafkawire.admin_messages import complete_admin_request
+from kafkawire.aliases import Buffer
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.group_messages import complete_request, reduce_response
@@ -36,8 +37,6 @@ from kafkawire.lazy_packages import defer
 from kafkawire.long_messages import decode_in_steps, encode_in_steps
 from kafkawire.primitives import invalid, skip_tags
 from kafkawire.schemas import Structure, check, check_in_steps, shape_of
-
-Buffer = bytes | bytearray | memoryview
 
 MAX_REQUEST_ITEMS = 100_000
 """Most array items of one request, all arrays together: an item costs up to a hundred times its bytes."""

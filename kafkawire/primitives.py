@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from struct import Struct
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.varints import unsigned
-
-Buffer = bytes | bytearray | memoryview
 
 TopicRef = str | bytes
 """A topic as a message refers to it: by name, or by id (16 bytes) from Produce 13 and Fetch 13 on (KIP-516).

@@ -18,9 +18,8 @@ from typing import Any, assert_never
 
 import msgspec
 
+from kafkawire.aliases import Buffer
 from kafkawire.primitives import invalid, read_unsigned
-
-Buffer = bytes | bytearray | memoryview
 
 _INT16 = Layout(">h")
 _INT32 = Layout(">i")

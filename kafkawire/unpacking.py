@@ -11,6 +11,7 @@ import zlib
 
 import cramjam
 
+from kafkawire.aliases import Buffer
 from kafkawire.compression import (
     DEFAULT_LIMIT,
     GZIP_WINDOW,
@@ -19,8 +20,6 @@ from kafkawire.compression import (
     snappy_blocks,
     too_large,
 )
-
-Buffer = bytes | bytearray | memoryview
 
 _PIECE = 256 * 1024
 _INPUT = 64 * 1024

@@ -20,10 +20,10 @@ from kafkawire.errors import KafkaError
 from kraft.config_sources import ConfigError, Setting
 from kraft.config_values import (
     Address,
-    Listener,
+    ListenerAddress,
     Role,
     Secret,
-    Voter,
+    VoterAddress,
     parse_address,
     parse_items,
     parse_listeners,
@@ -42,14 +42,14 @@ __all__ = [
     "Address",
     "ClusterConfig",
     "ConfigError",
-    "Listener",
+    "ListenerAddress",
     "NetworkConfig",
     "NodeConfig",
     "ProcessConfig",
     "Role",
     "Secret",
     "Setting",
-    "Voter",
+    "VoterAddress",
     "build_config",
 ]
 
@@ -65,7 +65,7 @@ _SECURE = ("SSL", "SASL_PLAINTEXT", "SASL_SSL")
 class ClusterConfig(msgspec.Struct, frozen=True):
     """What all nodes of a cluster share. Without a `cluster_id`, `kraft.formatting` finds one."""
 
-    voters: tuple[Voter, ...]
+    voters: tuple[VoterAddress, ...]
     secret: Secret
     cluster_id: str | None = None
 
@@ -73,8 +73,8 @@ class ClusterConfig(msgspec.Struct, frozen=True):
 class NetworkConfig(msgspec.Struct, frozen=True):
     """Where a node listens, and what it tells others. A controller alone has no `listeners`."""
 
-    listeners: tuple[Listener, ...]
-    advertised_listeners: tuple[Listener, ...]
+    listeners: tuple[ListenerAddress, ...]
+    advertised_listeners: tuple[ListenerAddress, ...]
     node_listener: Address
     advertised_node_listener: Address
 
@@ -171,7 +171,7 @@ def build_config(given: Mapping[str, Setting], process: ProcessConfig | None = N
     return NodeConfig(
         node_id=node_id,
         roles=roles,
-        cluster=_cluster(keys, Voter(node_id, network.advertised_node_listener), roles, voters),
+        cluster=_cluster(keys, VoterAddress(node_id, network.advertised_node_listener), roles, voters),
         network=network,
         log_dirs=log_dirs,
         metadata_dir=keys.take("metadata.log.dir", parse_text) or log_dirs[0],
@@ -192,7 +192,9 @@ def _log_dirs(keys: _Given) -> tuple[str, ...]:
     return directories
 
 
-def _cluster(keys: _Given, this: Voter, roles: frozenset[Role], voters: tuple[Voter, ...]) -> ClusterConfig:
+def _cluster(
+    keys: _Given, this: VoterAddress, roles: frozenset[Role], voters: tuple[VoterAddress, ...]
+) -> ClusterConfig:
     """Quorum, secret and id; a controller that is given no voters is a quorum of its own."""
     found_at = keys.take("controller.quorum.bootstrap.servers", parse_items) or ()
     if len(found_at) > 1 and not voters:
@@ -255,7 +257,7 @@ def _network(keys: _Given, roles: frozenset[Role], vote: Address | None) -> Netw
     if Role.CONTROLLER in roles and not own.port:
         raise ConfigError("node.listener: a controller has to be found, so its port cannot be 0")
     if Role.BROKER in roles:
-        listeners = listeners or (Listener("PLAINTEXT", Address("", DEFAULT_KAFKA_PORT)),)
+        listeners = listeners or (ListenerAddress("PLAINTEXT", Address("", DEFAULT_KAFKA_PORT)),)
         listeners = tuple(listener for listener in listeners if listener.name not in controller_names)
         if not listeners:
             raise ConfigError(
@@ -275,8 +277,10 @@ def _network(keys: _Given, roles: frozenset[Role], vote: Address | None) -> Netw
 
 
 def _advertised(
-    listeners: tuple[Listener, ...], advertised: tuple[Listener, ...] | None, controller_names: set[str]
-) -> tuple[Listener, ...]:
+    listeners: tuple[ListenerAddress, ...],
+    advertised: tuple[ListenerAddress, ...] | None,
+    controller_names: set[str],
+) -> tuple[ListenerAddress, ...]:
     given = {item.name: item for item in advertised or () if item.name not in controller_names}
     unknown = given.keys() - {listener.name for listener in listeners}
     if unknown:

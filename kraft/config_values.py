@@ -50,14 +50,14 @@ class Address(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-class Listener(NamedTuple):
+class ListenerAddress(NamedTuple):
     """A named place where Kafka clients connect."""
 
     name: str
     address: Address
 
 
-class Voter(NamedTuple):
+class VoterAddress(NamedTuple):
     """A controller of the quorum and the address of its node-to-node port."""
 
     node_id: int
@@ -111,14 +111,14 @@ def _is_name(host: str) -> bool:
     return all(0 < len(part) < 64 for part in host.removesuffix(".").split("."))
 
 
-def parse_listeners(value: str) -> tuple[Listener, ...]:
+def parse_listeners(value: str) -> tuple[ListenerAddress, ...]:
     """`NAME://host:port,…`, each name once."""
-    listeners: list[Listener] = []
+    listeners: list[ListenerAddress] = []
     for item in parse_items(value):
         name, separator, rest = item.partition("://")
         if not separator or not name.replace("_", "a").isalnum():
             raise ValueError(f"{item} is not NAME://host:port")
-        listeners.append(Listener(name.upper(), parse_address(rest)))
+        listeners.append(ListenerAddress(name.upper(), parse_address(rest)))
     names = [listener.name for listener in listeners]
     if len(set(names)) != len(names):
         raise ValueError("a listener name stands twice")
@@ -133,14 +133,14 @@ def parse_protocols(value: str) -> dict[str, str]:
     return {name.strip().upper(): protocol.strip().upper() for name, _, protocol in pairs}
 
 
-def parse_voters(value: str) -> tuple[Voter, ...]:
+def parse_voters(value: str) -> tuple[VoterAddress, ...]:
     """`id@host:port,…`, each id once: the controllers and their node-to-node ports."""
-    voters: list[Voter] = []
+    voters: list[VoterAddress] = []
     for item in parse_items(value):
         node_id, at, address = item.partition("@")
         if not at:
             raise ValueError(f"{item} is not id@host:port")
-        voters.append(Voter(parse_node_id(node_id), parse_address(address)))
+        voters.append(VoterAddress(parse_node_id(node_id), parse_address(address)))
         if not voters[-1].address.host or not voters[-1].address.port:
             raise ValueError(f"{item} names no host and port to connect to")
     ids = [voter.node_id for voter in voters]

@@ -36,7 +36,7 @@ class FormatError(Exception):
     """A data directory cannot be used. One line that names the directory and says why."""
 
 
-class Identity(msgspec.Struct, frozen=True):
+class DirectoryIds(msgspec.Struct, frozen=True):
     """Whose the directories are: the cluster's id, and the id of each directory by its path."""
 
     cluster_id: str
@@ -52,7 +52,7 @@ def directories_of(config: NodeConfig) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*config.log_dirs, config.metadata_dir)))
 
 
-def claim_directories(storage: Storage, config: NodeConfig) -> Identity:
+def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
     """Check the node's directories and format those that are new; raises FormatError and changes nothing of
     a directory that belongs to another node or cluster."""
     found = {directory: _read(storage, directory) for directory in directories_of(config)}
@@ -73,7 +73,7 @@ def claim_directories(storage: Storage, config: NodeConfig) -> Identity:
         else _format(storage, directory, cluster_id, config.node_id)
         for directory, meta in found.items()
     }
-    return Identity(cluster_id, ids)
+    return DirectoryIds(cluster_id, ids)
 
 
 def derived_cluster_id(secret: Secret) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from kafkawire.errors import KafkaError
-from kraft.broker.broker import Broker
+from kraft.broker.broker import BrokerServer
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.peers.lifecycle import BrokerSupersededError
@@ -23,7 +23,7 @@ from kraft.complaints import complain
 from kraft.config import NodeConfig
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
 from kraft.events import Events, configure_logging
-from kraft.formatting import FormatError, Identity, claim_directories, directories_of, locked_directories
+from kraft.formatting import DirectoryIds, FormatError, claim_directories, directories_of, locked_directories
 from kraft.process.huge_pages import gather_heap
 from kraft.process.long_lived import LongLived
 from kraft.process.loop_watch import LoopWatch
@@ -37,7 +37,7 @@ from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.server.server import NodeServer
 from logstore.disk.storage import LocalStorage, Storage, StorageError
 from metadata.controller.decision import ControllerConfig
-from metadata.records import Endpoint, NodeEndpoint
+from metadata.records import Endpoint, PeerEndpoint
 
 LEAVE_TIMEOUT = 10.0
 """Seconds that a controlled shutdown may take before the node stops all the same."""
@@ -67,7 +67,7 @@ class Node:
         self._rng = random.Random()
         self._incarnation = uuid.uuid4()
         self._storage = storage or LocalStorage()
-        self._identity = Identity("", {})
+        self._identity = DirectoryIds("", {})
         self._stopping = asyncio.Event()
         self._failure: BaseException | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -138,7 +138,7 @@ class Node:
         if not task.cancelled() and (error := task.exception()) is not None:
             self._fail(error)
 
-    async def _leave(self, member: QuorumMember | None, broker: Broker | None) -> None:
+    async def _leave(self, member: QuorumMember | None, broker: BrokerServer | None) -> None:
         self._events.info("node.leaving")
         if broker is not None and self._config.settings["controlled.shutdown.enable"]:
             alone = len(broker.metadata.image.brokers) <= 1
@@ -147,13 +147,13 @@ class Node:
         if member is not None:
             await member.hand_over()
 
-    async def _close_broker(self, broker: Broker) -> None:
+    async def _close_broker(self, broker: BrokerServer) -> None:
         if self._failure is None:
             await broker.close()
 
     # -- parts ------------------------------------------------------------------------------------
 
-    async def _listen(self, server: NodeServer, broker: Broker | None) -> BrokerAddresses:
+    async def _listen(self, server: NodeServer, broker: BrokerServer | None) -> BrokerAddresses:
         """Bind every port; says where the node is reached."""
         network = self._config.network
         endpoints: list[Endpoint] = []
@@ -170,7 +170,7 @@ class Node:
         except OSError as error:
             raise NodeFailureError(f"cannot listen on {where}: {error.strerror or error}") from error
         node = network.advertised_node_listener
-        return BrokerAddresses(tuple(endpoints), NodeEndpoint(node.host, node.port or port))
+        return BrokerAddresses(tuple(endpoints), PeerEndpoint(node.host, node.port or port))
 
     def _addresses(self, reached: BrokerAddresses) -> NodeAddresses:
         kafka = (reached.endpoints[0].host, reached.endpoints[0].port) if reached.endpoints else None
@@ -210,7 +210,7 @@ class Node:
         controller = ControllerConfig.from_settings(self._identity.cluster_id, config.static)
         return QuorumMember(place, controller, self._storage, self._clock, self._rng, self._peer, self._fail)
 
-    def _broker(self, stack: contextlib.AsyncExitStack) -> Broker:
+    def _broker(self, stack: contextlib.AsyncExitStack) -> BrokerServer:
         config = self._config
         identity = BrokerIdentity(
             node_id=config.node_id,
@@ -219,7 +219,7 @@ class Node:
             rack=config.rack,
             log_dirs=self._identity.uuids(config.log_dirs),
         )
-        broker = Broker(
+        broker = BrokerServer(
             identity,
             BrokerConfiguration(config.node_id, config.static),
             LogDirectories(self._storage, config.log_dirs, self._clock),

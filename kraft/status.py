@@ -8,13 +8,17 @@ from typing import Any, Final
 import msgspec
 from aiohttp import web
 
-from kraft.broker.broker import Broker
+from kraft.broker.broker import BrokerServer
 from kraft.controller.quorum_member import QuorumMember
 from kraft.process.loop_watch import LoopWatch
-from replication.partition import Partition
+from replication.follower import FollowerRole, OfflineRole
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 
 SHOWN_AT_ONCE: Final = 500
 """Partitions that are looked at before others get their turn: a few milliseconds."""
+
+_ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
 
 
 def add_status_routes(
@@ -22,7 +26,7 @@ def add_status_routes(
     node_id: int,
     cluster_id: str,
     member: QuorumMember | None,
-    broker: Broker | None,
+    broker: BrokerServer | None,
     watch: LoopWatch,
 ) -> None:
     """Add the routes; a node has one role or both."""
@@ -61,7 +65,7 @@ def _controller(member: QuorumMember) -> dict[str, Any]:
     }
 
 
-async def _broker(broker: Broker) -> dict[str, Any]:
+async def _broker(broker: BrokerServer) -> dict[str, Any]:
     partitions = []
     for number, partition in enumerate(broker.replicas, 1):
         partitions.append(_partition(partition))
@@ -75,11 +79,11 @@ async def _broker(broker: Broker) -> dict[str, Any]:
     }
 
 
-def _partition(partition: Partition) -> dict[str, Any]:
+def _partition(partition: LocalReplica) -> dict[str, Any]:
     return {
         "topic": partition.topic,
         "partition": partition.index,
-        "role": type(partition.role).__name__.lower(),
+        "role": _ROLE_NAMES[type(partition.role)],
         "leader_epoch": partition.leader_epoch,
         "log_start_offset": partition.log.start_offset,
         "high_watermark": partition.high_watermark,

@@ -15,6 +15,7 @@ from itertools import pairwise
 
 import msgspec
 
+from kafkawire.aliases import PartitionName
 from logstore.disk.storage import Storage
 from logstore.epochs import EpochStart
 
@@ -27,8 +28,6 @@ CLEANED_OFFSETS = "cleaner-offset-checkpoint"
 LEADER_EPOCHS = "leader-epoch-checkpoint"
 
 _VERSION = "0"
-
-TopicPartition = tuple[str, int]
 
 
 class CorruptCheckpointError(Exception):
@@ -62,7 +61,7 @@ def _number(word: str) -> int:
     return int(word)
 
 
-def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[TopicPartition, int] | None:
+def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[PartitionName, int] | None:
     """An offset checkpoint: RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS or CLEANED_OFFSETS.
 
     None if it is missing or damaged, which calls for recovery from the start. Raises StorageError.
@@ -83,7 +82,7 @@ def write_offsets(
     storage: Storage,
     log_directory: str,
     name: str,
-    offsets: Mapping[TopicPartition, int],
+    offsets: Mapping[PartitionName, int],
     *,
     durable: bool = True,
 ) -> None:

@@ -9,13 +9,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord
 from logstore.checkpoints import write_epochs
 from logstore.compaction import swap
 from logstore.compaction.cleaned_segment import CleanedSegment
 from logstore.config import LogConfig
-from logstore.disk.storage import Buffer, Storage, StorageError, Syncable
+from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache
 from logstore.producers.producers import ProducerStates

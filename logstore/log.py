@@ -7,6 +7,7 @@ to say. Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
 
 from __future__ import annotations
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BatchHeader,
@@ -20,7 +21,7 @@ from logstore.appended import LogAppendInfo
 from logstore.compaction.compaction import Compaction
 from logstore.config import LOG_APPEND_TIME, LogConfig
 from logstore.content import LogContent
-from logstore.disk.storage import Buffer, Storage, Syncable
+from logstore.disk.storage import Storage, Syncable
 from logstore.epochs import EpochEnd
 from logstore.preparation import prepare_at_once
 from logstore.producers.producers import ProducerStates, RememberedBatch

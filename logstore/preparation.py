@@ -8,6 +8,7 @@ Source: `LogValidator`, with `BrokerCompressionType` for the names.
 
 from __future__ import annotations
 
+from kafkawire.aliases import Buffer
 from kafkawire.compression import DEFAULT_LIMIT, Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -20,8 +21,7 @@ from kafkawire.records import (
 )
 from kafkawire.unpacking import give_back, unpack
 from logstore.config import LogConfig
-from logstore.disk.storage import Buffer
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 from logstore.validation import check_client_batch, writable
 
 AT_ONCE = 16 * 1024
@@ -53,7 +53,7 @@ class LongPreparation(Exception):  # noqa: N818 - nothing is wrong
         self._records = records
         self._header = header
 
-    def steps(self, limit: int = MOST) -> Steps[Buffer]:
+    def steps(self, limit: int = MOST) -> LogSteps[Buffer]:
         """See `prepare`."""
         return prepare(self._records, self._header, self.config, limit)
 
@@ -82,7 +82,7 @@ def prepare_at_once(
     raise LongPreparation(records, header, config)
 
 
-def prepare(records: Buffer, header: BatchHeader, config: LogConfig, limit: int) -> Steps[Buffer]:
+def prepare(records: Buffer, header: BatchHeader, config: LogConfig, limit: int) -> LogSteps[Buffer]:
     """Check the keys of the one batch in `records`, complete its header, and compress it as configured.
 
     Returns `records` itself if nothing was to be changed.
@@ -122,7 +122,7 @@ def prepare(records: Buffer, header: BatchHeader, config: LogConfig, limit: int)
     return records
 
 
-def _check_records(header: BatchHeader, payload: memoryview, *, needs_keys: bool) -> Steps[int]:
+def _check_records(header: BatchHeader, payload: memoryview, *, needs_keys: bool) -> LogSteps[int]:
     """Return the largest timestamp (ms) of the records. With `needs_keys` refuse what cannot be compacted: a
     record without a key, or with another offset than the one behind the record before it."""
     expected = header.base_offset

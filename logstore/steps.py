@@ -1,6 +1,6 @@
 """Long work cut into short steps, which whoever drives it may spread over time.
 
-A `Steps` generator yields None after each bit of work, and an `Aside` where something has to be done before
+A `LogSteps` generator yields None after each bit of work, and an `Aside` where something has to be done before
 it goes on that takes long and touches nothing that anybody else writes: a shell runs it in a thread. Between
 two steps the world may change; the generator may be closed at any of them.
 """
@@ -49,11 +49,11 @@ class Aside(Generic[T]):
         return self._result[0]
 
 
-Step = Aside[Any] | None
-Steps = Generator[Step, None, T]
+LogStep = Aside[Any] | None
+LogSteps = Generator[LogStep, None, T]
 
 
-def run(steps: Steps[T]) -> T:
+def run(steps: LogSteps[T]) -> T:
     """Do all of it at once."""
     while True:
         try:
@@ -65,7 +65,7 @@ def run(steps: Steps[T]) -> T:
             step()
 
 
-def together(works: Sequence[Steps[T]]) -> Steps[list[T]]:
+def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
     """Do several works at once, and in one piece what each of them has done aside; returns their results.
 
     If this is closed, the works are closed too.

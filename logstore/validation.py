@@ -13,6 +13,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
+from kafkawire.aliases import Buffer
 from kafkawire.batch_header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -25,7 +26,6 @@ from kafkawire.records import (
     headers,
 )
 from logstore.config import CREATE_TIME, LogConfig
-from logstore.disk.storage import Buffer
 from logstore.producers.replay import control_of
 
 NO_TIMESTAMP = -1

@@ -23,7 +23,7 @@ from metadata.records import (
     Endpoint,
     FormerMember,
     LeaderRecoveryState,
-    NodeEndpoint,
+    PeerEndpoint,
     QuotaEntityPart,
     ScramMechanism,
     SupportedFeature,
@@ -59,7 +59,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
     epoch: int
     incarnation: UUID
     endpoints: tuple[Endpoint, ...]
-    node_endpoint: NodeEndpoint
+    node_endpoint: PeerEndpoint
     rack: str | None
     state: BrokerState
     features: tuple[SupportedFeature, ...] = ()

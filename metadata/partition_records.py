@@ -14,11 +14,11 @@ from msgspec.structs import asdict, replace
 
 from metadata.image import PartitionImage
 from metadata.records import (
+    MetadataRecord,
     PartitionChangeRecord,
     PartitionsChangeRecord,
     PartitionsRecord,
     PartitionState,
-    Record,
 )
 
 NO_TOPIC = UUID(int=0)
@@ -111,14 +111,14 @@ class SharedChanges:
             known = self._alike[change] = SameChange(change)
         return known
 
-    def records(self) -> list[Record]:
+    def records(self) -> list[MetadataRecord]:
         """Few records that make all the changes."""
         return [change.record() for change in self._alike.values()]
 
 
-def gathered(changes: Iterable[PartitionChangeRecord]) -> list[Record]:
+def gathered(changes: Iterable[PartitionChangeRecord]) -> list[MetadataRecord]:
     """Few records that do what `changes` do. Several changes of one partition keep their order."""
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     shared, seen = SharedChanges(), set[tuple[UUID, int]]()
     for change in changes:
         partition = change.topic_id, change.partition_id

@@ -47,7 +47,7 @@ class Endpoint(NamedTuple):
     port: int
 
 
-class NodeEndpoint(NamedTuple):
+class PeerEndpoint(NamedTuple):
     """Where other nodes reach a node: its HTTP port."""
 
     host: str
@@ -79,7 +79,7 @@ class RegisterBrokerRecord(msgspec.Struct, frozen=True):
     incarnation_id: UUID
     broker_epoch: int
     end_points: tuple[Endpoint, ...]
-    node_endpoint: NodeEndpoint
+    node_endpoint: PeerEndpoint
     rack: str | None = None
     features: tuple[SupportedFeature, ...] = ()
     fenced: bool = True
@@ -280,7 +280,7 @@ class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
 
-Record: TypeAlias = (
+MetadataRecord: TypeAlias = (
     RegisterBrokerRecord
     | UnregisterBrokerRecord
     | TopicRecord
@@ -302,7 +302,7 @@ Record: TypeAlias = (
 )
 """Any record of the metadata log."""
 
-RECORD_TYPES: Mapping[int, type[Record]] = MappingProxyType(
+RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
     {
         0: RegisterBrokerRecord,
         1: UnregisterBrokerRecord,

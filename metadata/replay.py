@@ -27,6 +27,7 @@ from metadata.records import (
     FeatureLevelRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
+    MetadataRecord,
     NoOpRecord,
     PartitionChangeRecord,
     PartitionRecord,
@@ -34,7 +35,6 @@ from metadata.records import (
     PartitionsRecord,
     PartitionState,
     ProducerIdsRecord,
-    Record,
     RegisterBrokerRecord,
     RemoveTopicRecord,
     RemoveUserScramCredentialRecord,
@@ -47,7 +47,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-def replay(image: MetadataImage, records: Sequence[Record], first_offset: int) -> MetadataImage:
+def replay(image: MetadataImage, records: Sequence[MetadataRecord], first_offset: int) -> MetadataImage:
     """The image after `records`, of which the first has offset `first_offset`.
 
     Raises ValueError when the offset is not the next one, or a record contradicts the image (it names a
@@ -58,7 +58,7 @@ def replay(image: MetadataImage, records: Sequence[Record], first_offset: int) -
     return rebuild(image, records, first_offset + len(records) - 1) if records else image
 
 
-def rebuild(image: MetadataImage, records: Sequence[Record], offset: int) -> MetadataImage:
+def rebuild(image: MetadataImage, records: Sequence[MetadataRecord], offset: int) -> MetadataImage:
     """`image` after `records`, said to stand at `offset`. Raises ValueError when a record contradicts it."""
     draft = _Draft(image)
     for record in records:
@@ -155,7 +155,7 @@ class _Draft:
         self._quotas = _Lazy(image.client_quotas)
         self._scram = _Lazy(image.scram_credentials)
 
-    def replay(self, record: Record) -> None:
+    def replay(self, record: MetadataRecord) -> None:
         match record:
             case PartitionChangeRecord():
                 self._change_partition(record)

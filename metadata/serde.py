@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import fields
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.records import RECORD_TYPES, Record
+from metadata.records import RECORD_TYPES, MetadataRecord
 
 T = TypeVar("T")
 
@@ -67,12 +67,12 @@ def from_wire(cls: type[T], value: Any) -> T:
     return cast(T, _codec_of(cls).load(value))
 
 
-def encode_record(record: Record) -> bytes:
+def encode_record(record: MetadataRecord) -> bytes:
     """One record as `[type, version, {field: value}]`."""
     return cbor2.dumps(record_to_wire(record))
 
 
-def decode_record(data: bytes) -> Record:
+def decode_record(data: bytes) -> MetadataRecord:
     """The record in `data`. Raises UnknownRecordError for a type or version of a later release,
     MalformedError for anything else that is not a record."""
     if len(data) > MAX_RECORD_BYTES:
@@ -80,12 +80,12 @@ def decode_record(data: bytes) -> Record:
     return record_from_wire(load_cbor(data))
 
 
-def record_to_wire(record: Record) -> list[Any]:
+def record_to_wire(record: MetadataRecord) -> list[Any]:
     """The plain form of a record, for embedding into a larger CBOR value."""
     return [_RECORD_NUMBERS[type(record)], RECORD_VERSION, to_wire(record)]
 
 
-def record_from_wire(value: Any) -> Record:
+def record_from_wire(value: Any) -> MetadataRecord:
     """Inverse of `record_to_wire`; raises like `decode_record`."""
     if not isinstance(value, list) or len(value) != 3:
         raise MalformedError("a metadata record is an array [type, version, fields]")

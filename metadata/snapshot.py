@@ -20,8 +20,8 @@ from metadata.records import (
     FeatureLevelRecord,
     LeaderEpochFloorRecord,
     MetadataIdRecord,
+    MetadataRecord,
     ProducerIdsRecord,
-    Record,
     RegisterBrokerRecord,
     TopicRecord,
 )
@@ -67,7 +67,7 @@ def decode_snapshot(data: bytes) -> MetadataImage:
         ) from error
 
 
-def snapshot_records(image: MetadataImage) -> Iterator[Record]:
+def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     """The records that rebuild `image` from an empty one, in an order that `rebuild` accepts."""
     if image.metadata_id != NO_METADATA_ID:
         yield MetadataIdRecord(image.metadata_id)
@@ -88,7 +88,7 @@ def snapshot_records(image: MetadataImage) -> Iterator[Record]:
         yield ProducerIdsRecord(-1, -1, image.next_producer_id)
 
 
-def _broker_records(image: MetadataImage) -> Iterator[Record]:
+def _broker_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     for broker in image.brokers.values():
         yield RegisterBrokerRecord(
             broker_id=broker.broker_id,
@@ -104,7 +104,7 @@ def _broker_records(image: MetadataImage) -> Iterator[Record]:
         )
 
 
-def _topic_records(image: MetadataImage) -> Iterator[Record]:
+def _topic_records(image: MetadataImage) -> Iterator[MetadataRecord]:
     added: list[AddedPartitions] = []
     size = 0
     for topic in image.topics:

@@ -11,8 +11,8 @@ from enum import IntEnum
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from metadata.image import PartitionImage
-from replication.fetches.fetch_messages import Key
 
 
 class Urgency(IntEnum):
@@ -38,10 +38,10 @@ class DueChanges:
     """`by_key` has every change that is due; to be read only."""
 
     def __init__(self) -> None:
-        self.by_key: dict[Key, DueChange] = {}
-        self._order: tuple[deque[Key], ...] = tuple(deque() for _ in Urgency)
+        self.by_key: dict[TopicIdPartition, DueChange] = {}
+        self._order: tuple[deque[TopicIdPartition], ...] = tuple(deque() for _ in Urgency)
 
-    def want(self, key: Key, urgency: Urgency) -> DueChange:
+    def want(self, key: TopicIdPartition, urgency: Urgency) -> DueChange:
         """The change that is due for a replica, to be amended."""
         change = self.by_key.get(key)
         if change is None:
@@ -49,11 +49,11 @@ class DueChanges:
         self._order[urgency].append(key)
         return change
 
-    def take(self, key: Key) -> DueChange | None:
+    def take(self, key: TopicIdPartition) -> DueChange | None:
         """The change of this replica, which is to be made now; None if nothing is due."""
         return self.by_key.pop(key, None)
 
-    def next(self) -> Key | None:
+    def next(self) -> TopicIdPartition | None:
         """The replica whose turn it is."""
         for keys in self._order:
             while keys:

@@ -7,14 +7,14 @@ import msgspec
 from logstore.log import EpochEnd, Log
 
 
-class Follower(msgspec.Struct, frozen=True):
+class FollowerRole(msgspec.Struct, frozen=True):
     """Copies from `leader_id`, which leads at `epoch`."""
 
     leader_id: int
     epoch: int
 
 
-class Offline(msgspec.Struct, frozen=True):
+class OfflineRole(msgspec.Struct, frozen=True):
     """Nobody leads at `epoch`; the replica waits for an election."""
 
     epoch: int

@@ -7,7 +7,7 @@ from math import inf
 
 import msgspec
 
-from replication.follower import Follower, Offline
+from replication.follower import FollowerRole, OfflineRole
 from replication.isr import CommittedIsr, IsrState, PendingExpand, PendingShrink
 
 RETRY_ISR_AFTER = 0.5
@@ -47,7 +47,7 @@ class FollowerProgress(msgspec.Struct):
         self.fetched_at = now
 
 
-class Leader:
+class LeaderRole:
     """The role of the replica that clients write to. `start_offset` is the log end when its epoch began,
     `in_sync` how many members the committed ISR has, and `maximal` who may be elected. `is_isr_settled`:
     since the ISR changed last, all others were considered that may have caught up meanwhile."""
@@ -201,5 +201,5 @@ class Leader:
         return tuple((broker, epochs[broker]) for broker in sorted(pending.proposed))
 
 
-Role = Leader | Follower | Offline
+ReplicaRole = LeaderRole | FollowerRole | OfflineRole
 """The part that a replica plays. A leader is the same object for as long as it leads under one epoch."""

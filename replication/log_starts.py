@@ -7,14 +7,14 @@ with its next fetch. The lowest of them is the low watermark: below it no live r
 from __future__ import annotations
 
 from kafkawire.errors import ErrorCode, KafkaError
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 
 HIGH_WATERMARK = -1
 """The offset that asks for everything to go."""
 
 
-def delete_records(partition: Partition, offset: int) -> int:
+def delete_records(partition: LocalReplica, offset: int) -> int:
     """Let the log start at `offset` if it starts earlier, or at the high watermark with HIGH_WATERMARK.
 
     Returns the offset that is meant. Raises KafkaError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION where records
@@ -37,7 +37,7 @@ def delete_records(partition: Partition, offset: int) -> int:
     return wanted
 
 
-def low_watermark(partition: Partition) -> int:
+def low_watermark(partition: LocalReplica) -> int:
     """The earliest offset that a live replica still has. Raises KafkaError NOT_LEADER_OR_FOLLOWER."""
     leader = partition.leads()
     starts = [
@@ -48,16 +48,16 @@ def low_watermark(partition: Partition) -> int:
     return min(partition.log.start_offset, *starts) if starts else partition.log.start_offset
 
 
-def heard_log_start(partition: Partition, follower_id: int, log_start: int) -> None:
+def heard_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:
     """A follower said where its log starts."""
     leader = partition.role
-    progress = leader.followers.get(follower_id) if isinstance(leader, Leader) else None
+    progress = leader.followers.get(follower_id) if isinstance(leader, LeaderRole) else None
     if progress is None or log_start == progress.log_start:
         return
     progress.log_start = log_start
     _tell(partition)
 
 
-def _tell(partition: Partition) -> None:
+def _tell(partition: LocalReplica) -> None:
     for watcher in tuple(partition.watchers):
         watcher.notify(partition)

@@ -12,7 +12,7 @@ def _nobody(partition: object) -> None:
     """Where logs are not kept beyond the process nobody has to know that one was cut."""
 
 
-class Outbox(Generic[P]):
+class PendingWork(Generic[P]):
     """What partitions want of their shell: ISR changes to send, logs to sync.
 
     `awake` has the partitions that time may change, and those that were written to lately. `wake` is called

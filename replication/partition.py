@@ -1,7 +1,7 @@
 """One replica of one partition: its role, its high watermark, and who may read and write when.
 
 Synchronous and without a clock: events come in with `now` (monotonic seconds), effects are visible at once
-in the log, in `Outbox` (what the shell has to do) and through `Acknowledgement` and `Watcher` (who waits).
+in the log, in `PendingWork` (what the shell has to do) and through `Acknowledgement` and `Watcher` (who waits).
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from logstore.log import EMPTY_SLICE, EpochEnd, Log, LogAppendInfo, LogSlice, Or
 from metadata.image import PartitionImage
 from replication.attention import Attention
 from replication.client_read import ClientRead
-from replication.follower import Follower, Offline, agreed_end
+from replication.follower import FollowerRole, OfflineRole, agreed_end
 from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
-from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, Leader, Role
-from replication.outbox import Outbox
+from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, LeaderRole, ReplicaRole
+from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
 from replication.sync_schedule import SyncSchedule
 from replication.waiting import Acknowledgement, Acknowledgements, Watcher
 
 
-class Partition:
+class LocalReplica:
     """A replica. `key` is (topic id, partition index)."""
 
     def __init__(
@@ -30,7 +30,7 @@ class Partition:
         log: Log,
         local_id: int,
         settings: ReplicationSettings,
-        outbox: Outbox[Partition],
+        outbox: PendingWork[LocalReplica],
         *,
         high_watermark: int = 0,
     ) -> None:
@@ -40,11 +40,11 @@ class Partition:
         self.local_id = local_id
         self.settings = settings
         self.outbox = outbox
-        self.role: Role = Offline(-1)
+        self.role: ReplicaRole = OfflineRole(-1)
         self.high_watermark = min(max(high_watermark, log.start_offset), log.end_offset)
         self.partition_epoch = -1
-        self.acknowledgements: Acknowledgements[Partition] = Acknowledgements()
-        self.watchers: dict[Watcher[Partition], None] = {}
+        self.acknowledgements: Acknowledgements[LocalReplica] = Acknowledgements()
+        self.watchers: dict[Watcher[LocalReplica], None] = {}
         self._syncs = SyncSchedule(log)
         self.attention = Attention(outbox.awake)
 
@@ -59,9 +59,9 @@ class Partition:
     def leader_epoch(self) -> int:
         return self.role.epoch
 
-    def leads(self) -> Leader:
+    def leads(self) -> LeaderRole:
         """The leader role; raises KafkaError NOT_LEADER_OR_FOLLOWER."""
-        if isinstance(self.role, Leader):
+        if isinstance(self.role, LeaderRole):
             return self.role
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
@@ -83,9 +83,9 @@ class Partition:
         if image.leader == self.local_id:
             self._lead(image, broker_epochs, now)
         elif image.leader < 0:
-            self._step_down(Offline(image.leader_epoch))
+            self._step_down(OfflineRole(image.leader_epoch))
         else:
-            self._step_down(Follower(image.leader, image.leader_epoch))
+            self._step_down(FollowerRole(image.leader, image.leader_epoch))
         self.partition_epoch = image.partition_epoch
         self.outbox.awake[self] = None
         self._sync_if_owed()
@@ -104,21 +104,23 @@ class Partition:
     def _lead(self, image: PartitionImage, broker_epochs: BrokerEpochs, now: float) -> None:
         committed = CommittedIsr(frozenset(image.isr), image.partition_epoch)
         role = self.role
-        if isinstance(role, Leader) and role.epoch == image.leader_epoch:
+        if isinstance(role, LeaderRole) and role.epoch == image.leader_epoch:
             if image.partition_epoch > role.isr.committed.partition_epoch:
                 role.isr = committed
         else:
             self.log.assign_epoch(image.leader_epoch)
-            role = Leader(self.local_id, image.leader_epoch, self.log.end_offset, committed, broker_epochs)
+            role = LeaderRole(
+                self.local_id, image.leader_epoch, self.log.end_offset, committed, broker_epochs
+            )
             self.role = role
             self._notify()
         role.assign(tuple(image.replicas), now)
         self._advance(role, now)
 
-    def _step_down(self, role: Follower | Offline) -> None:
+    def _step_down(self, role: FollowerRole | OfflineRole) -> None:
         if self.role == role:
             return
-        was_leader = isinstance(self.role, Leader)
+        was_leader = isinstance(self.role, LeaderRole)
         self.role = role
         if was_leader:
             self.acknowledgements.fail(self, ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -126,7 +128,7 @@ class Partition:
 
     def close(self) -> None:
         """The replica leaves this broker: whoever waits is told. The log is its owner's to close."""
-        self._step_down(Offline(self.role.epoch))
+        self._step_down(OfflineRole(self.role.epoch))
         self._notify()
 
     def _notify(self) -> None:
@@ -136,11 +138,11 @@ class Partition:
 
     # -- the leader: clients ----------------------------------------------------------------------
 
-    def check_append(self, acks: int) -> Leader:
+    def check_append(self, acks: int) -> LeaderRole:
         """Whether a batch may be appended; with `acks` -1 the ISR must have min.insync.replicas members.
         Raises KafkaError NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS."""
         leader = self.role
-        if not isinstance(leader, Leader):
+        if not isinstance(leader, LeaderRole):
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if acks == -1 and self._is_under_min_isr(leader):
             raise KafkaError(ErrorCode.NOT_ENOUGH_REPLICAS)
@@ -163,7 +165,7 @@ class Partition:
             self._notify()
         return appended
 
-    def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[Partition]) -> bool:
+    def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[LocalReplica]) -> bool:
         """True if everything below `next_offset` is committed already; else `waiter` is told once it is, once
         it cannot be, or when `deadline` (monotonic seconds) has passed and `expire` is called."""
         if self.high_watermark >= next_offset:
@@ -260,7 +262,7 @@ class Partition:
     def isr_change(self, local_broker_epoch: int) -> IsrChange | None:
         """The change that waits for the controller, or None when it was overtaken."""
         leader = self.role
-        if not isinstance(leader, Leader) or isinstance(leader.isr, CommittedIsr):
+        if not isinstance(leader, LeaderRole) or isinstance(leader.isr, CommittedIsr):
             return None
         topic_id, index = self.key
         members = leader.members_with_epochs(leader.isr, local_broker_epoch)
@@ -274,7 +276,7 @@ class Partition:
         min.insync.replicas by which the controller judged who stays eligible (KIP-966): it may be new.
         """
         leader = self.role
-        if not isinstance(leader, Leader) or leader.epoch != change.leader_epoch:
+        if not isinstance(leader, LeaderRole) or leader.epoch != change.leader_epoch:
             return
         if isinstance(leader.isr, PendingShrink) or self._is_under_min_isr(leader):
             return
@@ -289,12 +291,12 @@ class Partition:
         INELIGIBLE_REPLICA alone says that it was not made, since the controller hears one broker's requests
         in their order: fall back to what is committed, and ask again later. After any other error an earlier
         request, whose answer was lost, may have made it, so the change stays pending until the metadata
-        tells (Kafka's `Partition.handleAlterPartitionError`).
+        tells (Kafka's `LocalReplica.handleAlterPartitionError`).
         """
         leader = self.role
         if error is not ErrorCode.INELIGIBLE_REPLICA:
             return
-        if not isinstance(leader, Leader) or leader.epoch != change.leader_epoch:
+        if not isinstance(leader, LeaderRole) or leader.epoch != change.leader_epoch:
             return
         if isinstance(leader.isr, PendingExpand | PendingShrink) and (
             leader.isr.committed.partition_epoch == change.partition_epoch
@@ -305,12 +307,12 @@ class Partition:
             self._advance(leader, now)
 
     def tick(self, now: float) -> None:
-        """Look for followers that fell behind and producers that waited too long (see `Outbox.awake`)."""
+        """Look for followers that fell behind and producers that waited too long (see `PendingWork.awake`)."""
         self.acknowledgements.expire(self, now)
         if self._syncs.is_due(now):
             self.outbox.want_sync(self)
         leader = self.role
-        if not isinstance(leader, Leader) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
+        if not isinstance(leader, LeaderRole) or leader.is_at_rest(self.high_watermark, self.log.end_offset):
             if not self._syncs.has_something_due:
                 self.attention.nothing_to_do(self)
             return
@@ -324,7 +326,7 @@ class Partition:
     def reconsider_isr(self, now: float) -> None:
         """A broker came back or the controller refused earlier: whoever has caught up may join now."""
         leader = self.role
-        if not isinstance(leader, Leader):
+        if not isinstance(leader, LeaderRole):
             return
         if isinstance(leader.isr, CommittedIsr) and leader.in_sync < len(leader.replicas):
             for broker in leader.followers:
@@ -337,7 +339,7 @@ class Partition:
     def synced(self, offset: int, now: float) -> None:
         """Everything below `offset` survives a power cut."""
         self.log.synced_to(offset)
-        if isinstance(self.role, Leader):
+        if isinstance(self.role, LeaderRole):
             self._advance(self.role, now)
 
     def held_end(self) -> int:
@@ -346,10 +348,10 @@ class Partition:
             return min(self.log.recovery_point, self.log.end_offset)
         return self.log.end_offset
 
-    def _is_under_min_isr(self, leader: Leader) -> bool:
+    def _is_under_min_isr(self, leader: LeaderRole) -> bool:
         return leader.in_sync < self.settings.min_insync_replicas and leader.in_sync < len(leader.replicas)
 
-    def _advance(self, leader: Leader, now: float) -> None:
+    def _advance(self, leader: LeaderRole, now: float) -> None:
         # KIP-966: under min.insync.replicas nothing commits, so an eligible leader replica misses nothing.
         if self._is_under_min_isr(leader):
             return
@@ -364,7 +366,7 @@ class Partition:
 
     def follows(self, leader_id: int, epoch: int) -> bool:
         """Whether an answer from that leader in that epoch still concerns this replica."""
-        return self.role == Follower(leader_id, epoch)
+        return self.role == FollowerRole(leader_id, epoch)
 
     def replicate(self, records: memoryview | bytes, leader_high_watermark: int, leader_start: int) -> None:
         """Append what the leader sent, as it is, and follow its high watermark and log start.

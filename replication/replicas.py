@@ -13,20 +13,20 @@ from itertools import islice
 from typing import Final, Protocol
 from uuid import UUID
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.primitives import TopicRef
 from logstore.config import LogConfig
 from logstore.log import Log
-from logstore.steps import Steps, run, together
+from logstore.steps import LogSteps, run, together
 from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
 from replication.due_changes import DueChanges, Urgency
-from replication.fetches.fetch_messages import Key
 from replication.fetches.fetcher import LeaderFetcher
-from replication.follower import Follower
-from replication.leader import Leader
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.follower import FollowerRole
+from replication.leader import LeaderRole
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 OPENED_TOGETHER: Final = 16
@@ -38,7 +38,9 @@ CHANGED_TOGETHER: Final = 64
 class LogHost(Protocol):
     """Where the logs live: the port to this broker's log directories."""
 
-    def open_steps(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> Steps[tuple[Log, int]]:
+    def open_steps(
+        self, topic: str, topic_id: UUID, index: int, config: LogConfig
+    ) -> LogSteps[tuple[Log, int]]:
         """Open or create a replica's log; returns it with its checkpointed high watermark."""
 
     def delete(self, log: Log) -> None:
@@ -61,7 +63,7 @@ class Replicas:
         local_id: int,
         host: LogHost,
         settings: TopicSettings,
-        outbox: Outbox[Partition],
+        outbox: PendingWork[LocalReplica],
         on_fetcher: Callable[[LeaderFetcher], None],
     ) -> None:
         self.local_id = local_id
@@ -74,13 +76,13 @@ class Replicas:
         self._now = 0.0
         self._due = DueChanges()
         self._late = self._due.by_key
-        self._unopened: dict[Key, PartitionDelta] = {}
-        self._to_reconsider: deque[Partition] = deque()
+        self._unopened: dict[TopicIdPartition, PartitionDelta] = {}
+        self._to_reconsider: deque[LocalReplica] = deque()
         self._fetchers_changed: dict[int, None] = {}
-        self._by_ref: dict[tuple[TopicRef, int], Partition] = {}
-        self._by_key: dict[Key, Partition] = {}
+        self._by_ref: dict[tuple[TopicRef, int], LocalReplica] = {}
+        self._by_key: dict[TopicIdPartition, LocalReplica] = {}
 
-    def __iter__(self) -> Iterator[Partition]:
+    def __iter__(self) -> Iterator[LocalReplica]:
         return iter(tuple(self._by_key.values()))
 
     def __len__(self) -> int:
@@ -91,30 +93,30 @@ class Replicas:
         """Every topic of the cluster, also those whose logs are not open here yet."""
         return self._image.topics
 
-    def by_key(self, key: Key) -> Partition | None:
+    def by_key(self, key: TopicIdPartition) -> LocalReplica | None:
         """The replica as it is."""
         return self._by_key.get(key)
 
-    def up_to_date(self, key: Key) -> Partition | None:
+    def up_to_date(self, key: TopicIdPartition) -> LocalReplica | None:
         """The replica as the metadata say."""
         if self._late and key in self._late:
             self._catch_up(key)
         return self._by_key.get(key)
 
-    def get(self, topic: TopicRef, index: int) -> Partition | None:
+    def get(self, topic: TopicRef, index: int) -> LocalReplica | None:
         partition = self._by_ref.get((topic, index))
         if self._late and partition is not None and partition.key in self._late:
             self._catch_up(partition.key)
             return self._by_ref.get((topic, index))
         return partition
 
-    def of_topic(self, topic: str) -> list[Partition]:
+    def of_topic(self, topic: str) -> list[LocalReplica]:
         """The partitions of a topic that are here."""
         known = self._image.topics.get(topic)
         every = range(len(known.partitions)) if known is not None else ()
         return [self._by_ref[topic, index] for index in every if (topic, index) in self._by_ref]
 
-    def find(self, topic: TopicRef, index: int) -> Partition:
+    def find(self, topic: TopicRef, index: int) -> LocalReplica:
         """The replica that a client asks for. Raises KafkaError NOT_LEADER_OR_FOLLOWER if it is elsewhere,
         UNKNOWN_TOPIC_OR_PARTITION if it is nowhere, UNKNOWN_TOPIC_ID if no topic has the id."""
         partition = self._by_ref.get((topic, index))
@@ -180,7 +182,7 @@ class Replicas:
         """The ids of topics with a partition here whose log is not open yet."""
         return {topic_id for topic_id, _ in self._unopened}
 
-    def change_roles(self) -> Steps[None]:
+    def change_roles(self) -> LogSteps[None]:
         """Let the replicas whose logs are open become what the metadata say. The leaders that they follow are
         asked for records when this is closed, if not before. Raises StorageError."""
         changed = 0
@@ -197,7 +199,7 @@ class Replicas:
             self._to_reconsider.popleft().reconsider_isr(self._now)
             yield None
 
-    def open_logs(self) -> Steps[None]:
+    def open_logs(self) -> LogSteps[None]:
         """Open the logs that are missing, a few at a time, and let their replicas begin. Raises
         StorageError."""
         while self._unopened:
@@ -208,7 +210,7 @@ class Replicas:
             self._tell_fetchers()
             yield None
 
-    def _open(self, change: PartitionDelta) -> Steps[tuple[Log, int]]:
+    def _open(self, change: PartitionDelta) -> LogSteps[tuple[Log, int]]:
         earlier = self._by_ref.get((change.topic, change.partition))
         if earlier is not None:  # of a topic that was deleted, and has the name no more
             self._catch_up(earlier.key)
@@ -218,7 +220,7 @@ class Replicas:
     def _add(self, opened: PartitionDelta, log: Log, high_watermark: int) -> None:
         """A log is open. What is wanted of it may have changed meanwhile."""
         key = (opened.topic_id.bytes, opened.partition)
-        partition = Partition(
+        partition = LocalReplica(
             opened.topic,
             key,
             log,
@@ -236,19 +238,19 @@ class Replicas:
             partition.log.config = self._settings.log_config(self._image, opened.topic)
             self._give_role(partition, wanted.new, self._now)
 
-    def _of_topics(self, topics: Iterable[str]) -> Iterator[Partition]:
+    def _of_topics(self, topics: Iterable[str]) -> Iterator[LocalReplica]:
         return (partition for topic in topics for partition in self.of_topic(topic))
 
     @staticmethod
-    def _urgency(partition: Partition) -> Urgency:
+    def _urgency(partition: LocalReplica) -> Urgency:
         is_used = partition.attention.is_in_use or partition.topic in INTERNAL_TOPICS
         return Urgency.IN_USE if is_used else Urgency.IDLE
 
-    def _catch_up(self, key: Key) -> None:
+    def _catch_up(self, key: TopicIdPartition) -> None:
         self._change(key)
         self._tell_fetchers()
 
-    def _change(self, key: Key) -> None:
+    def _change(self, key: TopicIdPartition) -> None:
         """Let a replica become what it should be by now."""
         due, partition = self._due.take(key), self._by_key.get(key)
         if due is None or partition is None:
@@ -268,26 +270,26 @@ class Replicas:
         for leader_id in changed:
             self._on_fetcher(self.fetchers[leader_id])
 
-    def _give_role(self, partition: Partition, image: PartitionImage, now: float) -> None:
+    def _give_role(self, partition: LocalReplica, image: PartitionImage, now: float) -> None:
         before = partition.role
         partition.update(image, self.broker_epoch_if_eligible, now)
         after = partition.role
         if before == after:
             return
-        if isinstance(before, Follower):
+        if isinstance(before, FollowerRole):
             self.fetchers[before.leader_id].unfollow(partition.key)
-        if isinstance(after, Follower):
+        if isinstance(after, FollowerRole):
             fetcher = self.fetchers.get(after.leader_id)
             if fetcher is None:
                 fetcher = LeaderFetcher(after.leader_id, self.local_id)
                 self.fetchers[after.leader_id] = fetcher
             fetcher.follow(partition)
         for role in (before, after):
-            if isinstance(role, Follower):
+            if isinstance(role, FollowerRole):
                 self._fetchers_changed[role.leader_id] = None
 
-    def _remove(self, partition: Partition) -> None:
-        if isinstance(partition.role, Follower):
+    def _remove(self, partition: LocalReplica) -> None:
+        if isinstance(partition.role, FollowerRole):
             self.fetchers[partition.role.leader_id].unfollow(partition.key)
             self._fetchers_changed[partition.role.leader_id] = None
         partition.close()
@@ -305,14 +307,14 @@ class Replicas:
         """Let the partitions look at their deadlines."""
         run(self.tick_steps(now))
 
-    def tick_steps(self, now: float) -> Steps[None]:
+    def tick_steps(self, now: float) -> LogSteps[None]:
         """As `tick`, in steps. Only partitions that time may change are looked at."""
         self._now = now
         for partition in tuple(self.outbox.awake):
             partition.tick(now)
             yield None
 
-    def synced(self, ends: Mapping[Partition, int], now: float) -> list[LeaderFetcher]:
+    def synced(self, ends: Mapping[LocalReplica, int], now: float) -> list[LeaderFetcher]:
         """The logs in `ends` are synced up to these offsets; returns the fetchers that may go on."""
         for partition, end in ends.items():
             if self._by_key.get(partition.key) is partition:
@@ -320,6 +322,6 @@ class Replicas:
         partitions = list(ends)
         return [fetcher for fetcher in self.fetchers.values() if fetcher.synced(partitions)]
 
-    def led(self) -> Iterable[Partition]:
+    def led(self) -> Iterable[LocalReplica]:
         """The partitions that this broker leads."""
-        return [partition for partition in self if isinstance(partition.role, Leader)]
+        return [partition for partition in self if isinstance(partition.role, LeaderRole)]

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from logstore.disk.storage import Buffer
+from kafkawire.aliases import Buffer
 from logstore.log import Log, LogAppendInfo, Origin
 from logstore.preparation import LongPreparation
-from logstore.steps import Steps
+from logstore.steps import LogSteps
 
 
 def append_prepared(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -> LogAppendInfo:
@@ -17,7 +17,7 @@ def append_prepared(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -
         return log.append_as_leader(prepared, leader_epoch, now_ms, origin=Origin.PREPARED)
 
 
-def outcome(steps: Steps[Buffer]) -> Buffer:
+def outcome(steps: LogSteps[Buffer]) -> Buffer:
     """Do all of the steps at once; raises what they raise."""
     while True:
         try:

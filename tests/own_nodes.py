@@ -7,13 +7,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+from kafkawire.aliases import Buffer
 from kraft.clock import SystemClock
 from kraft.config import build_config
 from kraft.config_sources import from_assignments
 from kraft.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.node import Node
 from kraft.readiness import NodeAddresses
-from logstore.disk.storage import Buffer, LocalFile, LocalStorage
+from logstore.disk.storage import LocalFile, LocalStorage
 
 
 class ShiftedClock(SystemClock):

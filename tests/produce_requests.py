@@ -21,8 +21,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from metadata.image import PartitionImage
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.own_nodes import ShiftedClock
 
@@ -59,7 +59,9 @@ class OwnHandler:
     """Asks the handler of broker 1, which has these partitions. `verification` asks a coordinator whether
     they are part of a transaction."""
 
-    def __init__(self, *partitions: Partition, verification: TransactionVerification | None = None) -> None:
+    def __init__(
+        self, *partitions: LocalReplica, verification: TransactionVerification | None = None
+    ) -> None:
         self.clock = ShiftedClock()
         self._by_topic = {each.topic: each for each in partitions}
         context = SimpleNamespace(
@@ -72,11 +74,11 @@ class OwnHandler:
         )
         self._handler = ProduceHandler(cast(Any, context))
 
-    def find(self, topic: str, _: int) -> Partition:
+    def find(self, topic: str, _: int) -> LocalReplica:
         """See `Replicas`."""
         return self._by_topic[topic]
 
-    def get(self, topic: str, _: int) -> Partition | None:
+    def get(self, topic: str, _: int) -> LocalReplica | None:
         """See `Replicas`."""
         return self._by_topic.get(topic)
 
@@ -95,16 +97,18 @@ class OwnHandler:
         return answer
 
 
-def led_partition(topic: str, isr: tuple[int, ...] = (1, 2), **config: Any) -> Partition:
+def led_partition(topic: str, isr: tuple[int, ...] = (1, 2), **config: Any) -> LocalReplica:
     """Partition 0 of a topic on brokers 1 and 2, which 1 leads."""
     storage = MemoryStorage(random.Random(1))
     log = Log.open(storage, f"/data/{topic}-0", LogConfig(**config), now_ms=CLOCK.wall_ms())
-    partition = Partition(topic, (topic.encode(), 0), log, 1, ReplicationSettings(), Outbox(lambda: None))
+    partition = LocalReplica(
+        topic, (topic.encode(), 0), log, 1, ReplicationSettings(), PendingWork(lambda: None)
+    )
     give_to(partition, 1, epoch=1, isr=isr)
     return partition
 
 
-def give_to(partition: Partition, broker: int, epoch: int, isr: tuple[int, ...] = (1, 2)) -> None:
+def give_to(partition: LocalReplica, broker: int, epoch: int, isr: tuple[int, ...] = (1, 2)) -> None:
     """The broker leads from now on."""
     image = PartitionImage((1, 2), isr, broker, epoch, epoch)
     partition.update(image, lambda _: 1, CLOCK.monotonic())

@@ -11,7 +11,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
 from logstore.recovery.repair import repairing
-from logstore.steps import Step
+from logstore.steps import LogStep
 
 NOW_MS = 1_700_000_000_000
 SMALL = LogConfig(segment_bytes=600, index_interval_bytes=150)
@@ -19,7 +19,7 @@ COMPACTED = LogConfig(segment_bytes=600, index_interval_bytes=150, cleanup_polic
 DIRECTORY = "/data/t-0"
 COUNT = 24
 PRODUCER = 7
-DoAll = Callable[[Iterable[Step]], int]
+DoAll = Callable[[Iterable[LogStep]], int]
 
 
 def batches_of(log: Log) -> list[bytes]:

@@ -20,7 +20,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from kraft.transport import NodeServer, Peer, Reply
+from kraft.transport import CallResult, NodeServer, Peer
 from logstore.disk.storage import File, LocalStorage
 
 SECRET = b"benchmark secret of 32 bytes ...."
@@ -82,9 +82,9 @@ async def serve(directory: str) -> None:
     file = LocalStorage().open(f"{directory}/segment", create=True)
     file.write_at(0, os.urandom(8 * BULK_SIZE))
     server = NodeServer(2, "bench", SECRET)
-    server.handlers.handle("small", lambda _link, value: Reply(value, [SMALL]))
-    server.handlers.handle("big", lambda _link, n: Reply(n, [Slice(file, n % 7 * BULK_SIZE, BULK_SIZE)]))
-    server.handlers.handle("cpu", lambda _link, _value: Reply(cpu()))
+    server.handlers.handle("small", lambda _link, value: CallResult(value, [SMALL]))
+    server.handlers.handle("big", lambda _link, n: CallResult(n, [Slice(file, n % 7 * BULK_SIZE, BULK_SIZE)]))
+    server.handlers.handle("cpu", lambda _link, _value: CallResult(cpu()))
     print(await server.start("127.0.0.1", 0), flush=True)
     await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
     await server.close()

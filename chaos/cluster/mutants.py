@@ -11,12 +11,13 @@ from msgspec.structs import replace
 from chaos.replication.mutants import ignore_divergence
 from chaos.simulation.planting import Mutant
 from coordinator.group import offsets
-from coordinator.group.classic.group import ClassicGroup, Member
+from coordinator.group.classic.group import ClassicGroup, ClassicGroupMember
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, encode_offset
-from coordinator.transaction.marker_queue import Delivery, LeaderOf, MarkerQueue
+from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, OwedMarkers
 from coordinator.transaction.shard import TransactionShard
-from coordinator.transaction.states import TopicPartition, Transaction
+from coordinator.transaction.states import Transaction
+from kafkawire.aliases import PartitionName
 from kafkawire.batch_header import BatchHeader
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.configuration import BrokerConfiguration
@@ -27,7 +28,7 @@ from kraft.broker.coordination.transaction_verification import TransactionVerifi
 from kraft.broker.disks import log_syncs
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.handlers.records.refused_batches import RefusedBatches
-from kraft.controller.pipeline import Decided, Pipeline
+from kraft.controller.pipeline import EncodedStep, Pipeline
 from logstore import preparation
 from logstore.disk.storage import StorageError, Syncable
 from logstore.log import Log
@@ -43,13 +44,13 @@ from metadata.controller.partitions import isr, partitions
 from metadata.image import MetadataImage
 from replication.client_read import ClientRead
 from replication.isr import CommittedIsr, PendingExpand
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 _by_leader = MarkerQueue._by_leader
 _check = ProducerStates.check
-_read = Partition.read
+_read = LocalReplica.read
 _trusted_segments = LogLoader._trusted_segments
 _remove_brokers = partitions.remove_brokers
 _propose_share = Pipeline._propose_share
@@ -83,7 +84,7 @@ def _release_at_once(_: Host[Any], future: asyncio.Future[Any], reply: Any) -> N
 
 def _commit_in_any_generation(
     self: ClassicGroup, generation: int, who: Any, *, transactional: bool
-) -> Member | None:
+) -> ClassicGroupMember | None:
     del generation, transactional
     return self.members.get(who.member_id)
 
@@ -124,7 +125,7 @@ def _remove_as_if_clean(view: Any, broker_ids: frozenset[int], *, lost: bool = F
     return _remove_brokers(view, broker_ids, lost=False)
 
 
-def _read_to_the_end(self: Partition, *args: Any, **options: Any) -> ClientRead:
+def _read_to_the_end(self: LocalReplica, *args: Any, **options: Any) -> ClientRead:
     high_watermark, self.high_watermark = self.high_watermark, self.log.end_offset
     try:
         return _read(self, *args, **options)
@@ -144,7 +145,7 @@ def _anybody_is_eligible(*_: object) -> bool:
     return True
 
 
-def _add_whoever_has_caught_up(self: Leader, broker: int, high_watermark: int, now: float) -> bool:
+def _add_whoever_has_caught_up(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
     isr, end = self.isr, self.followers[broker].end_offset
     if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
         return False
@@ -154,7 +155,7 @@ def _add_whoever_has_caught_up(self: Leader, broker: int, high_watermark: int, n
     return True
 
 
-def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: Partition) -> None:
+def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: LocalReplica) -> None:
     loading = _Loading(partition, partition.leader_epoch)
     self._places[index] = loading
     self._activate(loading, self._make_shard(index, loading.epoch))
@@ -165,7 +166,7 @@ def _go_by_the_own_file(self: BrokerConfiguration, image: MetadataImage, topic: 
     return replace(_replication_settings(self, image, topic), min_insync_replicas=1)
 
 
-def _answer_before_commit(self: Pipeline, share: list[Decided], size: int) -> None:
+def _answer_before_commit(self: Pipeline, share: list[EncodedStep], size: int) -> None:
     for decided in share:
         if decided.reply is not None:
             resolve(decided.command.future, decided.reply)
@@ -173,8 +174,8 @@ def _answer_before_commit(self: Pipeline, share: list[Decided], size: int) -> No
 
 
 def _take_unknown_for_deleted(
-    self: MarkerQueue, delivery: Delivery, leader_of: LeaderOf
-) -> dict[int, list[TopicPartition]]:
+    self: MarkerQueue, delivery: OwedMarkers, leader_of: LeaderOf
+) -> dict[int, list[PartitionName]]:
     for partition in sorted(delivery.unsent):
         if leader_of(partition) is None:
             delivery.unsent.discard(partition)
@@ -241,7 +242,7 @@ MUTANTS: Mapping[str, Mutant] = {
         ((brokers, "remove_brokers", _remove_as_if_clean),),
     ),
     "read-past-high-watermark": Mutant(
-        "consumers see what is not committed", ((Partition, "read", _read_to_the_end),)
+        "consumers see what is not committed", ((LocalReplica, "read", _read_to_the_end),)
     ),
     "failed-sync-ignored": Mutant(
         "a sync that failed is taken for one that did not", ((log_syncs, "_sync_all", _sync_what_can_be),)
@@ -250,7 +251,7 @@ MUTANTS: Mapping[str, Mutant] = {
         "a fenced broker, or an earlier process of it, is taken into the ISR",
         (
             (isr, "_eligible", _anybody_is_eligible),
-            (Leader, "proposes_to_add", _add_whoever_has_caught_up),
+            (LeaderRole, "proposes_to_add", _add_whoever_has_caught_up),
         ),
     ),
     "coordinator-never-loads": Mutant(
@@ -289,7 +290,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "diverging-follower-goes-on": Mutant(
         "a leader does not compare the last fetched epoch (KIP-595), in the whole cluster",
-        ((Partition, "fetched_by", ignore_divergence),),
+        ((LocalReplica, "fetched_by", ignore_divergence),),
     ),
     "min-isr-of-the-own-file": Mutant(
         "brokers commit by a smaller min.insync.replicas than the controllers judge by (KIP-966)",

@@ -51,9 +51,9 @@ from chaos.simulation.convergence import problems
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.trace import Trace
+from kafkawire.aliases import TopicIdPartition
 from metadata.image import MetadataImage
-from replication.fetches.fetch_messages import Key
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 FIRST_CONTROLLER = 101
 CALM_BOUND = 30.0
@@ -175,7 +175,7 @@ class History:
         """See `ClusterView`."""
         return self.metadata.image
 
-    def replica(self, broker_id: int, key: Key) -> Partition | None:
+    def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
         """See `ClusterView`."""
         machine = self._machines.get(broker_id)
         process = None if machine is None else machine.process
@@ -188,7 +188,7 @@ class History:
         del broker_id  # no two processes share an incarnation
         return incarnation in self._faults.lossy
 
-    def _came_from_power_cut(self, partition: Partition) -> bool | None:
+    def _came_from_power_cut(self, partition: LocalReplica) -> bool | None:
         """For the process that a partition belongs to; None if that is gone."""
         machine = self._machines[partition.local_id]
         if self.replica(partition.local_id, partition.key) is not partition:

@@ -16,7 +16,7 @@ from kraft.broker.peers.registration import registration
 from metadata.controller import brokers
 from metadata.controller.commands.all_commands import RegisterBroker
 from metadata.controller.partitions import former_isr
-from metadata.records import Record
+from metadata.records import MetadataRecord
 
 
 def _agree(*_: object) -> bool:
@@ -27,7 +27,7 @@ def _find_nothing(*_: object) -> None:
     return None
 
 
-def _ask_for_nothing(*_: object) -> list[Record]:
+def _ask_for_nothing(*_: object) -> list[MetadataRecord]:
     return []
 
 

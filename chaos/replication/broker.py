@@ -18,6 +18,7 @@ from chaos.replication.upkeep import IsrUpdates, Syncs
 from chaos.replication.world import ControllerNode, Links, SimulatedSettings
 from chaos.simulation.trace import Trace
 from chaos.simulation.virtual_time import EventQueue, SimulatedClock
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.disks.log_directories import LogDirectories
 from logstore.disk.memory import MemoryStorage
@@ -31,11 +32,10 @@ from metadata.controller.commands.all_commands import (
     Reply,
 )
 from metadata.image import MetadataImage
-from metadata.records import Endpoint, NodeEndpoint
-from replication.fetches.fetch_messages import Key
+from metadata.records import Endpoint, PeerEndpoint
 from replication.fetches.fetcher import LeaderFetcher
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ class Cluster(Surroundings):
         """See `ClusterView`."""
         return self.controller.image
 
-    def replica(self, broker_id: int, key: Key) -> Partition | None:
+    def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
         """See `ClusterView`."""
         process = self.process(broker_id)
         return None if process is None else process.replicas.by_key(key)
@@ -167,7 +167,7 @@ class BrokerProcess:
         self._backlog: list[tuple[Callable[..., object], tuple[object, ...]]] | None = None
         clock = SimulatedClock(self.cluster.queue)
         self.directories = LogDirectories(machine.storage, ("data",), clock)
-        self.outbox = Outbox(_nothing, self.directories.log_was_cut)
+        self.outbox = PendingWork(_nothing, self.directories.log_was_cut)
         self.replicas = Replicas(
             self.broker_id, self.directories, self.cluster.settings, self.outbox, self._fetcher_changed
         )
@@ -233,7 +233,7 @@ class BrokerProcess:
             self.incarnation,
             "cluster",
             (Endpoint("PLAINTEXT", f"b{self.broker_id}", 9092),),
-            NodeEndpoint(f"b{self.broker_id}", 9093),
+            PeerEndpoint(f"b{self.broker_id}", 9093),
             previous_broker_epoch=self.directories.clean_epoch,
         )
         self.cluster.controller.ask(

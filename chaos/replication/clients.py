@@ -9,7 +9,7 @@ from chaos.replication.world import TOPIC
 from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.batch_builder import build_batch
 from kafkawire.errors import ErrorCode, KafkaError
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 if TYPE_CHECKING:
     from chaos.replication.broker import BrokerProcess, Cluster
@@ -44,7 +44,7 @@ class _Waiting:
         self._end = end
         self._answer = answer
 
-    def acknowledged(self, partition: Partition, error: ErrorCode) -> None:
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         if error is ErrorCode.NONE:
             self._process.cluster.invariants.acknowledged(partition, self._first, self._end)
         self._answer(Produced(error, self._first))

@@ -14,13 +14,13 @@ from uuid import UUID
 
 from chaos.replication.known_logs import Batch, Shadow, Truth, peek
 from chaos.simulation.trace import Trace
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.batch_header import headers
 from metadata.image import MetadataImage, PartitionImage
 from metadata.invariants import image_violations, step_violations
 from replication.client_read import ClientRead
-from replication.fetches.fetch_messages import Key
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 
 
 class ClusterView(Protocol):
@@ -30,7 +30,7 @@ class ClusterView(Protocol):
     def image(self) -> MetadataImage:
         """What the controllers committed, to the last record."""
 
-    def replica(self, broker_id: int, key: Key) -> Partition | None:
+    def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
         """A partition in the live process of a broker."""
 
     def lost_power(self, broker_id: int, incarnation: UUID) -> bool:
@@ -47,10 +47,10 @@ class ReplicationInvariants:
     def __init__(self, view: ClusterView, trace: Trace) -> None:
         self._view = view
         self._trace = trace
-        self._truths: dict[Key, Truth] = {}
-        self._shadows: dict[tuple[int, Key], Shadow] = {}
-        self._lineage: dict[tuple[Key, int, int], tuple[int, int, int]] = {}
-        self._acknowledged: list[tuple[Partition, int, int]] = []
+        self._truths: dict[TopicIdPartition, Truth] = {}
+        self._shadows: dict[tuple[int, TopicIdPartition], Shadow] = {}
+        self._lineage: dict[tuple[TopicIdPartition, int, int], tuple[int, int, int]] = {}
+        self._acknowledged: list[tuple[LocalReplica, int, int]] = []
         self.acknowledgements = 0
 
     # Events.
@@ -70,14 +70,14 @@ class ReplicationInvariants:
                 if replica is not None:
                     self._check_maximal_isr(replica, partition)
 
-    def appended(self, partition: Partition) -> None:
+    def appended(self, partition: LocalReplica) -> None:
         """A leader took a batch from a client."""
         truth = self._truth(partition.key)
         leader = truth.leaders.setdefault(partition.leader_epoch, partition.local_id)
         if leader != partition.local_id:
             raise ViolationError(f"{leader} and {partition.local_id} both led at {partition!r}")
 
-    def acknowledged(self, partition: Partition, first: int, end: int) -> None:
+    def acknowledged(self, partition: LocalReplica, first: int, end: int) -> None:
         """A leader told a producer that a batch is safe; looked at when the event is over."""
         self.appended(partition)
         self.acknowledgements += 1
@@ -85,7 +85,7 @@ class ReplicationInvariants:
         place = partition.topic, partition.index, partition.local_id
         self._trace.detail("ack {}-{} by={} {}..{}", *place, first, end)
 
-    def told_end(self, partition: Partition, end: int) -> None:
+    def told_end(self, partition: LocalReplica, end: int) -> None:
         """A client was told where the partition ends: never less than an older leader told (KIP-207)."""
         told = self._truth(partition.key).told
         epoch = partition.leader_epoch
@@ -97,7 +97,7 @@ class ReplicationInvariants:
             if (other < epoch and others_largest > end) or (other > epoch and others_first < end):
                 raise ViolationError(f"epoch {epoch} told the end {end}, epoch {other} {told[other]}")
 
-    def read(self, partition: Partition, position: int, read: ClientRead) -> int:
+    def read(self, partition: LocalReplica, position: int, read: ClientRead) -> int:
         """A consumer read from `position`; returns where it goes on."""
         truth = self._truth(partition.key)
         if not read.records.size:
@@ -110,7 +110,7 @@ class ReplicationInvariants:
             position = header.next_offset
         return position
 
-    def out_of_range(self, partition: Partition, position: int) -> None:
+    def out_of_range(self, partition: LocalReplica, position: int) -> None:
         """A consumer that has read up to `position` was told that there is no such offset.
 
         A deposed leader that does not know it yet may say so, which is why clients name the epoch (KIP-320).
@@ -120,7 +120,7 @@ class ReplicationInvariants:
             return
         raise ViolationError(f"offset {position} was read and is gone from {partition!r}")
 
-    def observe(self, partitions: Iterable[Partition], *, after_power_cut: bool) -> None:
+    def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
         """A process, which came up after a power cut or not, has done something to some of its partitions."""
         for partition in partitions:
             shadow = self._shadows.get((partition.local_id, partition.key))
@@ -141,7 +141,7 @@ class ReplicationInvariants:
 
     # How a replica changed.
 
-    def _look(self, partition: Partition, shadow: Shadow | None, *, after_power_cut: bool) -> None:
+    def _look(self, partition: LocalReplica, shadow: Shadow | None, *, after_power_cut: bool) -> None:
         broker_id, key = partition.local_id, partition.key
         if shadow is None or shadow.partition is not partition:
             shadow = self._shadows[broker_id, key] = Shadow(partition)
@@ -149,7 +149,7 @@ class ReplicationInvariants:
         shadow.readable = self._follow_log(broker_id, partition, shadow)
         if not shadow.readable:
             return
-        if isinstance(partition.role, Leader):
+        if isinstance(partition.role, LeaderRole):
             if shadow.role is partition.role and partition.high_watermark < shadow.high_watermark:
                 raise ViolationError(
                     f"the high watermark went back from {shadow.high_watermark}: {partition!r}"
@@ -162,11 +162,11 @@ class ReplicationInvariants:
             self._check_high_watermark(broker_id, partition, shadow, truth)
         role = partition.role
         shadow.role = role
-        shadow.isr = role.isr if isinstance(role, Leader) else None
+        shadow.isr = role.isr if isinstance(role, LeaderRole) else None
         shadow.epoch = partition.log.latest_epoch
         shadow.high_watermark = partition.high_watermark
 
-    def _follow_log(self, broker_id: int, partition: Partition, shadow: Shadow) -> bool:
+    def _follow_log(self, broker_id: int, partition: LocalReplica, shadow: Shadow) -> bool:
         """Take in what is new; False if that is damaged."""
         end = partition.log.end_offset
         key = partition.key
@@ -197,13 +197,13 @@ class ReplicationInvariants:
             raise ViolationError(f"{broker_id} has nothing at {seen} in a log up to {end}: {partition!r}")
         return True
 
-    def _damaged(self, key: Key, offset: int) -> list[Batch]:
+    def _damaged(self, key: TopicIdPartition, offset: int) -> list[Batch]:
         """The batch that ought to be where none can be read, if it is a committed one: others have it."""
         truth = self._truth(key)
         number = truth.holding(offset)
         return truth.batches[number : number + 1]
 
-    def _commit(self, partition: Partition, shadow: Shadow, truth: Truth) -> None:
+    def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
         place = partition.topic, partition.index, partition.local_id
         self._trace.detail("commit {}-{} by={} {}", *place, partition.high_watermark)
         number = bisect_right(shadow.batches, truth.end, key=lambda batch: batch.next_offset)
@@ -228,7 +228,7 @@ class ReplicationInvariants:
 
     # What must hold.
 
-    def _check_leader(self, broker_id: int, partition: Partition, shadow: Shadow, truth: Truth) -> None:
+    def _check_leader(self, broker_id: int, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
         # By its id: another topic may have the name by now.
         image = self._view.image.topics.partition(*partition.key)
         if image is None or image.leader != broker_id or image.leader_epoch != partition.leader_epoch:
@@ -238,16 +238,16 @@ class ReplicationInvariants:
         self._check_maximal_isr(partition, image)
 
     @staticmethod
-    def _check_maximal_isr(partition: Partition, image: PartitionImage) -> None:
+    def _check_maximal_isr(partition: LocalReplica, image: PartitionImage) -> None:
         leader = partition.role
-        if not isinstance(leader, Leader) or leader.epoch != image.leader_epoch:
+        if not isinstance(leader, LeaderRole) or leader.epoch != image.leader_epoch:
             return
         maximal = leader.isr.maximal
         if not maximal.issuperset(image.isr):
             raise ViolationError(f"the controller's ISR {image.isr} is not within {maximal} of {partition!r}")
 
     def _check_high_watermark(
-        self, broker_id: int, partition: Partition, shadow: Shadow, truth: Truth
+        self, broker_id: int, partition: LocalReplica, shadow: Shadow, truth: Truth
     ) -> None:
         end = partition.high_watermark
         if end in (shadow.high_watermark, 0):
@@ -256,7 +256,7 @@ class ReplicationInvariants:
         if end > truth.end or batch is None or batch != truth.batches[truth.holding(end - 1)]:
             raise ViolationError(f"{broker_id} takes {batch} for committed: {partition!r}")
 
-    def _check_complete(self, key: Key) -> None:
+    def _check_complete(self, key: TopicIdPartition) -> None:
         """Whoever may be elected has everything that is committed."""
         truth = self._truth(key)
         image = self._view.image
@@ -278,7 +278,7 @@ class ReplicationInvariants:
                     f" elr={partition.elr} leader={partition.leader} epoch={partition.leader_epoch}"
                 )
 
-    def _truth(self, key: Key) -> Truth:
+    def _truth(self, key: TopicIdPartition) -> Truth:
         truth = self._truths.get(key)
         if truth is None:
             truth = self._truths[key] = Truth(key)
@@ -286,6 +286,6 @@ class ReplicationInvariants:
 
     # The end.
 
-    def committed(self, key: Key) -> int:
+    def committed(self, key: TopicIdPartition) -> int:
         """How much of a partition is committed."""
         return self._truth(key).end

@@ -7,12 +7,12 @@ from copy import copy
 from typing import NamedTuple
 from uuid import UUID
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.batch_header import BatchHeader, headers
 from kafkawire.errors import KafkaError
 from logstore.log import Log
-from replication.fetches.fetch_messages import Key
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 
 
 class Batch(NamedTuple):
@@ -57,7 +57,7 @@ class Shadow:
         "role",
     )
 
-    def __init__(self, partition: Partition) -> None:
+    def __init__(self, partition: LocalReplica) -> None:
         self.partition = partition
         self.batches: list[Batch] = []
         self.epochs: dict[int, int] = {}
@@ -69,14 +69,14 @@ class Shadow:
         self.readable = True
         """Whether its end could be looked at: what is damaged cannot be judged until it is mended."""
 
-    def differs(self, partition: Partition) -> bool:
+    def differs(self, partition: LocalReplica) -> bool:
         """Whether the replica has changed since it was looked at."""
         log, role = partition.log, partition.role
         return (
             log.end_offset != self.end
             or partition.high_watermark != self.high_watermark
             or role is not self.role
-            or (isinstance(role, Leader) and role.isr is not self.isr)
+            or (isinstance(role, LeaderRole) and role.isr is not self.isr)
             or partition is not self.partition
             or log.latest_epoch != self.epoch
         )
@@ -101,7 +101,7 @@ class Shadow:
 class Truth:
     """What is committed of one partition."""
 
-    def __init__(self, key: Key) -> None:
+    def __init__(self, key: TopicIdPartition) -> None:
         self.topic_id = UUID(bytes=key[0])
         self.batches: list[Batch] = []
         self.end = 0

@@ -11,8 +11,8 @@ from chaos.replication.world import ControllerNode, Links, SimulatedSettings
 from chaos.simulation.virtual_time import EventQueue
 from kraft.broker.disks.log_directories import LogDirectories
 from replication.fetches.fetcher import LeaderFetcher
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 
@@ -33,7 +33,7 @@ class Process(Protocol):
     broker_id: int
     broker_epoch: int
     directories: LogDirectories
-    outbox: Outbox[Partition]
+    outbox: PendingWork[LocalReplica]
     replicas: Replicas
 
     @property

@@ -12,13 +12,13 @@ from metadata.controller.commands.all_commands import (
     Reply,
 )
 from replication.isr import IsrChange
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 ISR_TIMEOUT = 0.6
 ISR_RETRY = 0.05
 SYNC_TAKES = 0.3
 
-Changes = list[tuple[Partition, IsrChange]]
+Changes = list[tuple[LocalReplica, IsrChange]]
 
 
 class IsrUpdates:
@@ -107,7 +107,7 @@ class Syncs:
         takes = longest * self._process.cluster.rng.random() ** 2
         self._process.later(takes, self._synced, ends, files)
 
-    def _synced(self, ends: dict[Partition, int], files: list[Syncable]) -> None:
+    def _synced(self, ends: dict[LocalReplica, int], files: list[Syncable]) -> None:
         for file in files:
             file.sync()
         self._busy = False

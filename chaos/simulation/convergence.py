@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from chaos.replication.invariants import ClusterView, ReplicationInvariants
-from replication.leader import Leader
+from replication.leader import LeaderRole
 
 
 def problems(view: ClusterView, invariants: ReplicationInvariants) -> Iterator[str]:
@@ -24,7 +24,7 @@ def problems(view: ClusterView, invariants: ReplicationInvariants) -> Iterator[s
                 yield f"{broker_id} has no replica of {name}"
             elif not partition.log.end_offset == partition.high_watermark == committed:
                 yield f"{broker_id} has {partition!r}, {committed} is committed"
-            elif (broker_id == entry.partition.leader) != isinstance(partition.role, Leader):
+            elif (broker_id == entry.partition.leader) != isinstance(partition.role, LeaderRole):
                 yield f"{broker_id} is wrong about its role: {partition!r}"
             elif partition.log.first_undecided() is not None:
                 yield f"{broker_id} has an open transaction in {name}"

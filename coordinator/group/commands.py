@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from kafkawire.errors import ErrorCode
 
 NO_GENERATION = -1
@@ -139,7 +139,7 @@ class CommitOffsets(msgspec.Struct, frozen=True):
     member_id: str = UNKNOWN_MEMBER
     instance_id: str | None = None
     retention_ms: int = -1
-    producer: Producer | None = None
+    producer: TransactionOwner | None = None
     tells_missing_group: bool = True
 
 

@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
-from coordinator.decision import Decision
+from coordinator.decision import ShardDecision
 from coordinator.group.classic.group import ClassicGroup, Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.groups import ConsumerGroups
 from coordinator.group.formats import OffsetKey, encode_group_key
 from coordinator.group.offsets import Offsets
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
 
-Step = Decision[None] | None
+HousekeepingStep = ShardDecision[None] | None
 """Something that was decided, or None for a look that found nothing."""
 
 
@@ -62,7 +62,7 @@ class Housekeeping:
         """When to call `tick` (monotonic seconds)."""
         return 0.0 if self._searching or self._deleted or self._expiring else self._expires_at
 
-    def tick(self, now: float, now_ms: int) -> Iterator[Step]:
+    def tick(self, now: float, now_ms: int) -> Iterator[HousekeepingStep]:
         """Take the steps that are due. The caller may stop after any; the next call goes on from there."""
         while self._searching or self._deleted:
             if not self._searching:
@@ -81,7 +81,7 @@ class Housekeeping:
 
     # -- deleted topics ---------------------------------------------------------------------------
 
-    def _search(self, group_id: str) -> Step:
+    def _search(self, group_id: str) -> HousekeepingStep:
         keys, more = self._first(self._offsets.gone(group_id, self._searched))
         if not more:
             self._searching.pop()
@@ -95,16 +95,16 @@ class Housekeeping:
         self._last_taken_back = found[0] if found else None
         return found, more
 
-    def _taken_back(self, keys: Collection[OffsetKey]) -> Step:
+    def _taken_back(self, keys: Collection[OffsetKey]) -> HousekeepingStep:
         if not keys:
             return None
-        out = Outcome()
+        out = Effects()
         self._offsets.forget(keys, out)
         return out.decision(None)
 
     # -- what has had its time --------------------------------------------------------------------
 
-    def _expire(self, group_id: str, now_ms: int) -> Step:
+    def _expire(self, group_id: str, now_ms: int) -> HousekeepingStep:
         """Take back offsets that have had their time, then the group if it has nothing left."""
         keys, more = self._first(self._expired(group_id, now_ms))
         is_empty = self._is_empty(group_id)
@@ -113,7 +113,7 @@ class Housekeeping:
         self._expiring.pop()
         if keys or not is_empty or self._offsets.has(group_id):
             return self._taken_back(keys)
-        out = Outcome()
+        out = Effects()
         self.delete(group_id, out)
         return out.decision(None)
 
@@ -143,7 +143,7 @@ class Housekeeping:
 
     # -- groups -----------------------------------------------------------------------------------
 
-    def delete_part(self, group_id: str) -> Decision[bool]:
+    def delete_part(self, group_id: str) -> ShardDecision[bool]:
         """Delete a group without members, and as many of its offsets as fit into one decision; False: there
         are more, so it has to be asked for again."""
         keys, more = first_part(
@@ -151,13 +151,13 @@ class Housekeeping:
             lambda each: tombstone_size(each.group_id, each.topic),
             self._room(),
         )
-        out = Outcome()
+        out = Effects()
         self._offsets.forget(keys, out)
         if not more:
             self.delete(group_id, out)
         return out.decision(not more)
 
-    def delete(self, group_id: str, out: Outcome) -> None:
+    def delete(self, group_id: str, out: Effects) -> None:
         """Write that a group is gone."""
         if self._consumer.has(group_id):
             self._consumer.delete(group_id, out)

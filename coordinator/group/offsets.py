@@ -12,7 +12,7 @@ from typing import Final
 from coordinator.decision import LogRecord, TransactionMarker
 from coordinator.group.commands import CommitOffsets, FetchedOffset, FetchedOffsets, FetchOffsets
 from coordinator.group.config import GroupConfig
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import (
     MAX_STRING,
     NO_EXPIRY,
@@ -23,7 +23,7 @@ from coordinator.group.formats import (
     encode_offset,
     encode_offset_key,
 )
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 
@@ -37,7 +37,7 @@ class Offsets:
     """By group, topic and partition. Changed by `replay` and `replay_marker` alone. `topics` are those that
     there are now."""
 
-    def __init__(self, config: GroupConfig, topics: Topics) -> None:
+    def __init__(self, config: GroupConfig, topics: KnownTopics) -> None:
         self.latest = -1
         """The offset of the last record that was replayed."""
         self._config = config
@@ -166,7 +166,7 @@ class Offsets:
             for producer_id in pending.get(key, ())
         )
 
-    def commit(self, command: CommitOffsets, out: Outcome, now_ms: int) -> tuple[ErrorCode, ...]:
+    def commit(self, command: CommitOffsets, out: Effects, now_ms: int) -> tuple[ErrorCode, ...]:
         """Write each offset that can be; returns a code for each."""
         expires_ms = NO_EXPIRY if command.retention_ms < 0 else min(now_ms + command.retention_ms, _LATEST)
         most = self._config.offset_metadata_max_bytes
@@ -244,7 +244,7 @@ class Offsets:
         return now_ms - begin >= self._config.offsets_retention_ms
 
     @staticmethod
-    def forget(keys: Iterable[OffsetKey], out: Outcome) -> None:
+    def forget(keys: Iterable[OffsetKey], out: Effects) -> None:
         """Write that these are gone."""
         for key in keys:
             out.write(encode_offset_key(*key), None)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, TypeVar
 
-from coordinator.decision import Answer, Decision, LogRecord, Ticket
+from coordinator.decision import Answer, LogRecord, ShardDecision, Ticket
 
 R = TypeVar("R")
 
 
-class Outcome:
+class Effects:
     """The records to write and the members to answer, so far."""
 
     __slots__ = ("answers", "records")
@@ -26,6 +26,6 @@ class Outcome:
         """Answer who has waited."""
         self.answers.append(Answer(ticket, reply))
 
-    def decision(self, reply: R | Ticket) -> Decision[R]:
+    def decision(self, reply: R | Ticket) -> ShardDecision[R]:
         """All of it, with the reply to who asked."""
-        return Decision(tuple(self.records), reply, tuple(self.answers))
+        return ShardDecision(tuple(self.records), reply, tuple(self.answers))

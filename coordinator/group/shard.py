@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
-from coordinator.decision import Decision, LogRecord, TransactionMarker
+from coordinator.decision import LogRecord, ShardDecision, TransactionMarker
 from coordinator.group.classic.group import Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
 from coordinator.group.commands import (
@@ -35,7 +35,7 @@ from coordinator.group.consumer.commands import (
 from coordinator.group.consumer.config import TimingOf
 from coordinator.group.consumer.groups import ConsumerGroupWorld
 from coordinator.group.consumer.migration import Migration
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import (
     GroupKey,
     OffsetKey,
@@ -45,7 +45,7 @@ from coordinator.group.formats import (
 )
 from coordinator.group.housekeeping import Housekeeping
 from coordinator.group.offsets import Offsets
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -62,13 +62,13 @@ class GroupShard:
         self,
         config: GroupConfig,
         new_id: Callable[[], str],
-        topics: Topics | None = None,
+        topics: KnownTopics | None = None,
         room: Callable[[], int] = lambda: DEFAULT_ROOM,
         timing: TimingOf | None = None,
     ) -> None:
         self.config = config
         self.classic = ClassicGroups(config, new_id, room)
-        topics = topics or Topics()
+        topics = topics or KnownTopics()
         self.offsets = Offsets(config, topics)
         consumer = config.consumer
         world = ConsumerGroupWorld(consumer, new_id, topics, timing or consumer.timing)
@@ -130,7 +130,7 @@ class GroupShard:
         """See `Shard`."""
         return min(self._sessions.earliest, self.consumer.next_deadline(), self._housekeeping.next_deadline())
 
-    def tick(self, now: float, now_ms: int) -> Iterator[Decision[Any] | None]:
+    def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
         """See `Shard`."""
         yield from self.classic.tick(now, now_ms)
         yield from self.consumer.tick(now, now_ms, self._bytes_at_once())
@@ -143,13 +143,13 @@ class GroupShard:
 
     # -- members ----------------------------------------------------------------------------------
 
-    def join(self, command: JoinGroup, now: float, now_ms: int) -> Decision[JoinReply]:
+    def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """See `ClassicGroups.join`."""
         if self.consumer.has(command.group_id):
             return self.migration.join(command, now, now_ms)
         return self.classic.join(command, now, now_ms)
 
-    def sync(self, command: SyncGroup, now: float, now_ms: int) -> Decision[SyncReply]:
+    def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
         """See `ClassicGroups.sync`."""
         if self.consumer.has(command.group_id):
             return self.migration.members.sync(command, now, now_ms)
@@ -161,7 +161,7 @@ class GroupShard:
             return self.migration.members.heartbeat(command, now)
         return self.classic.heartbeat(command, now)
 
-    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> Decision[LeaveReply]:
+    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> ShardDecision[LeaveReply]:
         """See `ClassicGroups.leave`."""
         if self.consumer.has(command.group_id):
             return self.migration.members.leave(command, now, now_ms)
@@ -169,7 +169,7 @@ class GroupShard:
 
     def consumer_heartbeat(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
-    ) -> Decision[ConsumerHeartbeatReply]:
+    ) -> ShardDecision[ConsumerHeartbeatReply]:
         """See `Migration.heartbeat`."""
         return self.migration.heartbeat(command, now, now_ms)
 
@@ -181,16 +181,16 @@ class GroupShard:
 
     # -- offsets ----------------------------------------------------------------------------------
 
-    def commit(self, command: CommitOffsets, now: float, now_ms: int) -> Decision[tuple[ErrorCode, ...]]:
+    def commit(self, command: CommitOffsets, now: float, now_ms: int) -> ShardDecision[tuple[ErrorCode, ...]]:
         """Commit what can be; the reply has a code for each offset. Raises KafkaError with the code of all of
         them."""
         if self.consumer.has(command.group_id):
             self.consumer.check_commit(command)
         else:
             self._check_commit(command, now)
-        out = Outcome()
+        out = Effects()
         codes = self.offsets.commit(command, out, now_ms)
-        return Decision(tuple(out.records), codes, producer=command.producer if out.records else None)
+        return ShardDecision(tuple(out.records), codes, producer=command.producer if out.records else None)
 
     def _check_commit(self, command: CommitOffsets, now: float) -> None:
         group = self.classic.groups.get(command.group_id)
@@ -218,12 +218,12 @@ class GroupShard:
 
     def delete_offsets(
         self, command: DeleteOffsets, now: float, now_ms: int
-    ) -> Decision[tuple[ErrorCode, ...]]:
+    ) -> ShardDecision[tuple[ErrorCode, ...]]:
         """Forget offsets; the reply has a code for each partition. Raises KafkaError: GROUP_ID_NOT_FOUND,
         NON_EMPTY_GROUP (members whose topics are not known)."""
         del now, now_ms
         uses_topic = self._topics_in_use(command.group_id)
-        out = Outcome()
+        out = Effects()
         codes = []
         known = frozenset(self.offsets.keys_of(command.group_id))
         for topic, partition in command.partitions:
@@ -297,7 +297,7 @@ class GroupShard:
             if (not states or each.state.lower() in states) and (not kinds or each.kind in kinds)
         ]
 
-    def delete(self, group_id: str, now: float, now_ms: int) -> Decision[bool]:
+    def delete(self, group_id: str, now: float, now_ms: int) -> ShardDecision[bool]:
         """Delete a group without members; False: there were so many offsets that it has to be asked for
         again. Raises KafkaError: GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP."""
         del now, now_ms

@@ -6,8 +6,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from coordinator.decision import NO_PRODUCER_ID, Producer
-from coordinator.transaction.states import TopicPartition, TransactionStatus, successor
+from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
+from coordinator.transaction.states import TransactionStatus, successor
+from kafkawire.aliases import PartitionName
 from kafkawire.records import ControlType
 
 DAY_MS: Final = 86_400_000
@@ -33,7 +34,7 @@ class InitProducer(msgspec.Struct, frozen=True):
 
     transactional_id: str
     timeout_ms: int
-    expected: Producer | None = None
+    expected: TransactionOwner | None = None
     spare_producer_id: int = -1
 
 
@@ -45,8 +46,8 @@ class AddPartitions(msgspec.Struct, frozen=True):
     """Make partitions part of the transaction; the first ones begin it."""
 
     transactional_id: str
-    producer: Producer
-    partitions: frozenset[TopicPartition]
+    producer: TransactionOwner
+    partitions: frozenset[PartitionName]
     client_version: int = 0
     """The transaction version of the client: TRANSACTION_V2 if it leaves it to the brokers to add them."""
 
@@ -55,8 +56,8 @@ class VerifyPartitions(msgspec.Struct, frozen=True):
     """Ask which of the partitions are part of the open transaction (KIP-890)."""
 
     transactional_id: str
-    producer: Producer
-    partitions: tuple[TopicPartition, ...]
+    producer: TransactionOwner
+    partitions: tuple[PartitionName, ...]
 
 
 class EndTransaction(msgspec.Struct, frozen=True):
@@ -67,7 +68,7 @@ class EndTransaction(msgspec.Struct, frozen=True):
     """
 
     transactional_id: str
-    producer: Producer
+    producer: TransactionOwner
     kind: ControlType
     bumps_epoch: bool = False
     spare_producer_id: int = NO_PRODUCER_ID
@@ -77,9 +78,9 @@ class Decided(msgspec.Struct, frozen=True):
     """A transaction whose fate is sealed, and the partitions that have to be told."""
 
     transactional_id: str
-    producer: Producer
+    producer: TransactionOwner
     kind: ControlType
-    partitions: frozenset[TopicPartition]
+    partitions: frozenset[PartitionName]
     coordinator_epoch: int
     sealed_ms: int
     """Tells it from the transaction before, which may be alike in everything else."""
@@ -88,7 +89,7 @@ class Decided(msgspec.Struct, frozen=True):
     next_producer_id: int = NO_PRODUCER_ID
 
     @property
-    def successor(self) -> Producer:
+    def successor(self) -> TransactionOwner:
         """Who its producer is from now on."""
         return successor(self.producer, self.next_producer_id)
 

@@ -20,15 +20,15 @@ from coordinator.decision import NO_PRODUCER_ID
 from coordinator.transaction.states import (
     CompleteAbort,
     CompleteCommit,
-    Empty,
+    NotBegun,
     Ongoing,
     PrepareAbort,
     PrepareCommit,
-    State,
-    TopicPartition,
     Transaction,
+    TransactionPhase,
     TransactionStatus,
 )
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.primitives import compact_string
 from kafkawire.reader import Reader
@@ -93,7 +93,7 @@ def encode_value(transaction: Transaction) -> bytes:
 
 
 def _encode_partitions(transaction: Transaction) -> bytes:
-    if isinstance(transaction.state, Empty):
+    if isinstance(transaction.state, NotBegun):
         return b"\x00"  # null
     topics = by_topic(transaction.partitions)
     parts = [unsigned(len(topics) + 1)]
@@ -104,7 +104,7 @@ def _encode_partitions(transaction: Transaction) -> bytes:
     return b"".join(parts)
 
 
-def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
+def by_topic(partitions: Iterable[PartitionName]) -> dict[str, list[int]]:
     """Indexes by topic, both in order, so that equal sets look equal."""
     topics: dict[str, list[int]] = {}
     for topic, index in sorted(partitions):
@@ -158,7 +158,7 @@ def _decode_value(transactional_id: str, value: bytes, *, compact: bool) -> Tran
     )
 
 
-def _read_partitions(reader: Reader) -> frozenset[TopicPartition]:
+def _read_partitions(reader: Reader) -> frozenset[PartitionName]:
     partitions = []
     for _ in reader.items():
         topic = reader.string()
@@ -167,10 +167,12 @@ def _read_partitions(reader: Reader) -> frozenset[TopicPartition]:
     return frozenset(partitions)
 
 
-def _state(status: TransactionStatus, partitions: frozenset[TopicPartition], started_ms: int) -> State:
+def _state(
+    status: TransactionStatus, partitions: frozenset[PartitionName], started_ms: int
+) -> TransactionPhase:
     match status:
         case TransactionStatus.EMPTY:
-            return Empty()
+            return NotBegun()
         case TransactionStatus.ONGOING:
             return Ongoing(partitions, started_ms)
         case TransactionStatus.PREPARE_COMMIT:

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import Decided
-from coordinator.transaction.states import TopicPartition
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 
@@ -24,7 +24,7 @@ MAX_PARTITIONS: Final = 2000
 
 NO_LEADER: Final = -1
 
-LeaderOf = Callable[[TopicPartition], int | None]
+LeaderOf = Callable[[PartitionName], int | None]
 """The broker that leads a partition, NO_LEADER if none does now, None if this broker knows no such partition.
 """
 
@@ -42,15 +42,15 @@ _TOLD: Final = frozenset(
 class Marker(NamedTuple):
     """What to tell a broker of one transaction."""
 
-    producer: Producer
+    producer: TransactionOwner
     kind: ControlType
     coordinator_epoch: int
-    partitions: tuple[TopicPartition, ...]
+    partitions: tuple[PartitionName, ...]
     bumped: bool = False
     """Its epoch is its own: a partition that has it, or a later one, was told (KIP-890, second part)."""
 
 
-class Delivery:
+class OwedMarkers:
     """A transaction whose partitions are being told, for the shard of partition `index`."""
 
     __slots__ = ("decided", "index", "left", "unsent")
@@ -61,7 +61,7 @@ class Delivery:
         self.left = set(decided.partitions)
         self.unsent = set(decided.partitions)
 
-    def marker(self, partitions: Iterable[TopicPartition]) -> Marker:
+    def marker(self, partitions: Iterable[PartitionName]) -> Marker:
         """The marker for some of the partitions."""
         decided = self.decided
         return Marker(
@@ -76,11 +76,11 @@ class Delivery:
 class Parcel(NamedTuple):
     """Part of a delivery, in one call to one broker."""
 
-    delivery: Delivery
+    delivery: OwedMarkers
     marker: Marker
 
 
-Missing = Sequence[tuple[Delivery, TopicPartition]]
+Missing = Sequence[tuple[OwedMarkers, PartitionName]]
 """Partitions that are to be told, and that this broker's metadata do not have."""
 
 
@@ -88,10 +88,10 @@ class MarkerQueue:
     """See the module. Deliveries that are complete are in `take_told` until somebody takes them."""
 
     def __init__(self) -> None:
-        self._deliveries: dict[tuple[int, Decided], Delivery] = {}
-        self._waiting: dict[Delivery, None] = {}
-        self._told: list[Delivery] = []
-        self._unknown: dict[tuple[Delivery, TopicPartition], None] = {}
+        self._deliveries: dict[tuple[int, Decided], OwedMarkers] = {}
+        self._waiting: dict[OwedMarkers, None] = {}
+        self._told: list[OwedMarkers] = []
+        self._unknown: dict[tuple[OwedMarkers, PartitionName], None] = {}
 
     def __len__(self) -> int:
         """Transactions of which some partition does not know yet."""
@@ -107,7 +107,7 @@ class MarkerQueue:
         key = (index, decided)
         if key in self._deliveries:
             return
-        delivery = Delivery(index, decided)
+        delivery = OwedMarkers(index, decided)
         self._deliveries[key] = delivery
         if delivery.left:
             self._waiting[delivery] = None
@@ -120,7 +120,7 @@ class MarkerQueue:
             if key[0] == index:
                 self._drop(delivery)
 
-    def take_told(self) -> list[Delivery]:
+    def take_told(self) -> list[OwedMarkers]:
         """The deliveries that became complete since the last time."""
         told, self._told = self._told, []
         return told
@@ -142,8 +142,8 @@ class MarkerQueue:
                 self._waiting.pop(delivery, None)
         return list(calls.items())
 
-    def _by_leader(self, delivery: Delivery, leader_of: LeaderOf) -> dict[int, list[TopicPartition]]:
-        brokers: dict[int, list[TopicPartition]] = {}
+    def _by_leader(self, delivery: OwedMarkers, leader_of: LeaderOf) -> dict[int, list[PartitionName]]:
+        brokers: dict[int, list[PartitionName]] = {}
         for partition in sorted(delivery.unsent):
             broker = leader_of(partition)
             if broker is None:
@@ -180,24 +180,24 @@ class MarkerQueue:
         for partition in parcel.marker.partitions:
             self._again(parcel.delivery, partition)
 
-    def _acknowledge(self, delivery: Delivery, partition: TopicPartition) -> None:
+    def _acknowledge(self, delivery: OwedMarkers, partition: PartitionName) -> None:
         delivery.left.discard(partition)
         if not delivery.left and self._is_current(delivery):
             self._finish(delivery)
 
-    def _again(self, delivery: Delivery, partition: TopicPartition) -> None:
+    def _again(self, delivery: OwedMarkers, partition: PartitionName) -> None:
         if self._is_current(delivery) and partition in delivery.left:
             delivery.unsent.add(partition)
             self._waiting[delivery] = None
 
-    def _finish(self, delivery: Delivery) -> None:
+    def _finish(self, delivery: OwedMarkers) -> None:
         self._drop(delivery)
         self._told.append(delivery)
 
-    def _drop(self, delivery: Delivery) -> None:
+    def _drop(self, delivery: OwedMarkers) -> None:
         if self._is_current(delivery):
             del self._deliveries[delivery.index, delivery.decided]
         self._waiting.pop(delivery, None)
 
-    def _is_current(self, delivery: Delivery) -> bool:
+    def _is_current(self, delivery: OwedMarkers) -> bool:
         return self._deliveries.get((delivery.index, delivery.decided)) is delivery

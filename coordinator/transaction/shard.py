@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple
 from coordinator.decision import (
     FOREVER,
     NO_PRODUCER_ID,
-    Decision,
     LogRecord,
-    Producer,
+    ShardDecision,
     TransactionMarker,
+    TransactionOwner,
     size_of,
 )
 from coordinator.transaction.commands import (
@@ -42,7 +42,7 @@ from coordinator.transaction.states import (
     TRANSACTION_V2,
     CompleteAbort,
     CompleteCommit,
-    Empty,
+    NotBegun,
     Ongoing,
     PrepareAbort,
     PrepareCommit,
@@ -60,8 +60,8 @@ that cannot be ended would hide all later records from consumers."""
 class _Bump(NamedTuple):
     """A producer that asked for its next epoch, and what it was given: it may ask again."""
 
-    asked: Producer
-    given: Producer
+    asked: TransactionOwner
+    given: TransactionOwner
 
 
 class TransactionShard:
@@ -134,12 +134,12 @@ class TransactionShard:
         """See `Shard`."""
         return -FOREVER if self._inherited or self._aging else min(self._timeouts.next(), self._expires_at)
 
-    def tick(self, now: float, now_ms: int) -> Iterator[Decision[Any] | None]:
+    def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
         """Abort what takes too long, under the next epoch, and forget ids that were not used for long. The
         replies that are not None are of type Decided."""
         while self._inherited:
             decided = self._inherited.pop()
-            yield Decision((), decided) if self.is_undelivered(decided) else None
+            yield ShardDecision((), decided) if self.is_undelivered(decided) else None
         for transactional_id in self._timeouts.due(now):
             transaction = self._transactions.get(transactional_id)
             if transaction is not None and isinstance(transaction.state, Ongoing):
@@ -153,19 +153,21 @@ class TransactionShard:
     def resumed(self, now: float) -> None:
         """See `Shard`. A transaction that took too long is aborted all the same, as in Kafka."""
 
-    def _expire(self, transactional_id: str, now_ms: int) -> Decision[None] | None:
+    def _expire(self, transactional_id: str, now_ms: int) -> ShardDecision[None] | None:
         transaction = self._transactions.get(transactional_id)
         if (
             transaction is None
             or transaction.updated_ms > now_ms - self._settings.expiration_ms
-            or not isinstance(transaction.state, Empty | CompleteCommit | CompleteAbort)
+            or not isinstance(transaction.state, NotBegun | CompleteCommit | CompleteAbort)
         ):
             return None
-        return Decision((LogRecord(encode_key(transactional_id), None),), None)
+        return ShardDecision((LogRecord(encode_key(transactional_id), None),), None)
 
     # -- producers --------------------------------------------------------------------------------
 
-    def init_producer(self, command: InitProducer, now_ms: int) -> Decision[Producer | Decided | SpareWanted]:
+    def init_producer(
+        self, command: InitProducer, now_ms: int
+    ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
         """Give a producer an epoch under which no other one writes.
 
         The reply is the producer, or Decided if its predecessor left a transaction open: that is aborted now,
@@ -191,34 +193,36 @@ class TransactionShard:
                 if repeats:
                     raise KafkaError(ErrorCode.PRODUCER_FENCED)
                 return self._abort_fenced(transaction, now_ms)
-            case Empty() | CompleteCommit() | CompleteAbort():
+            case NotBegun() | CompleteCommit() | CompleteAbort():
                 following = current if repeats else _following(transaction, command.spare_producer_id)
         if following is None:
-            return Decision((), SpareWanted())
+            return ShardDecision((), SpareWanted())
         if expected is None:
             self._bumps.pop(command.transactional_id, None)
         else:
             self._bumps[command.transactional_id] = _Bump(expected, following)
         return _write(transaction.initialised(following, command.timeout_ms, now_ms), following)
 
-    def _first_epoch(self, command: InitProducer, now_ms: int) -> Decision[Producer | Decided | SpareWanted]:
+    def _first_epoch(
+        self, command: InitProducer, now_ms: int
+    ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
         # A client whose id has expired here goes on under another producer id, whoever it was before.
         if command.spare_producer_id == NO_PRODUCER_ID:
-            return Decision((), SpareWanted())
-        producer = Producer(command.spare_producer_id, 0)
+            return ShardDecision((), SpareWanted())
+        producer = TransactionOwner(command.spare_producer_id, 0)
         return _write(
             Transaction(
-                command.transactional_id, producer.producer_id, 0, command.timeout_ms, Empty(), now_ms
+                command.transactional_id, producer.producer_id, 0, command.timeout_ms, NotBegun(), now_ms
             ),
             producer,
         )
 
-    def _abort_fenced(self, transaction: Transaction, now_ms: int) -> Decision[Any]:
+    def _abort_fenced(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
         """Abort under the next epoch, which nobody is given: what the old one still sends is refused, here
         and, after the marker, by the partitions."""
         return self._seal(transaction.fenced(), ControlType.ABORT, now_ms)
 
-    def _abort_late(self, transaction: Transaction, now_ms: int) -> Decision[Any]:
+    def _abort_late(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
         """Abort what takes too long. A producer whose ends bump its epoch is given the next one when it comes
         to abort, and goes on, as if this had been its own abort (KIP-890); any other one is fenced."""
         if transaction.client_version < TRANSACTION_V2 or transaction.epochs_used_up:
@@ -227,7 +231,7 @@ class TransactionShard:
 
     # -- transactions -----------------------------------------------------------------------------
 
-    def add_partitions(self, command: AddPartitions, now: float, now_ms: int) -> Decision[None]:
+    def add_partitions(self, command: AddPartitions, now: float, now_ms: int) -> ShardDecision[None]:
         """Make partitions part of the transaction, before anything is written there.
 
         Raises KafkaError INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED,
@@ -237,7 +241,7 @@ class TransactionShard:
         if isinstance(transaction.state, PrepareCommit | PrepareAbort):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         if isinstance(transaction.state, Ongoing) and command.partitions <= transaction.state.partitions:
-            return Decision((), None)
+            return ShardDecision((), None)
         decision = _write(
             transaction.with_partitions(command.partitions, now_ms, command.client_version), None
         )
@@ -261,7 +265,9 @@ class TransactionShard:
             for each in command.partitions
         )
 
-    def end(self, command: EndTransaction, now_ms: int) -> Decision[Decided | Producer | SpareWanted]:
+    def end(
+        self, command: EndTransaction, now_ms: int
+    ) -> ShardDecision[Decided | TransactionOwner | SpareWanted]:
         """Seal the fate of the open transaction. A repetition after everything is over has no effect: the
         reply is who the producer is now.
 
@@ -278,7 +284,7 @@ class TransactionShard:
 
     def _end_bumping(
         self, command: EndTransaction, now_ms: int
-    ) -> Decision[Decided | Producer | SpareWanted]:
+    ) -> ShardDecision[Decided | TransactionOwner | SpareWanted]:
         check_id(command.transactional_id)
         known = self._transactions.get(command.transactional_id)
         if known is not None and known.was_ended_by(command.producer):
@@ -293,37 +299,37 @@ class TransactionShard:
         if command.kind is ControlType.COMMIT and not isinstance(transaction.state, Ongoing):
             raise _invalid_end(transaction, command)
         if transaction.epochs_used_up and command.spare_producer_id == NO_PRODUCER_ID:
-            return Decision((), SpareWanted())
+            return ShardDecision((), SpareWanted())
         return self._seal(transaction.bumped(command.spare_producer_id), command.kind, now_ms)
 
     @staticmethod
-    def _repeated(transaction: Transaction, command: EndTransaction) -> Decision[Any]:
+    def _repeated(transaction: Transaction, command: EndTransaction) -> ShardDecision[Any]:
         match transaction.state:
             case PrepareCommit() | PrepareAbort() as state:
                 if command.kind is _kind(state):
                     raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
             case CompleteCommit():
                 if command.kind is ControlType.COMMIT:
-                    return Decision((), transaction.producer)
+                    return ShardDecision((), transaction.producer)
             case CompleteAbort():
                 if command.kind is ControlType.ABORT:
-                    return Decision((), transaction.producer)
+                    return ShardDecision((), transaction.producer)
             case _:
                 pass
         raise _invalid_end(transaction, command)
 
-    def _seal(self, transaction: Transaction, kind: ControlType, now_ms: int) -> Decision[Any]:
+    def _seal(self, transaction: Transaction, kind: ControlType, now_ms: int) -> ShardDecision[Any]:
         self._timeouts.clear(transaction.transactional_id)
         sealed = transaction.ended(kind, now_ms)
         return _write(sealed, self._decided(sealed))
 
-    def complete(self, decided: Decided, now_ms: int) -> Decision[None]:
+    def complete(self, decided: Decided, now_ms: int) -> ShardDecision[None]:
         """Every partition knows how the transaction ended. Nothing happens if it is not the present one."""
         if not self.is_undelivered(decided):
-            return Decision((), None)
+            return ShardDecision((), None)
         return _write(self._prepared[decided.transactional_id].completed(now_ms), None)
 
-    def _of(self, transactional_id: str, producer: Producer) -> Transaction:
+    def _of(self, transactional_id: str, producer: TransactionOwner) -> Transaction:
         check_id(transactional_id)
         transaction = self._transactions.get(transactional_id)
         if transaction is None or transaction.producer_id != producer.producer_id:
@@ -335,7 +341,7 @@ class TransactionShard:
         return transaction
 
     @staticmethod
-    def _check_not_becoming(transaction: Transaction, producer: Producer | None) -> None:
+    def _check_not_becoming(transaction: Transaction, producer: TransactionOwner | None) -> None:
         """The client knows already who it is going to be: it has to wait until the others do."""
         if isinstance(transaction.state, PrepareCommit | PrepareAbort) and producer == transaction.successor:
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
@@ -374,11 +380,11 @@ class TransactionShard:
         ]
 
 
-def _following(transaction: Transaction, spare_producer_id: int) -> Producer | None:
+def _following(transaction: Transaction, spare_producer_id: int) -> TransactionOwner | None:
     """The next epoch, or another producer id when there is none left; None without a spare one."""
     if not transaction.epochs_used_up:
-        return Producer(transaction.producer_id, transaction.producer_epoch + 1)
-    return None if spare_producer_id == NO_PRODUCER_ID else Producer(spare_producer_id, 0)
+        return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
+    return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
 
 
 def _kind(state: Prepared) -> ControlType:
@@ -394,6 +400,6 @@ def _lasts(transaction: Transaction, now_ms: int) -> int:
     return -1 if transaction.started_ms == NEVER else now_ms - transaction.started_ms
 
 
-def _write(transaction: Transaction, reply: Any) -> Decision[Any]:
+def _write(transaction: Transaction, reply: Any) -> ShardDecision[Any]:
     record = LogRecord(encode_key(transaction.transactional_id), encode_value(transaction))
-    return Decision((record,), reply)
+    return ShardDecision((record,), reply)

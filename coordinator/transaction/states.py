@@ -18,10 +18,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from coordinator.decision import NO_PRODUCER_ID, Producer
+from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
+from kafkawire.aliases import PartitionName
 from kafkawire.records import ControlType
-
-TopicPartition = tuple[str, int]
 
 NO_EPOCH: Final = -1
 NEVER: Final = -1
@@ -55,28 +54,28 @@ class TransactionStatus(IntEnum):
         return "".join(word.capitalize() for word in self.name.split("_"))
 
 
-class Empty(msgspec.Struct, frozen=True):
+class NotBegun(msgspec.Struct, frozen=True):
     """A producer was initialised and has not begun a transaction."""
 
 
 class Ongoing(msgspec.Struct, frozen=True):
     """A transaction is open on these partitions."""
 
-    partitions: frozenset[TopicPartition]
+    partitions: frozenset[PartitionName]
     started_ms: int
 
 
 class PrepareCommit(msgspec.Struct, frozen=True):
     """It will be committed, whatever happens; the partitions are being told."""
 
-    partitions: frozenset[TopicPartition]
+    partitions: frozenset[PartitionName]
     started_ms: int
 
 
 class PrepareAbort(msgspec.Struct, frozen=True):
     """It will be aborted, whatever happens; the partitions are being told."""
 
-    partitions: frozenset[TopicPartition]
+    partitions: frozenset[PartitionName]
     started_ms: int
 
 
@@ -92,17 +91,17 @@ class CompleteAbort(msgspec.Struct, frozen=True):
     started_ms: int
 
 
-def successor(producer: Producer, next_producer_id: int) -> Producer:
+def successor(producer: TransactionOwner, next_producer_id: int) -> TransactionOwner:
     """Who a producer is after its transaction: under the next producer id, if it was given one."""
-    return producer if next_producer_id == NO_PRODUCER_ID else Producer(next_producer_id, 0)
+    return producer if next_producer_id == NO_PRODUCER_ID else TransactionOwner(next_producer_id, 0)
 
 
 Prepared = PrepareCommit | PrepareAbort
-Idle = Empty | CompleteCommit | CompleteAbort
-State = Idle | Ongoing | Prepared
+Idle = NotBegun | CompleteCommit | CompleteAbort
+TransactionPhase = Idle | Ongoing | Prepared
 
-STATUS: Final[dict[type[State], TransactionStatus]] = {
-    Empty: TransactionStatus.EMPTY,
+STATUS: Final[dict[type[TransactionPhase], TransactionStatus]] = {
+    NotBegun: TransactionStatus.EMPTY,
     Ongoing: TransactionStatus.ONGOING,
     PrepareCommit: TransactionStatus.PREPARE_COMMIT,
     PrepareAbort: TransactionStatus.PREPARE_ABORT,
@@ -118,7 +117,7 @@ class Transaction(msgspec.Struct, frozen=True):
     producer_id: int
     producer_epoch: int
     timeout_ms: int
-    state: State
+    state: TransactionPhase
     updated_ms: int
     previous_producer_id: int = NO_PRODUCER_ID
     """The producer id before this one, whose epochs were used up: its owner may ask again for the answer
@@ -130,27 +129,27 @@ class Transaction(msgspec.Struct, frozen=True):
     its end has bumped the epoch."""
 
     @property
-    def producer(self) -> Producer:
-        return Producer(self.producer_id, self.producer_epoch)
+    def producer(self) -> TransactionOwner:
+        return TransactionOwner(self.producer_id, self.producer_epoch)
 
     @property
-    def successor(self) -> Producer:
+    def successor(self) -> TransactionOwner:
         """Who the client is, when the transaction is over."""
         return successor(self.producer, self.next_producer_id)
 
-    def was_ended_by(self, producer: Producer) -> bool:
+    def was_ended_by(self, producer: TransactionOwner) -> bool:
         """Whether this producer has ended the transaction, and by that become another one: it may ask again
         for the answer that it missed."""
         if self.client_version < TRANSACTION_V2:
             return False
         match self.state:
             case PrepareCommit() | PrepareAbort():
-                return self.producer == Producer(producer.producer_id, producer.producer_epoch + 1)
+                return self.producer == TransactionOwner(producer.producer_id, producer.producer_epoch + 1)
             case CompleteCommit() | CompleteAbort():
-                rotated = Producer(self.previous_producer_id, MAX_EPOCH - 1) == producer
-                return self.producer == Producer(producer.producer_id, producer.producer_epoch + 1) or (
-                    rotated and self.producer_epoch == 0
-                )
+                rotated = TransactionOwner(self.previous_producer_id, MAX_EPOCH - 1) == producer
+                return self.producer == TransactionOwner(
+                    producer.producer_id, producer.producer_epoch + 1
+                ) or (rotated and self.producer_epoch == 0)
             case _:
                 return False
 
@@ -159,7 +158,7 @@ class Transaction(msgspec.Struct, frozen=True):
         return STATUS[type(self.state)]
 
     @property
-    def partitions(self) -> frozenset[TopicPartition]:
+    def partitions(self) -> frozenset[PartitionName]:
         """The partitions in the transaction; none when it is over."""
         if isinstance(self.state, Ongoing | PrepareCommit | PrepareAbort):
             return self.state.partitions
@@ -168,7 +167,7 @@ class Transaction(msgspec.Struct, frozen=True):
     @property
     def started_ms(self) -> int:
         """When the transaction began, the last one if it is over; NEVER (-1) before the first."""
-        return NEVER if isinstance(self.state, Empty) else self.state.started_ms
+        return NEVER if isinstance(self.state, NotBegun) else self.state.started_ms
 
     @property
     def epochs_used_up(self) -> bool:
@@ -177,7 +176,7 @@ class Transaction(msgspec.Struct, frozen=True):
 
     # -- transitions ------------------------------------------------------------------------------
 
-    def initialised(self, producer: Producer, timeout_ms: int, now_ms: int) -> Transaction:
+    def initialised(self, producer: TransactionOwner, timeout_ms: int, now_ms: int) -> Transaction:
         """A producer begins anew under this id and epoch."""
         rotated = producer.producer_id != self.producer_id
         return replace(
@@ -186,13 +185,13 @@ class Transaction(msgspec.Struct, frozen=True):
             producer_epoch=producer.producer_epoch,
             previous_producer_id=self.producer_id if rotated else self.previous_producer_id,
             timeout_ms=timeout_ms,
-            state=Empty(),
+            state=NotBegun(),
             client_version=0,
             updated_ms=max(now_ms, self.updated_ms),
         )
 
     def with_partitions(
-        self, partitions: frozenset[TopicPartition], now_ms: int, client_version: int = 0
+        self, partitions: frozenset[PartitionName], now_ms: int, client_version: int = 0
     ) -> Transaction:
         """These partitions are part of the transaction, which begins with the first ones."""
         if isinstance(self.state, Ongoing):

@@ -35,7 +35,7 @@ from kraft.broker.peers.isr_updates import IsrUpdates
 from kraft.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.metadata_feed import MetadataFeed
-from kraft.broker.peers.neighbours import PING, MakePeer, Neighbours
+from kraft.broker.peers.neighbours import PING, Neighbours
 from kraft.broker.peers.registration import (
     BrokerAddresses,
     BrokerIdentity,
@@ -49,13 +49,14 @@ from kraft.broker.peers.replica_fetches import FETCH, NUDGE, FetchSettings, Foll
 from kraft.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.clock import Clock
 from kraft.events import Events
-from kraft.transport.messages import Reply
+from kraft.transport.client.client import MakePeer
+from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import Handlers
 from metadata.calls import other_metadata
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage
 from replication.fetches.fetcher import LeaderFetcher
-from replication.outbox import Outbox
+from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
@@ -73,7 +74,7 @@ def _bulk_from() -> int | None:
     return 256 * 1024 if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop) else None
 
 
-class Broker:
+class BrokerServer:
     """`controllers` says where all controllers are; `make_peer` makes a link to one of them, or to another
     broker. Whoever made the broker closes the links to controllers."""
 
@@ -111,7 +112,7 @@ class Broker:
             identity.node_id,
             directories,
             configuration,
-            Outbox(self._outbox_filled, directories.log_was_cut),
+            PendingWork(self._outbox_filled, directories.log_was_cut),
             self._fetcher_changed,
         )
         self.groups = group_coordinator(
@@ -264,7 +265,7 @@ class Broker:
         own = Handlers(handlers.limits, handlers.on_mistake)
         own.handle(FETCH, self._fetch_server.fetch)
         own.handle(COPY, self._copy_server.copy)
-        own.handle(PING, lambda _link, _value: Reply(None))
+        own.handle(PING, lambda _link, _value: CallResult(None))
         self.transactions.register(own)
         for method, handler in own.calls.items():
             handlers.handle(method, self._neighbours.registered_only(handler))

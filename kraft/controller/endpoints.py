@@ -14,7 +14,7 @@ from typing import Any
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.controller.service import ControllerService
 from kraft.controller.snapshots import Snapshots
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
 from metadata.calls import COMMAND_PREFIX, DESCRIBE_QUORUM, METADATA_FEED, QuorumDescription
@@ -63,25 +63,25 @@ class ControllerEndpoints:
     # -- commands ---------------------------------------------------------------------------------
 
     def _command_handler(self, spec: CommandSpec) -> Callable[[Link, Any], Any]:
-        async def handle(link: Link, value: Any) -> Reply:
+        async def handle(link: Link, value: Any) -> CallResult:
             command = from_wire(spec.command, value)
             broker_id = getattr(command, "broker_id", None)
             if broker_id is not None and broker_id != link.peer_id and spec.name != "UnregisterBroker":
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "a command in another broker's name")
-            reply = await self._service.submit(command)
+            reply = await self._service.execute(command)
             match command, reply:
                 case BrokerHeartbeat(), _:
                     self._associate(link, command.broker_epoch)
                 case RegisterBroker(), RegisterBrokerReply():
                     self._associate(link, reply.broker_epoch)
-            return Reply(to_wire(reply))
+            return CallResult(to_wire(reply))
 
         return handle
 
-    def _quorum(self, _link: Link, _value: Any) -> Reply:
+    def _quorum(self, _link: Link, _value: Any) -> CallResult:
         if not self._service.active:
             raise self._service.not_active()
-        return Reply(to_wire(self._describe_quorum()))
+        return CallResult(to_wire(self._describe_quorum()))
 
     # -- brokers' links ---------------------------------------------------------------------------
 
@@ -136,7 +136,7 @@ class ControllerEndpoints:
 
     def _observe(self, event: BrokerConnected | BrokerDisconnected) -> None:
         if self._service.active:
-            self._service.submit(event).add_done_callback(_ignore_failure)
+            self._service.execute(event).add_done_callback(_ignore_failure)
 
     def _leadership_may_have_changed(self) -> None:
         if self._service.active and not self._was_active:
@@ -147,7 +147,7 @@ class ControllerEndpoints:
 
     # -- the feed ---------------------------------------------------------------------------------
 
-    async def _feed(self, _link: Link, value: Any) -> AsyncIterator[Reply]:
+    async def _feed(self, _link: Link, value: Any) -> AsyncIterator[CallResult]:
         """Committed batches from offset `value` on, a snapshot first where that is too far back; and who
         leads."""
         if not isinstance(value, int) or value < 0:
@@ -158,7 +158,7 @@ class ControllerEndpoints:
             changed = self._changed
             if told != self._service.leadership:
                 told = self._service.leadership
-                yield Reply({"leader": told.leader_id, "term": told.term})
+                yield CallResult({"leader": told.leader_id, "term": told.term})
             image = self._service.image
             batches = self._service.batches_from(offset) if offset <= image.next_offset else []
             if batches is None:
@@ -168,7 +168,7 @@ class ControllerEndpoints:
                 continue
             for together in _in_items(batches):
                 offset = together[-1].first_offset + len(together[-1].records)
-                yield Reply(
+                yield CallResult(
                     {"batches": [[each.first_offset, each.term, [*each.records]] for each in together]}
                 )
             if not batches:
@@ -185,11 +185,11 @@ def _in_items(batches: Sequence[CommittedBatch]) -> Iterator[Sequence[CommittedB
             first, size = number, 0
 
 
-def _in_pieces(snapshot: bytes, next_offset: int) -> Iterator[Reply]:
+def _in_pieces(snapshot: bytes, next_offset: int) -> Iterator[CallResult]:
     """A snapshot may be larger than any message; each piece says whether more of it follow."""
     for end in range(FEED_ITEM, len(snapshot) + FEED_ITEM, FEED_ITEM):
         piece = snapshot[end - FEED_ITEM : end]
-        yield Reply({"snapshot": piece, "next_offset": next_offset, "more": end < len(snapshot)})
+        yield CallResult({"snapshot": piece, "next_offset": next_offset, "more": end < len(snapshot)})
 
 
 def _ignore_failure(future: asyncio.Future[Any]) -> None:

@@ -29,7 +29,7 @@ class DecidedCommand(msgspec.Struct, frozen=True):
     future: asyncio.Future[Reply]
 
 
-class Decided(msgspec.Struct, frozen=True):
+class EncodedStep(msgspec.Struct, frozen=True):
     """The records of a step as bytes, and what it is a step of. `size` is what it takes of a proposal."""
 
     command: DecidedCommand
@@ -41,11 +41,11 @@ class Decided(msgspec.Struct, frozen=True):
 class _Proposal(msgspec.Struct, eq=False):
     """What shares the outcome of one proposal."""
 
-    decided: list[Decided]
+    decided: list[EncodedStep]
     size: int
 
 
-Settled = Callable[[Outcome, Sequence[Decided]], None]
+Settled = Callable[[Outcome, Sequence[EncodedStep]], None]
 
 
 class Pipeline:
@@ -56,7 +56,7 @@ class Pipeline:
         self._term = term
         self._offset = next_offset
         self._settled = settled
-        self._waiting: list[Decided] = []
+        self._waiting: list[EncodedStep] = []
         self._last: _Proposal | None = None
         self._in_log = 0
         self._bytes_in_log = 0
@@ -70,7 +70,7 @@ class Pipeline:
         """Whether the log has proposals of this leadership that may still be committed."""
         return self._in_log > 0
 
-    def add(self, decided: Decided) -> None:
+    def add(self, decided: EncodedStep) -> None:
         """Propose this with the others of this turn of the event loop."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._propose)
@@ -78,7 +78,7 @@ class Pipeline:
         self.count += 1
         self.size += decided.size
 
-    def stop(self) -> list[Decided]:
+    def stop(self) -> list[EncodedStep]:
         """Propose no more; what was not proposed yet."""
         waiting, self._waiting = self._waiting, []
         self._forget(waiting)
@@ -104,7 +104,7 @@ class Pipeline:
             count += 1
         return _Proposal(self._waiting[:count], size)
 
-    def _propose_share(self, share: list[Decided], size: int) -> None:
+    def _propose_share(self, share: list[EncodedStep], size: int) -> None:
         records = [record for decided in share for record in decided.records]
         if records:
             proposal = self._last = _Proposal(share, size)
@@ -129,6 +129,6 @@ class Pipeline:
         self._settled(outcome, proposal.decided)
         self._propose()
 
-    def _forget(self, settled: Sequence[Decided]) -> None:
+    def _forget(self, settled: Sequence[EncodedStep]) -> None:
         self.count -= len(settled)
         self.size -= sum(decided.size for decided in settled)

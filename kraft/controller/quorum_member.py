@@ -20,15 +20,12 @@ from kraft.quorum.config import QuorumConfig
 from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.storage.disk import DiskWorker
 from kraft.quorum.storage.stored import QuorumStore
-from kraft.transport.client.client import Peer
+from kraft.transport.client.client import MakePeer
 from kraft.transport.server.handlers import Handlers
 from logstore.disk.storage import Storage
 from metadata.calls import QuorumDescription, QuorumReplica
 from metadata.controller.decision import ControllerConfig
 from metadata.image import BrokerImage
-
-MakePeer = Callable[[int, tuple[str, int], Callable[[], None], Callable[[], None]], Peer]
-"""(node id, address, called when the link is up, called when it is down) -> a link, not started."""
 
 
 class QuorumPlace(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.clock import Clock
-from kraft.controller.pipeline import Decided, DecidedCommand, Pipeline
+from kraft.controller.pipeline import DecidedCommand, EncodedStep, Pipeline
 from kraft.events import Events
 from kraft.transport.mistakes import MistakeLog
 from metadata.calls import not_controller
@@ -38,7 +38,7 @@ from metadata.controller.decision import ControllerConfig
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch, Leadership, MetadataLog, Outcome, batch_bytes
-from metadata.records import Record
+from metadata.records import MetadataRecord
 from metadata.replay import replay
 from metadata.serde import MAX_RECORD_BYTES, encode_record
 
@@ -213,7 +213,7 @@ class ControllerService:
 
     # -- commands ---------------------------------------------------------------------------------
 
-    def submit(self, command: Command) -> asyncio.Future[Reply]:
+    def execute(self, command: Command) -> asyncio.Future[Reply]:
         """Decide at once, or at least begin to; the future has the reply when all records are committed.
 
         It fails with KafkaError NOT_CONTROLLER where another node has to be asked, also when leadership was
@@ -258,7 +258,7 @@ class ControllerService:
             asyncio.get_running_loop().call_soon(self._go_on, state, command)
         self._look_at(state.controller, self._clock.monotonic())
 
-    def _fitting(self, command: DecidedCommand, records: Sequence[Record]) -> Decided:
+    def _fitting(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
         """The step for the log. Raises KafkaError(POLICY_VIOLATION) if that can not take it."""
         assert self._log is not None
         encoded = [encode_record(record) for record in records]
@@ -268,21 +268,21 @@ class ControllerService:
             raise KafkaError(
                 ErrorCode.POLICY_VIOLATION, "Unable to perform excessively large batch operation."
             )
-        return Decided(command, command.deciding.reply, encoded, size)
+        return EncodedStep(command, command.deciding.reply, encoded, size)
 
     @staticmethod
     def _give_up(command: DecidedCommand, error: Exception) -> None:
         command.deciding.stop()
         _fail(command.future, error)
 
-    def _committed(self, state: _Active, decided: Decided) -> None:
+    def _committed(self, state: _Active, decided: EncodedStep) -> None:
         future = decided.command.future
         if decided.reply is None:
             asyncio.get_running_loop().call_soon(self._go_on, state, decided.command)
         elif not future.done():
             future.set_result(decided.reply)
 
-    def _settled(self, state: _Active, outcome: Outcome, share: Sequence[Decided]) -> None:
+    def _settled(self, state: _Active, outcome: Outcome, share: Sequence[EncodedStep]) -> None:
         """The log tells what became of a proposal."""
         if outcome is Outcome.COMMITTED:
             for decided in share:
@@ -340,7 +340,7 @@ class ControllerService:
                 if now - due > LATE:
                     controller.was_away(now, now - due)
                 if controller.next_deadline(now) <= now:
-                    self.submit(Tick()).add_done_callback(self._note_mistake)
+                    self.execute(Tick()).add_done_callback(self._note_mistake)
                 return controller.next_deadline(now)
             case _Standby():
                 return math.inf

@@ -13,24 +13,24 @@ from kraft.transport.errors import (
     ProtocolError,
 )
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
-from kraft.transport.messages import FileSlice, Payload, Reply, Response
+from kraft.transport.messages import Attachment, CallResult, FileSlice, Response
 from kraft.transport.server.link import Link
 from kraft.transport.server.server import NodeServer
 
 __all__ = [
     "DEFAULT_LIMITS",
+    "Attachment",
     "AuthenticationError",
+    "CallResult",
     "FileSlice",
     "Limits",
     "Link",
     "NodeServer",
-    "Payload",
     "Peer",
     "PeerError",
     "PeerOptions",
     "PeerTimeout",
     "PeerUnavailable",
     "ProtocolError",
-    "Reply",
     "Response",
 ]

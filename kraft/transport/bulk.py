@@ -9,7 +9,7 @@ from typing import Final
 from aiohttp import StreamReader, web
 
 from kraft.transport.errors import ProtocolError
-from kraft.transport.messages import FileSlice, Payload
+from kraft.transport.messages import Attachment, FileSlice
 from kraft.transport.parts import ShortFileError
 
 READ_SIZE: Final = 1 << 18
@@ -18,7 +18,7 @@ READ_BUFFER: Final = 1 << 20
 
 
 async def write_payload(
-    request: web.Request, response: web.StreamResponse, payload: tuple[Payload, ...]
+    request: web.Request, response: web.StreamResponse, payload: tuple[Attachment, ...]
 ) -> None:
     """Send the parts in order; ShortFileError, StorageError, OSError when the peer has gone or sendfile
     failed.

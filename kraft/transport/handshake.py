@@ -46,9 +46,10 @@ from typing import Any, Final
 import cbor2
 import msgspec
 
+from kafkawire.aliases import Buffer
 from kraft.transport.errors import AuthenticationError, PeerUnavailable, ProtocolError
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Buffer, decode_value
+from kraft.transport.messages import decode_value
 
 VERSION: Final = 1
 NONCE_SIZE: Final = 32
@@ -162,7 +163,7 @@ def reply_proof(key: bytes, counter: int, header: Buffer) -> bytes:
     return mac(key, "reply", counter.to_bytes(8, "big"), header)
 
 
-class Session(msgspec.Struct):
+class PeerSession(msgspec.Struct):
     """The server's side of one client's session."""
 
     id: bytes
@@ -202,7 +203,7 @@ class Gatekeeper:
         self._limits = limits
         self._random_bytes = random_bytes
         self._challenges: OrderedDict[bytes, tuple[float, Transcript]] = OrderedDict()
-        self._waiting: OrderedDict[bytes, tuple[float, Session]] = OrderedDict()
+        self._waiting: OrderedDict[bytes, tuple[float, PeerSession]] = OrderedDict()
 
     def hello(self, body: bytes, now: float) -> tuple[bytes, AuthenticationError | None]:
         """Answer step 1: the bytes to send, and what is wrong with the client's expectation if something is.
@@ -237,11 +238,11 @@ class Gatekeeper:
         if not hmac.compare_digest(transcript.client_proof(self._secret), proof):
             raise AuthenticationError(f"{transcript.client} does not hold this cluster's secret")
         session_id = self._random_bytes(SESSION_ID_SIZE)
-        session = Session(session_id, transcript.session_key(self._secret), transcript.client)
+        session = PeerSession(session_id, transcript.session_key(self._secret), transcript.client)
         self._keep(self._waiting, session_id, session, now)
         return cbor2.dumps([session_id, transcript.server_proof(self._secret, session_id)])
 
-    def open(self, authorization: str, now: float) -> Session:
+    def open(self, authorization: str, now: float) -> PeerSession:
         """Step 3: the session whose link this signed request opens; AuthenticationError."""
         session_id, counter, proof = parse_authorization(authorization)
         deadline, session = self._waiting.get(session_id, (now, None))
@@ -255,7 +256,7 @@ class Gatekeeper:
         self,
         table: OrderedDict[bytes, tuple[float, Any]],
         key: bytes,
-        value: Transcript | Session,
+        value: Transcript | PeerSession,
         now: float,
     ) -> None:
         """Remember until the deadline; what is over the limit or past its own deadline goes."""

@@ -28,11 +28,10 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import cbor2
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport.errors import ProtocolError
 from kraft.transport.limits import Limits
-
-Buffer = bytes | bytearray | memoryview
 
 LENGTH_SIZE: Final = 4
 ITEM_OVERHEAD: Final = 512
@@ -85,17 +84,17 @@ class FileSlice(Protocol):
     def bytes(self) -> bytes: ...
 
 
-Payload = bytes | FileSlice
+Attachment = bytes | FileSlice
 
 
-class Reply(NamedTuple):
+class CallResult(NamedTuple):
     """What a handler answers: a value that CBOR can carry, and raw bytes to follow it in this order.
 
     A `memoryview` inside `value` is not bytes to CBOR but a list of numbers: convert it.
     """
 
     value: Any
-    payload: Sequence[Payload] = ()
+    payload: Sequence[Attachment] = ()
 
 
 class Response(NamedTuple):
@@ -107,7 +106,7 @@ class Response(NamedTuple):
     payload: Buffer = b""
 
 
-def payload_size(payload: Sequence[Payload]) -> int:
+def payload_size(payload: Sequence[Attachment]) -> int:
     """Bytes of all parts of a payload."""
     return sum(len(part) if isinstance(part, bytes) else part.size for part in payload)
 

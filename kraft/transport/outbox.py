@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Generator
 from typing import Any
 
 
-class Outbox:
+class SendQueue:
     """Messages on their way out, in order; `post` never waits.
 
     `send` is the WebSocket's own `send_bytes`: it writes before it waits for the socket, if it waits at all.

@@ -15,11 +15,12 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 
+from kafkawire.aliases import Buffer
 from kraft.transport import messages
 from kraft.transport.errors import ProtocolError
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Buffer, Kind, Message, Payload, payload_size
-from kraft.transport.outbox import Outbox
+from kraft.transport.messages import Attachment, Kind, Message, payload_size
+from kraft.transport.outbox import SendQueue
 
 
 class ShortFileError(Exception):
@@ -29,7 +30,7 @@ class ShortFileError(Exception):
 class Parts:
     """One large message on its way out: its first bytes, then a payload that is read as it is sent."""
 
-    def __init__(self, id_: int, head: bytes, payload: Sequence[Payload], limits: Limits) -> None:
+    def __init__(self, id_: int, head: bytes, payload: Sequence[Attachment], limits: Limits) -> None:
         self.id = id_
         self._size = len(head) + payload_size(payload)
         self._limits = limits
@@ -42,7 +43,7 @@ class Parts:
             return None
         return messages.encode(Kind.PART, self.id, self._size, None, limits=self._limits, payload=[piece])
 
-    def _cut(self, payload: Sequence[Payload]) -> Iterator[bytes]:
+    def _cut(self, payload: Sequence[Attachment]) -> Iterator[bytes]:
         most = self._limits.part
         for source in payload:
             size = len(source) if isinstance(source, bytes) else source.size
@@ -63,7 +64,7 @@ class PartsSender:
     `on_failure` is called with what went wrong when a message cannot be completed; it is to close the link.
     """
 
-    def __init__(self, outbox: Outbox, on_failure: Callable[[Exception], None]) -> None:
+    def __init__(self, outbox: SendQueue, on_failure: Callable[[Exception], None]) -> None:
         self._outbox = outbox
         self._on_failure = on_failure
         self._waiting: OrderedDict[int, Parts] = OrderedDict()

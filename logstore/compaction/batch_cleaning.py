@@ -28,14 +28,14 @@ from logstore.compaction.cleaned_transactions import CleanedTransactions
 from logstore.compaction.key_offsets import KeyOffsets
 from logstore.producers.replay import control_of
 from logstore.segments.aborted import AbortedTransaction
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 RECORDS_PER_STEP = 64
 _SMALL = 32 * 1024
 """Bytes that are compressed or decompressed at once; more is done aside."""
 
 
-def read_records(header: BatchHeader, data: bytes) -> Steps[bytes]:
+def read_records(header: BatchHeader, data: bytes) -> LogSteps[bytes]:
     """The records section of a batch, decompressed; raises KafkaError."""
     if header.compression is Compression.NONE or len(data) <= _SMALL:
         return records_section(header, data)
@@ -44,7 +44,7 @@ def read_records(header: BatchHeader, data: bytes) -> Steps[bytes]:
     return aside.result
 
 
-def _compressed(kind: Compression, section: bytes) -> Steps[bytes]:
+def _compressed(kind: Compression, section: bytes) -> LogSteps[bytes]:
     if kind is Compression.NONE:
         return section
     if len(section) <= _SMALL:
@@ -84,7 +84,7 @@ class BatchCleaner:
         self._now_ms = now_ms
         self._horizon_ms = now_ms + delete_retention_ms
 
-    def clean(self, header: BatchHeader, data: bytes, stay: Stay) -> Steps[CleanedBatch]:
+    def clean(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
         """What is left of the batch, at least what `stay` asks for; raises KafkaError."""
         if header.is_control:
             return (yield from self._clean_marker(header, data, stay))
@@ -118,7 +118,7 @@ class BatchCleaner:
     def _is_past_horizon(self, header: BatchHeader) -> bool:
         return header.has_delete_horizon and header.base_timestamp <= self._now_ms
 
-    def _clean_marker(self, header: BatchHeader, data: bytes, stay: Stay) -> Steps[CleanedBatch]:
+    def _clean_marker(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
         stale, aborted = self._transactions.pass_marker(header, control_of(data, 0, header))
         if not stale:
             return CleanedBatch(data, aborted)
@@ -129,7 +129,7 @@ class BatchCleaner:
         kept = list(raw_records(header, records_section(header, data)))
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon=True)))
 
-    def _rebuild(self, header: BatchHeader, kept: list[RawRecord], needs_horizon: bool) -> Steps[bytes]:
+    def _rebuild(self, header: BatchHeader, kept: list[RawRecord], needs_horizon: bool) -> LogSteps[bytes]:
         if needs_horizon:
             section = b"".join(with_base_timestamp(record, self._horizon_ms) for record in kept)
         else:

@@ -11,7 +11,7 @@ from logstore.disk.storage import Storage
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 _LARGEST_FILE = 2**31 - 1
 """Positions in an index are int32."""
@@ -33,7 +33,7 @@ class BatchReader:
         """Whether there is no further batch."""
         return self.position >= self._segment.size
 
-    def next(self) -> Steps[tuple[BatchHeader, bytes]]:
+    def next(self) -> LogSteps[tuple[BatchHeader, bytes]]:
         """The next batch. Raises KafkaError(CORRUPT_MESSAGE) for one that is damaged, StorageError."""
         if self.position + BATCH_OVERHEAD > self._start + len(self._data):
             yield from self._fill(self._chunk)
@@ -51,7 +51,7 @@ class BatchReader:
         self.position = following
         return header, self._data[at : at + header.size]
 
-    def _fill(self, size: int) -> Steps[None]:
+    def _fill(self, size: int) -> LogSteps[None]:
         start = self.position
         size = min(size, self._segment.size - start)
         aside = Aside(lambda: self._segment.file.read_at(start, size), size)
@@ -92,7 +92,7 @@ class CleanedSegment:
         self._file = storage.open(path_of(directory, base_offset, LOG) + CLEANED, create=True)
         self._file.truncate(0)
 
-    def add(self, data: bytes) -> Steps[None]:
+    def add(self, data: bytes) -> LogSteps[None]:
         """Add a batch behind the others; raises StorageError, KafkaError (the file would be too large)."""
         header = read_header(data)
         if self.size + header.size > _LARGEST_FILE:
@@ -108,7 +108,7 @@ class CleanedSegment:
         """The marker of an aborted transaction, some of which is still there, was added."""
         self._aborted.append(transaction)
 
-    def _write(self) -> Steps[None]:
+    def _write(self) -> LogSteps[None]:
         data, position = b"".join(self._pending), self.size - self._pending_size
         self._pending.clear()
         self._pending_size = 0
@@ -116,7 +116,7 @@ class CleanedSegment:
         yield aside
         return aside.result
 
-    def finish(self) -> Steps[None]:
+    def finish(self) -> LogSteps[None]:
         """Write and sync everything that belongs to it. Raises StorageError, FileNotFoundError."""
         yield from self._write()
         aside = Aside(self._complete)

@@ -20,7 +20,7 @@ from logstore.compaction.key_offsets import KeyOffsets
 from logstore.content import LogContent
 from logstore.producers.replay import control_of
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 DEFAULT_CHUNK = 512 * 1024
 
@@ -57,7 +57,7 @@ class Compaction:
 
     def clean(
         self, stable_offset: int, now_ms: int, *, memory: int, chunk: int = DEFAULT_CHUNK
-    ) -> Steps[None]:
+    ) -> LogSteps[None]:
         """Clean what is dirty and synced, in steps (see `logstore.steps`). `memory` bounds the bytes of the
         keys: if not all fit, only a part is cleaned, and the rest is left for another time.
 
@@ -127,7 +127,7 @@ class _Cleaning:
         ):
             raise CleaningAborted
 
-    def steps(self, memory: int) -> Steps[None]:
+    def steps(self, memory: int) -> LogSteps[None]:
         content = self._content
         keys = KeyOffsets(memory, self._dirt.first_offset)
         yield from self._collect(keys)
@@ -151,7 +151,7 @@ class _Cleaning:
         retention_ms = self._content.config.delete_retention_ms
         return BatchCleaner(keys, self._transactions(start), self._now_ms, retention_ms)
 
-    def _while_there(self, segment: Segment, steps: Steps[bool]) -> Steps[bool | None]:
+    def _while_there(self, segment: Segment, steps: LogSteps[bool]) -> LogSteps[bool | None]:
         """Take the steps of a work that begins with `segment`; give it up, and return None, once retention
         has deleted that: its file may be closed before the next step."""
         with contextlib.closing(steps):
@@ -174,7 +174,7 @@ class _Cleaning:
 
     # Collecting keys.
 
-    def _collect(self, keys: KeyOffsets) -> Steps[None]:
+    def _collect(self, keys: KeyOffsets) -> LogSteps[None]:
         first, end = self._dirt.first_offset, self._dirt.end
         transactions = self._transactions(first)
         for segment in tuple(self._content.segments.all):
@@ -189,7 +189,7 @@ class _Cleaning:
 
     def _collect_segment(
         self, keys: KeyOffsets, segment: Segment, transactions: CleanedTransactions
-    ) -> Steps[bool]:
+    ) -> LogSteps[bool]:
         """False if not all of its keys fit any more."""
         position = 0
         if segment.base_offset < self._dirt.first_offset:
@@ -208,7 +208,7 @@ class _Cleaning:
             yield None
         return True
 
-    def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> Steps[bool]:
+    def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
         """False if not all of its keys fit any more."""
         payload = yield from read_records(header, data)
         for number, record in enumerate(raw_records(header, payload)):
@@ -221,7 +221,7 @@ class _Cleaning:
 
     # Copying what stays.
 
-    def _clean_group(self, group: list[Segment], cleaner: BatchCleaner) -> Steps[bool]:
+    def _clean_group(self, group: list[Segment], cleaner: BatchCleaner) -> LogSteps[bool]:
         content = self._content
         if content.rewriting:
             raise CleaningAborted  # a repair has begun since the last group
@@ -247,7 +247,7 @@ class _Cleaning:
             self._replacements = content.replacements
         return True
 
-    def _sync_names(self) -> Steps[None]:
+    def _sync_names(self) -> LogSteps[None]:
         aside = Aside(self._content.sync_names)
         yield aside
         return aside.result

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import contextlib
 
-from logstore.disk.storage import Buffer, Storage
+from kafkawire.aliases import Buffer
+from logstore.disk.storage import Storage
 
 LOG = ".log"
 OFFSET_INDEX = ".index"

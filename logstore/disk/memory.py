@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Protocol
 
-from logstore.disk.storage import Buffer, StorageError, StorageFullError
+from kafkawire.aliases import Buffer
+from logstore.disk.storage import StorageError, StorageFullError
 
 SECTOR = 512
 

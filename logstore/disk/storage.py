@@ -12,10 +12,9 @@ import os
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
+from kafkawire.aliases import Buffer
 from logstore.disk.data_sync import sync_data
 from logstore.disk.write_back import PIECE, write_back
-
-Buffer = bytes | bytearray | memoryview
 
 
 class StorageError(Exception):

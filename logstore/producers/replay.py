@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, parse_control_record, records
-from logstore.disk.storage import Buffer
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.segments.aborted import AbortedTransaction

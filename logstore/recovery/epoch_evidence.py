@@ -15,7 +15,7 @@ from kafkawire.records import BatchHeader, stamp
 from logstore.epochs import NO_EPOCH, EpochCache
 from logstore.segments.scan import scan_headers, scan_valid
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 _BATCHES_PER_STEP = 1000
 _NO_LIMIT = 2**31
@@ -95,7 +95,7 @@ def hear_all(segments: Sequence[Segment], known: EpochCache) -> EpochWitness:
     return witness
 
 
-def hear_in_steps(segments: Sequence[Segment], known: EpochCache) -> Steps[EpochWitness]:
+def hear_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[EpochWitness]:
     """The same in steps (see `logstore.steps`)."""
     witness = EpochWitness(known)
     headers = headers_of(tuple(segments))

@@ -31,7 +31,7 @@ from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import scan_valid
 from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
-from logstore.steps import Steps
+from logstore.steps import LogSteps
 
 MOST_AT_ONCE = 1 << 20
 """Bytes that a read verifies and returns at most, but for a first batch that is larger."""
@@ -234,7 +234,7 @@ class Integrity:
 
     # Looking at everything.
 
-    def look(self, chunk: int) -> Steps[None]:
+    def look(self, chunk: int) -> LogSteps[None]:
         """Look at the rest of one segment that is doubted, `chunk` bytes at a time; nothing if there is none.
 
         Raises StorageError.
@@ -259,7 +259,7 @@ class Integrity:
         content = self.content
         return content.cuts, content.replacements, content.failure
 
-    def _find_epochs(self) -> Steps[None]:
+    def _find_epochs(self) -> LogSteps[None]:
         """Replace the leader epochs by those of the batches."""
         content = self.content
 
@@ -281,7 +281,7 @@ class Integrity:
         if witness.refutes_known:
             content.replace_epochs(witness.epochs())
 
-    def _look_at(self, doubt: Doubt, chunk: int) -> Steps[None]:
+    def _look_at(self, doubt: Doubt, chunk: int) -> LogSteps[None]:
         segment = doubt.segment
         doubt.follow(self.content.cuts)
         reader = BatchReader(segment, doubt.start, chunk)

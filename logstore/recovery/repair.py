@@ -14,16 +14,16 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import check_crc, headers, placeholder_at
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
-from logstore.disk.storage import Buffer
 from logstore.recovery.integrity import Integrity
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -66,7 +66,7 @@ class Repair:
         ):
             raise RepairAborted("the log has changed")
 
-    def copy(self) -> Steps[None]:
+    def copy(self) -> LogSteps[None]:
         """Copy what is right before the damage, unless the log is compacted. Raises RepairAborted,
         StorageError."""
         if not self._compacted:
@@ -76,7 +76,7 @@ class Repair:
                     self._aborted.append(transaction)
         self.next_offset = max(self._end, self._content.start_offset)
 
-    def _copy_from(self, segment: Segment) -> Steps[None]:
+    def _copy_from(self, segment: Segment) -> LogSteps[None]:
         first_damaged = self._integrity.damaged.get(segment.base_offset, segment.base_offset)
         reader = BatchReader(segment, 0, self._chunk)
         while self._end < first_damaged and not reader.at_end:
@@ -96,7 +96,7 @@ class Repair:
 
     def add(
         self, records: Buffer, next_offset: int, aborted: Iterable[AbortedTransaction] = ()
-    ) -> Steps[None]:
+    ) -> LogSteps[None]:
         """Add what another replica has from `next_offset` on, up to the `next_offset` that is given here, and
         the aborted transactions whose markers lie there.
 
@@ -130,7 +130,7 @@ class Repair:
             self._aborted.append(transaction)
             before = transaction.last_offset
 
-    def finish(self) -> Steps[None]:
+    def finish(self) -> LogSteps[None]:
         """Put it in the place of what was damaged. Raises RepairAborted, StorageError, FileNotFoundError."""
         if self._end < self.up_to:
             # Between segments there is no gap, else recovery would take it for what was not written.

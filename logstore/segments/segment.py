@@ -12,10 +12,11 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
 from logstore.disk.files import ABORTED_INDEX, LOG, path_of, read_whole, write_whole
-from logstore.disk.storage import Buffer, Storage, StorageError
+from logstore.disk.storage import Storage, StorageError
 from logstore.segments.aborted import AbortedTransactions
 from logstore.segments.index import CorruptIndexError, IndexEntry
 from logstore.segments.indexes import NO_TIMESTAMP, Indexes, peek_largest_timestamp

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from kafkawire.aliases import Buffer
 from kafkawire.records import check_crc, headers
-from logstore.disk.storage import Buffer, File
+from logstore.disk.storage import File
 
 
 class LogSlice(NamedTuple):

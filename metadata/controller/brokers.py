@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.calls import other_metadata
 from metadata.controller.commands.all_commands import (
-    Acknowledged,
     BrokerHeartbeat,
     BrokerHeartbeatReply,
+    EmptyReply,
     RegisterBroker,
     RegisterBrokerReply,
     UnregisterBroker,
@@ -25,8 +25,8 @@ from metadata.image import BrokerImage, BrokerState
 from metadata.records import (
     BrokerRegistrationChangeRecord,
     LeaderEpochFloorRecord,
+    MetadataRecord,
     ProducerIdsRecord,
-    Record,
     RegisterBrokerRecord,
     UnregisterBrokerRecord,
 )
@@ -68,17 +68,17 @@ def register(
         return Decision(_amendment(existing, command), RegisterBrokerReply(existing.epoch))
     epoch = view.image.next_offset
     lost = not stopped_cleanly(existing, command)
-    records: list[Record] = [_registration(command, epoch, BrokerState.FENCED)]
+    records: list[MetadataRecord] = [_registration(command, epoch, BrokerState.FENCED)]
     records += remove_brokers(view, frozenset({command.broker_id}), lost=lost)
     sessions.start(command.broker_id, epoch, now)
     return Decision(records, RegisterBrokerReply(epoch))
 
 
-def catch_up(view: View, command: RegisterBroker) -> list[Record]:
+def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:
     """Where this metadata log was restored from a copy that is older than the broker's logs: go on above the
     producer ids and leader epochs in those."""
     image = view.image
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     if command.next_producer_id > image.next_producer_id:
         records.append(ProducerIdsRecord(-1, -1, command.next_producer_id))
     if image.leader_epochs_end < command.leader_epochs_end < _MAX_EPOCH_FLOOR:
@@ -112,7 +112,7 @@ def heartbeat(
         command = replace(command, want_fence=True)
     caught_up = command.current_metadata_offset >= broker.epoch
     target, may_stop = _target(view, sessions, broker, command, led=led)
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     if target is not broker.state:
         match target:
             case BrokerState.FENCED:
@@ -129,9 +129,9 @@ def heartbeat(
     return Decision(records, reply)
 
 
-def fence(view: View, broker_ids: frozenset[int]) -> list[Record]:
+def fence(view: View, broker_ids: frozenset[int]) -> list[MetadataRecord]:
     """The records that fence unfenced brokers, all at once so that none of them inherits from another."""
-    records: list[Record] = [
+    records: list[MetadataRecord] = [
         BrokerRegistrationChangeRecord(broker_id, view.image.brokers[broker_id].epoch, fenced=True)
         for broker_id in sorted(broker_ids)
     ]
@@ -139,17 +139,17 @@ def fence(view: View, broker_ids: frozenset[int]) -> list[Record]:
     return records
 
 
-def unregister(view: View, sessions: Sessions, command: UnregisterBroker) -> Decision[Acknowledged]:
+def unregister(view: View, sessions: Sessions, command: UnregisterBroker) -> Decision[EmptyReply]:
     """Forget a broker. Raises KafkaError(BROKER_ID_NOT_REGISTERED)."""
     broker = view.image.brokers.get(command.broker_id)
     if broker is None:
         raise KafkaError(
             ErrorCode.BROKER_ID_NOT_REGISTERED, f"Broker ID {command.broker_id} is not currently registered"
         )
-    records: list[Record] = [*remove_brokers(view, frozenset({broker.broker_id}), lost=True)]
+    records: list[MetadataRecord] = [*remove_brokers(view, frozenset({broker.broker_id}), lost=True)]
     records.append(UnregisterBrokerRecord(broker.broker_id, broker.epoch))
     sessions.end(broker.broker_id)
-    return Decision(records, Acknowledged())
+    return Decision(records, EmptyReply())
 
 
 def _target(
@@ -177,8 +177,8 @@ def _target(
             assert_never(broker.state)
 
 
-def _unfence(view: View, broker: BrokerImage) -> list[Record]:
-    records: list[Record] = [
+def _unfence(view: View, broker: BrokerImage) -> list[MetadataRecord]:
+    records: list[MetadataRecord] = [
         BrokerRegistrationChangeRecord(
             broker.broker_id, broker.epoch, fenced=False, in_controlled_shutdown=False
         )
@@ -187,8 +187,8 @@ def _unfence(view: View, broker: BrokerImage) -> list[Record]:
     return records
 
 
-def _begin_shutdown(view: View, broker: BrokerImage) -> list[Record]:
-    records: list[Record] = [
+def _begin_shutdown(view: View, broker: BrokerImage) -> list[MetadataRecord]:
+    records: list[MetadataRecord] = [
         BrokerRegistrationChangeRecord(broker.broker_id, broker.epoch, in_controlled_shutdown=True)
     ]
     records += remove_brokers(view, frozenset({broker.broker_id}))
@@ -225,7 +225,7 @@ def check_registration(
         )
 
 
-def _amendment(existing: BrokerImage, command: RegisterBroker) -> list[Record]:
+def _amendment(existing: BrokerImage, command: RegisterBroker) -> list[MetadataRecord]:
     """The same process registers again, perhaps with other endpoints."""
     record = _registration(command, existing.epoch, existing.state)
     same = (

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from kafkawire.errors import KafkaError
 from metadata.controller import brokers
 from metadata.controller.commands.all_commands import (
-    Acknowledged,
     AllocateProducerIds,
     AlterPartition,
     BrokerConnected,
@@ -29,6 +28,7 @@ from metadata.controller.commands.all_commands import (
     CreateTopics,
     DeleteTopics,
     ElectLeaders,
+    EmptyReply,
     IncrementalAlterConfigs,
     RegisterBroker,
     RegisterBrokerReply,
@@ -42,8 +42,8 @@ from metadata.controller.commands.partition_commands import AlterPartitionReassi
 from metadata.controller.decision import (
     ControllerConfig,
     Decision,
+    DecisionSteps,
     RandomSource,
-    Steps,
     View,
     check_items,
 )
@@ -66,7 +66,7 @@ from metadata.controller.settings.features import update_features
 from metadata.controller.settings.scram import alter_credentials
 from metadata.controller.topics.topics import Topics, delete_topics
 from metadata.image import MetadataImage
-from metadata.records import MetadataIdRecord, Record
+from metadata.records import MetadataIdRecord, MetadataRecord
 
 
 class Deciding:
@@ -75,14 +75,14 @@ class Deciding:
     The caller applies the records of a step before it asks for the next, and may have other commands decided
     in between."""
 
-    def __init__(self, steps: Steps[Reply], view: Callable[[MetadataImage], View]) -> None:
+    def __init__(self, steps: DecisionSteps[Reply], view: Callable[[MetadataImage], View]) -> None:
         self._steps = steps
         self._view = view
         self._begun = False
         self.reply: Reply | None = None
         """What to answer once all records are committed; None as long as there are more steps."""
 
-    def step(self, image: MetadataImage) -> Sequence[Record]:
+    def step(self, image: MetadataImage) -> Sequence[MetadataRecord]:
         """The records of the next step, decided on `image`; perhaps none. Raises KafkaError when the command
         is refused: what earlier steps decided stands."""
         try:
@@ -132,16 +132,16 @@ class Controller:
     def _view(self, image: MetadataImage) -> View:
         return View(self.config, image, self._leaving)
 
-    def _begin(self, view: View) -> Steps[Reply]:
-        records: list[Record] = [*min_isr_records(view)]
+    def _begin(self, view: View) -> DecisionSteps[Reply]:
+        records: list[MetadataRecord] = [*min_isr_records(view)]
         if view.image.offset < 0:
             records.insert(0, MetadataIdRecord(UUID(int=self._random.getrandbits(128), version=4)))
         view = yield records
         # The controller before may have stopped while it elected leaders.
         yield from elect_for_leaderless(view)
-        return Decision((), Acknowledged())
+        return Decision((), EmptyReply())
 
-    def _steps(self, view: View, command: Command, now: float) -> Steps[Reply]:
+    def _steps(self, view: View, command: Command, now: float) -> DecisionSteps[Reply]:
         if not isinstance(command, BrokerHeartbeat):
             check_items(command)
         match command:
@@ -191,10 +191,10 @@ class Controller:
             case BrokerConnected():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 self._sessions.connected(command.broker_id, command.broker_epoch, now)
-                return Decision((), Acknowledged())
+                return Decision((), EmptyReply())
             case BrokerDisconnected():
                 self._sessions.disconnected(command.broker_id, command.broker_epoch, now)
-                return Decision((), Acknowledged())
+                return Decision((), EmptyReply())
             case AllocateProducerIds():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
                 return allocate_producer_ids(view, command)
@@ -207,7 +207,9 @@ class Controller:
             case _:
                 assert_never(command)
 
-    def _heartbeat(self, view: View, command: BrokerHeartbeat, now: float) -> Steps[BrokerHeartbeatReply]:
+    def _heartbeat(
+        self, view: View, command: BrokerHeartbeat, now: float
+    ) -> DecisionSteps[BrokerHeartbeatReply]:
         broker = brokers.check_epoch(view, command.broker_id, command.broker_epoch)
         if broker.active and command.limps and others_can_take_over(view, broker.broker_id):
             command = replace(command, want_fence=True)
@@ -226,7 +228,9 @@ class Controller:
             return Decision((), decision.reply)
         return decision
 
-    def _register(self, view: View, command: RegisterBroker, now: float) -> Steps[RegisterBrokerReply]:
+    def _register(
+        self, view: View, command: RegisterBroker, now: float
+    ) -> DecisionSteps[RegisterBrokerReply]:
         existing = view.image.brokers.get(command.broker_id)
         brokers.check_registration(view, self._sessions, command, existing, now)
         if records := brokers.catch_up(view, command):
@@ -243,7 +247,7 @@ class Controller:
 
     def _withdraw(
         self, view: View, leaving: frozenset[int], *, lost: bool = False
-    ) -> Generator[Sequence[Record], View, View]:
+    ) -> Generator[Sequence[MetadataRecord], View, View]:
         """Take brokers out of most of their partitions, so that little is left to the last step."""
         new = leaving - self._leaving
         self._leaving |= new
@@ -252,7 +256,7 @@ class Controller:
         finally:
             self._leaving -= new
 
-    def _tick(self, view: View, now: float) -> Steps[Acknowledged]:
+    def _tick(self, view: View, now: float) -> DecisionSteps[EmptyReply]:
         """What time alone brings about."""
         balances = now >= self._next_balance
         if balances:
@@ -265,11 +269,11 @@ class Controller:
             # A new process may have registered under the id of one of them.
             view = yield brokers.fence(view, _unfenced(view, unfenced))
         if not balances:
-            return Decision((), Acknowledged())
+            return Decision((), EmptyReply())
         elections, more = balance_leaders(view)
         if more:
             self._next_balance = now
-        return Decision(elections, Acknowledged())
+        return Decision(elections, EmptyReply())
 
     def was_away(self, now: float, away: float) -> None:
         """To be told before `tick` when this process did not run for `away` seconds, up to `now`."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
 from metadata.image import BrokerImage, BrokerState, MetadataImage
-from metadata.records import Record
+from metadata.records import MetadataRecord
 
 R_co = TypeVar("R_co", covariant=True)
 
@@ -31,11 +31,11 @@ class Decision(msgspec.Struct, Generic[R_co], frozen=True):
     A decision without records may still rest on records that are in flight, so its reply must wait for those.
     """
 
-    records: Sequence[Record]
+    records: Sequence[MetadataRecord]
     reply: R_co
 
 
-Steps = Generator[Sequence[Record], "View", Decision[R_co]]
+DecisionSteps = Generator[Sequence[MetadataRecord], "View", Decision[R_co]]
 """A decision that may take long, in steps that are short. Each step yields records that leave a valid state,
 none where it is only out of breath, and goes on with the view of what there is once they are applied: others
 may have decided meanwhile. The last step is the decision that it returns."""

@@ -11,7 +11,7 @@ from metadata.controller.commands.all_commands import Command, Reply, Tick
 from metadata.controller.controller import Controller, Deciding
 from metadata.controller.decision import ControllerConfig, RandomSource
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from metadata.records import Record
+from metadata.records import MetadataRecord
 from metadata.replay import replay
 
 Observer = Callable[[MetadataImage, MetadataImage], None]
@@ -29,7 +29,7 @@ class InstantController:
         self, config: ControllerConfig, random: RandomSource, now: float = 0.0, observe: Observer = _ignore
     ) -> None:
         self.image: MetadataImage = EMPTY_IMAGE
-        self.log: list[Record] = []
+        self.log: list[MetadataRecord] = []
         self.config = config
         self._random = random
         self._observe: Observer = _ignore
@@ -65,7 +65,7 @@ class InstantController:
         """When to call `tick` next."""
         return self._controller.next_deadline(now)
 
-    def commit(self, records: Sequence[Record]) -> None:
+    def commit(self, records: Sequence[MetadataRecord]) -> None:
         """Commit records, whoever decided on them."""
         if not records:
             return

@@ -38,7 +38,7 @@ class Disconnected(msgspec.Struct, frozen=True):
 Contact: TypeAlias = Unconfirmed | Alive | Disconnected
 
 
-class Session(msgspec.Struct, frozen=True):
+class BrokerSession(msgspec.Struct, frozen=True):
     """One incarnation of a broker. `metadata_offset` is the last offset that it said to have applied;
     `shutdown_offset` the offset that all must have applied before it may stop (-1: not shutting down)."""
 
@@ -53,11 +53,11 @@ class Sessions:
 
     def __init__(self, config: ControllerConfig, image: MetadataImage, now: float) -> None:
         self._config = config
-        self._sessions: dict[int, Session] = {}
+        self._sessions: dict[int, BrokerSession] = {}
         for broker in image.brokers.values():
             if broker.state is not BrokerState.FENCED:
                 leaving = broker.state is BrokerState.SHUTTING_DOWN
-                self._sessions[broker.broker_id] = Session(
+                self._sessions[broker.broker_id] = BrokerSession(
                     broker.epoch,
                     Unconfirmed(now + config.takeover_grace),
                     shutdown_offset=image.offset if leaving else -1,
@@ -65,13 +65,13 @@ class Sessions:
 
     def start(self, broker_id: int, epoch: int, now: float) -> None:
         """A broker registered."""
-        self._sessions[broker_id] = Session(epoch, self._alive(now))
+        self._sessions[broker_id] = BrokerSession(epoch, self._alive(now))
 
     def heard(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
         """A heartbeat came."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
-            session = Session(epoch, self._alive(now))
+            session = BrokerSession(epoch, self._alive(now))
         contact = session.contact if isinstance(session.contact, Disconnected) else self._alive(now)
         self._sessions[broker_id] = replace(session, contact=contact, metadata_offset=metadata_offset)
 
@@ -79,7 +79,7 @@ class Sessions:
         """The broker's stream stands."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
-            session = Session(epoch, self._alive(now))
+            session = BrokerSession(epoch, self._alive(now))
         self._sessions[broker_id] = replace(session, contact=self._alive(now))
 
     def disconnected(self, broker_id: int, epoch: int, now: float) -> None:

@@ -11,13 +11,11 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
 NEW_SESSION = 0
 MAX_PARTITIONS_PER_FETCH = 200_000
-
-Key = tuple[bytes, int]
-"""(topic id, partition index)."""
 
 
 _NUMBERS = {int}
@@ -57,11 +55,11 @@ class FetchFrom(NamedTuple):
     log_start: int = -1
 
     @property
-    def key(self) -> Key:
+    def key(self) -> TopicIdPartition:
         return (self.topic_id, self.partition)
 
 
-class Fetched(NamedTuple):
+class FetchedPartition(NamedTuple):
     """One partition's answer. `size` bytes of records belong to it. With `diverging_epoch` >= 0 the
     follower has to truncate; `end_offset` is then that epoch's end, and the leader's log end with
     OFFSET_OUT_OF_RANGE."""
@@ -76,11 +74,11 @@ class Fetched(NamedTuple):
     end_offset: int = -1
 
     @property
-    def key(self) -> Key:
+    def key(self) -> TopicIdPartition:
         return (self.topic_id, self.partition)
 
 
-def _checked_answer(answer: Fetched) -> Fetched:
+def _checked_answer(answer: FetchedPartition) -> FetchedPartition:
     if _checked(answer).size < 0:
         raise ValueError("records of a negative size")
     return answer
@@ -97,7 +95,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True):
     wait_ms: int
     max_bytes: int
     changed: Sequence[FetchFrom]
-    dropped: Sequence[Key]
+    dropped: Sequence[TopicIdPartition]
 
     def to_wire(self) -> list[Any]:
         return [
@@ -138,7 +136,7 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True):
 
     error: int
     session_id: int
-    partitions: Sequence[Fetched]
+    partitions: Sequence[FetchedPartition]
 
     def to_wire(self) -> list[Any]:
         return [self.error, self.session_id, list(self.partitions)]
@@ -149,6 +147,8 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True):
         try:
             error, session, partitions = value
             _check_numbers((error, session))
-            return cls(error, session, [_checked_answer(Fetched(*entry)) for entry in _entries(partitions)])
+            return cls(
+                error, session, [_checked_answer(FetchedPartition(*entry)) for entry in _entries(partitions)]
+            )
         except (TypeError, ValueError) as error:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed replica fetch reply: {error}") from error

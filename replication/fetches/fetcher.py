@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import islice
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
 from replication.fetches.fetch_messages import (
     NEW_SESSION,
-    Fetched,
+    FetchedPartition,
     FetchFrom,
-    Key,
     ReplicaFetch,
     ReplicaFetchReply,
 )
-from replication.follower import Follower
-from replication.partition import Partition
+from replication.follower import FollowerRole
+from replication.partition import LocalReplica
 
 FIRST_RETRY_AFTER = 0.02
 """Seconds until a partition that the leader refused is asked for again; doubles up to `LAST_RETRY_AFTER`.
@@ -34,29 +34,29 @@ class LeaderFetcher:
     def __init__(self, leader_id: int, local_id: int) -> None:
         self.leader_id = leader_id
         self.local_id = local_id
-        self.partitions: dict[Key, Partition] = {}
+        self.partitions: dict[TopicIdPartition, LocalReplica] = {}
         self._session_id = NEW_SESSION
         self._session_epoch = 0
-        self._changed: dict[Key, None] = {}
-        self._dropped: dict[Key, None] = {}
-        self._asked: dict[Key, FetchFrom] = {}
-        self._retry_at: dict[Key, float] = {}
-        self._retry_after: dict[Key, float] = {}
-        self._unsynced: dict[Key, None] = {}
+        self._changed: dict[TopicIdPartition, None] = {}
+        self._dropped: dict[TopicIdPartition, None] = {}
+        self._asked: dict[TopicIdPartition, FetchFrom] = {}
+        self._retry_at: dict[TopicIdPartition, float] = {}
+        self._retry_after: dict[TopicIdPartition, float] = {}
+        self._unsynced: dict[TopicIdPartition, None] = {}
 
     @property
     def has_news(self) -> bool:
         """Whether the next request would tell the leader something that the one in flight did not."""
         return bool(self._changed or self._dropped)
 
-    def follow(self, partition: Partition) -> None:
+    def follow(self, partition: LocalReplica) -> None:
         """Begin, or begin anew under a new leader epoch."""
         self.partitions[partition.key] = partition
         self._ask_when_held(partition)
         self._retry_at.pop(partition.key, None)
         self._retry_after.pop(partition.key, None)
 
-    def unfollow(self, key: Key) -> None:
+    def unfollow(self, key: TopicIdPartition) -> None:
         """Stop asking for a partition."""
         if self.partitions.pop(key, None) is None:
             return
@@ -106,9 +106,9 @@ class LeaderFetcher:
             dropped,
         )
 
-    def _ask(self, key: Key) -> FetchFrom | None:
+    def _ask(self, key: TopicIdPartition) -> FetchFrom | None:
         partition = self.partitions.get(key)
-        if partition is None or not isinstance(partition.role, Follower):
+        if partition is None or not isinstance(partition.role, FollowerRole):
             return None
         log = partition.log
         return FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
@@ -129,7 +129,7 @@ class LeaderFetcher:
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than it says")
             self._apply_one(fetched, records, now)
 
-    def _apply_one(self, fetched: Fetched, records: memoryview, now: float) -> None:
+    def _apply_one(self, fetched: FetchedPartition, records: memoryview, now: float) -> None:
         key = fetched.key
         partition = self.partitions.get(key)
         asked = self._asked.get(key)
@@ -153,7 +153,9 @@ class LeaderFetcher:
                 return
             self._replicate(partition, fetched, records, now)
 
-    def _replicate(self, partition: Partition, fetched: Fetched, records: memoryview, now: float) -> None:
+    def _replicate(
+        self, partition: LocalReplica, fetched: FetchedPartition, records: memoryview, now: float
+    ) -> None:
         start, end = partition.log.start_offset, partition.log.end_offset
         try:
             partition.replicate(records, fetched.high_watermark, fetched.log_start)
@@ -171,14 +173,14 @@ class LeaderFetcher:
             # Where our log starts is news as well: somebody may wait for records to be gone everywhere.
             self._ask_when_held(partition)
 
-    def _ask_when_held(self, partition: Partition) -> None:
+    def _ask_when_held(self, partition: LocalReplica) -> None:
         # The next request acknowledges what it asks past, so where a sync is owed it waits for that.
         if partition.held_end() < partition.log.end_offset:
             self._unsynced[partition.key] = None
         else:
             self._changed[partition.key] = None
 
-    def synced(self, partitions: Sequence[Partition]) -> bool:
+    def synced(self, partitions: Sequence[LocalReplica]) -> bool:
         """Some logs were synced; returns whether that lets us ask for more."""
         for partition in partitions:
             if partition.key in self._unsynced and partition.held_end() >= partition.log.end_offset:
@@ -186,7 +188,7 @@ class LeaderFetcher:
                 self._changed[partition.key] = None
         return self.has_news
 
-    def _recover_range(self, partition: Partition, fetched: Fetched, now: float) -> None:
+    def _recover_range(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
         log = partition.log
         # Only an unclean election makes the leader's log shorter without an epoch to say where we parted.
         ahead = 0 <= fetched.end_offset < log.end_offset
@@ -199,13 +201,13 @@ class LeaderFetcher:
         else:
             self._retry_later(partition.key, now)
 
-    def _retry_later(self, key: Key, now: float) -> None:
+    def _retry_later(self, key: TopicIdPartition, now: float) -> None:
         after = self._retry_after.get(key, FIRST_RETRY_AFTER)
         self._retry_at[key] = now + after
         self._retry_after[key] = min(after * 2, LAST_RETRY_AFTER)
 
 
-def _taken(keys: dict[Key, None]) -> tuple[Key, ...]:
+def _taken(keys: dict[TopicIdPartition, None]) -> tuple[TopicIdPartition, ...]:
     """The first MOST_CHANGES, which are removed."""
     if len(keys) <= MOST_CHANGES:
         taken = tuple(keys)

@@ -10,26 +10,26 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import LogSlice
 from replication.fetches.fetch_messages import (
     NEW_SESSION,
-    Fetched,
+    FetchedPartition,
     FetchFrom,
-    Key,
     ReplicaFetch,
     ReplicaFetchReply,
 )
 from replication.log_starts import heard_log_start
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
-Lookup = Callable[[Key], Partition | None]
+Lookup = Callable[[TopicIdPartition], LocalReplica | None]
 
 
 class _Fetching(msgspec.Struct):
     """What the follower last told of a partition, and what it last heard of it."""
 
-    partition: Partition
+    partition: LocalReplica
     asked: FetchFrom
     sent_high_watermark: int = -1
     sent_log_start: int = -1
@@ -45,11 +45,11 @@ class ReplicaSession:
         self.session_id = session_id
         self.epoch = 0
         self.wake: Callable[[], None] | None = None
-        self._fetching: dict[Key, _Fetching] = {}
-        self._news: dict[Key, None] = {}
-        self._errors: list[Fetched] = []
+        self._fetching: dict[TopicIdPartition, _Fetching] = {}
+        self._news: dict[TopicIdPartition, None] = {}
+        self._errors: list[FetchedPartition] = []
 
-    def notify(self, partition: Partition) -> None:
+    def notify(self, partition: LocalReplica) -> None:
         """There may be more to send of `partition`, or its role changed (see `Watcher`)."""
         self._news[partition.key] = None
         if self.wake is not None:
@@ -85,7 +85,7 @@ class ReplicaSession:
             return
         if diverging is not None:
             self._errors.append(
-                Fetched(
+                FetchedPartition(
                     *key,
                     ErrorCode.NONE,
                     partition.high_watermark,
@@ -120,10 +120,10 @@ class ReplicaSession:
         ):
             self._news[key] = None
 
-    def _refuse(self, asked: FetchFrom, code: ErrorCode, partition: Partition | None) -> None:
+    def _refuse(self, asked: FetchFrom, code: ErrorCode, partition: LocalReplica | None) -> None:
         log = partition.log if partition is not None else None
         self._errors.append(
-            Fetched(
+            FetchedPartition(
                 asked.topic_id,
                 asked.partition,
                 code,
@@ -136,7 +136,7 @@ class ReplicaSession:
         )
         self._forget(asked.key)
 
-    def _forget(self, key: Key) -> None:
+    def _forget(self, key: TopicIdPartition) -> None:
         fetching = self._fetching.pop(key, None)
         if fetching is not None:
             fetching.partition.watchers.pop(self, None)
@@ -150,7 +150,7 @@ class ReplicaSession:
         travel with the next records, or when the follower has waited long enough.
         """
         entries = self._errors
-        told: list[tuple[_Fetching, Fetched]] = []
+        told: list[tuple[_Fetching, FetchedPartition]] = []
         slices: list[LogSlice] = []
         room = max(max_bytes, 1)
         for key in tuple(self._news):
@@ -183,7 +183,9 @@ class ReplicaSession:
                 fetching.unanswered = entry.size > 0
         return ReplicaFetchReply(ErrorCode.NONE, self.session_id, entries), slices
 
-    def _look_at(self, fetching: _Fetching, room: int, *, at_least_one: bool) -> tuple[Fetched, LogSlice]:
+    def _look_at(
+        self, fetching: _Fetching, room: int, *, at_least_one: bool
+    ) -> tuple[FetchedPartition, LogSlice]:
         """What there is to tell of one partition. Raises KafkaError when it is not ours to tell any more."""
         partition = fetching.partition
         asked = fetching.asked
@@ -191,18 +193,20 @@ class ReplicaSession:
         partition.check_epoch(asked.leader_epoch)
         records = partition.read_for_follower(asked.offset, room, at_least_one=at_least_one)
         start = partition.log.start_offset
-        return Fetched(*asked.key, ErrorCode.NONE, partition.high_watermark, start, records.size), records
+        return FetchedPartition(
+            *asked.key, ErrorCode.NONE, partition.high_watermark, start, records.size
+        ), records
 
     @staticmethod
-    def _is_news(fetching: _Fetching, entry: Fetched) -> bool:
+    def _is_news(fetching: _Fetching, entry: FetchedPartition) -> bool:
         return (
             fetching.sent_high_watermark != entry.high_watermark or fetching.sent_log_start != entry.log_start
         )
 
-    def _failed(self, fetching: _Fetching, code: ErrorCode) -> Fetched:
+    def _failed(self, fetching: _Fetching, code: ErrorCode) -> FetchedPartition:
         log = fetching.partition.log
         self._forget(fetching.asked.key)
-        return Fetched(*fetching.asked.key, code, -1, log.start_offset, 0, -1, log.end_offset)
+        return FetchedPartition(*fetching.asked.key, code, -1, log.start_offset, 0, -1, log.end_offset)
 
 
 class ReplicaSessions:

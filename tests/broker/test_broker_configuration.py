@@ -12,14 +12,17 @@ from msgspec.structs import replace
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_cleaner import CleanerSettings
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, Record, TopicRecord
+from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord, TopicRecord
 from metadata.replay import replay
 
 TOPIC, BROKER = ConfigResourceType.TOPIC, ConfigResourceType.BROKER
 
 
 def image_with(*configs: tuple[ConfigResourceType, str, str, str]) -> MetadataImage:
-    records: list[Record] = [TopicRecord("t", UUID(int=7)), *(ConfigRecord(*each) for each in configs)]
+    records: list[MetadataRecord] = [
+        TopicRecord("t", UUID(int=7)),
+        *(ConfigRecord(*each) for each in configs),
+    ]
     return replay(EMPTY_IMAGE, records, 0)
 
 

@@ -22,7 +22,7 @@ from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import TOPIC, History
 from chaos.simulation.layers import find, leave_the_dead_alone, run_seeds
 from kafkawire.errors import ErrorCode, KafkaError
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 HISTORIES = 500
 CHUNK = 25
@@ -91,14 +91,14 @@ def test_a_planted_bug_is_found(mutant: str) -> None:
 
 def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.MonkeyPatch) -> None:
     """With faults a writer may give up; a mended cluster, or one that nothing hurts, has no excuse."""
-    append = Partition.append
+    append = LocalReplica.append
 
-    def refuse_orders(partition: Partition, *args: Any, **options: Any) -> Any:
+    def refuse_orders(partition: LocalReplica, *args: Any, **options: Any) -> Any:
         if partition.topic == TOPIC:
             raise KafkaError(ErrorCode.INVALID_RECORD)
         return append(partition, *args, **options)
 
-    monkeypatch.setattr(Partition, "append", refuse_orders)
+    monkeypatch.setattr(LocalReplica, "append", refuse_orders)
     calm = next(seed for seed in range(100) if not draw_climate(Plan(seed).chance("climate")).every)
     rough = next(seed for seed in range(100) if draw_climate(Plan(seed).chance("climate")).every)
     problems = [next(run_seeds("cluster", seed, 1, jobs=1)).problem for seed in (calm, rough)]

@@ -35,7 +35,7 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.decision import ControllerConfig
 from metadata.log import CommittedBatch, Leadership
-from metadata.records import ConfigResourceType, Endpoint, NodeEndpoint
+from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
 from metadata.serde import MAX_RECORD_BYTES
 
 CLUSTER = "a-cluster"
@@ -138,7 +138,7 @@ def registration(broker_id: int = 1) -> RegisterBroker:
         UUID(int=broker_id),
         CLUSTER,
         (Endpoint("PLAINTEXT", "localhost", 9092),),
-        NodeEndpoint("localhost", 9093),
+        PeerEndpoint("localhost", 9093),
     )
 
 
@@ -146,10 +146,10 @@ async def with_broker(**settings: int) -> tuple[Quorum, ControllerNode]:
     """A quorum with one broker that may lead."""
     quorum = Quorum(**settings)
     node = await quorum.active()
-    registered = await quorum.answer(node.service.submit(registration()))
+    registered = await quorum.answer(node.service.execute(registration()))
     assert isinstance(registered, RegisterBrokerReply)
     offset = node.service.image.offset
-    await quorum.answer(node.service.submit(BrokerHeartbeat(1, registered.broker_epoch, offset)))
+    await quorum.answer(node.service.execute(BrokerHeartbeat(1, registered.broker_epoch, offset)))
     assert node.service.image.is_active(1)
     return quorum, node
 
@@ -165,8 +165,8 @@ def result_of(reply: Reply) -> ErrorCode:
 
 async def test_the_second_command_sees_the_first_before_it_is_committed() -> None:
     quorum, node = await with_broker()
-    first = node.service.submit(create("orders"))
-    second = node.service.submit(create("orders"))
+    first = node.service.execute(create("orders"))
+    second = node.service.execute(create("orders"))
     assert "orders" not in node.service.image.topics
     assert result_of(await quorum.answer(first)) is ErrorCode.NONE
     assert result_of(await quorum.answer(second)) is ErrorCode.TOPIC_ALREADY_EXISTS
@@ -175,7 +175,7 @@ async def test_the_second_command_sees_the_first_before_it_is_committed() -> Non
 async def test_commands_of_one_turn_share_one_proposal() -> None:
     quorum, node = await with_broker()
     before = node.service.image.next_offset
-    futures = [node.service.submit(create(f"topic-{number}")) for number in range(200)]
+    futures = [node.service.execute(create(f"topic-{number}")) for number in range(200)]
     for future in futures:
         assert result_of(await quorum.answer(future)) is ErrorCode.NONE
     batches = node.service.batches_from(before)
@@ -189,7 +189,7 @@ async def test_a_decision_of_many_records_is_split_from_the_others(monkeypatch: 
     quorum, node = await with_broker()
     before = node.service.image.next_offset
     large = CreateTopics(tuple(NewTopic(f"large-{number}", 1, 1) for number in range(5)))
-    futures = [node.service.submit(large), node.service.submit(create("small"))]
+    futures = [node.service.execute(large), node.service.execute(create("small"))]
     for future in futures:
         assert result_of(await quorum.answer(future)) is ErrorCode.NONE
     batches = node.service.batches_from(before)
@@ -200,7 +200,7 @@ async def test_a_decision_of_many_records_is_split_from_the_others(monkeypatch: 
 async def test_nothing_is_answered_before_a_majority_has_it() -> None:
     quorum, node = await with_broker()
     quorum.isolate(node)
-    lost = node.service.submit(create("lost"))
+    lost = node.service.execute(create("lost"))
     await quorum.until(lambda: not node.service.active)
     await quorum.until(lost.done)
     with pytest.raises(KafkaError) as refused:
@@ -212,13 +212,13 @@ async def test_nothing_is_answered_before_a_majority_has_it() -> None:
 async def test_a_deposed_controller_drops_what_it_had_decided() -> None:
     quorum, node = await with_broker()
     quorum.isolate(node)
-    node.service.submit(create("contested"))
+    node.service.execute(create("contested"))
     others = [other for other in quorum.nodes if other is not node]
     await quorum.until(lambda: any(other.service.active for other in others))
     successor = next(other for other in others if other.service.active)
     heartbeat = BrokerHeartbeat(1, successor.service.image.brokers[1].epoch, successor.service.image.offset)
-    await quorum.answer(successor.service.submit(heartbeat))
-    assert result_of(await quorum.answer(successor.service.submit(create("contested")))) is ErrorCode.NONE
+    await quorum.answer(successor.service.execute(heartbeat))
+    assert result_of(await quorum.answer(successor.service.execute(create("contested")))) is ErrorCode.NONE
     quorum.network.mend_all()
     await quorum.until(lambda: node.service.image.next_offset == successor.service.image.next_offset)
     assert node.service.image == successor.service.image
@@ -229,14 +229,14 @@ async def test_the_first_active_controller_settles_the_minimum_of_replicas() -> 
     quorum = Quorum()
     node = await quorum.active()
     settled = {"min.insync.replicas": str(node.node_id)}
-    await quorum.answer(node.service.submit(registration()))
+    await quorum.answer(node.service.execute(registration()))
     assert node.service.image.configs.cluster_defaults == settled
     assert node.service.image.brokers[1].epoch == 2, "behind the id of the metadata and the minimum"
     quorum.isolate(node)
     others = [other for other in quorum.nodes if other is not node]
     await quorum.until(lambda: any(other.service.active for other in others))
     successor = next(other for other in others if other.service.active)
-    await quorum.answer(successor.service.submit(registration(2)))
+    await quorum.answer(successor.service.execute(registration(2)))
     assert successor.service.image.configs.cluster_defaults == settled
     assert successor.service.image.brokers[2].epoch == 3
 
@@ -245,7 +245,7 @@ async def test_a_standby_names_the_active_controller() -> None:
     quorum, node = await with_broker()
     standby = next(other for other in quorum.nodes if other is not node)
     await quorum.until(lambda: standby.service.leadership.leader_id == node.node_id)
-    future = standby.service.submit(create("orders"))
+    future = standby.service.execute(create("orders"))
     with pytest.raises(KafkaError) as refused:
         await future
     assert (refused.value.code, refused.value.message) == (ErrorCode.NOT_CONTROLLER, str(node.node_id))
@@ -253,9 +253,9 @@ async def test_a_standby_names_the_active_controller() -> None:
 
 async def test_a_reply_that_changes_nothing_waits_for_what_it_rests_on() -> None:
     quorum, node = await with_broker()
-    created = node.service.submit(create("orders"))
+    created = node.service.execute(create("orders"))
     await quorum.turn()
-    again = node.service.submit(create("orders"))
+    again = node.service.execute(create("orders"))
     await quorum.turn()
     assert not created.done()
     assert not again.done()
@@ -265,11 +265,11 @@ async def test_a_reply_that_changes_nothing_waits_for_what_it_rests_on() -> None
 
 async def test_all_replies_that_wait_for_the_same_commit_leave_with_it() -> None:
     quorum, node = await with_broker()
-    created = node.service.submit(create("orders"))
+    created = node.service.execute(create("orders"))
     again = []
     for _ in range(3):
         await quorum.turn()
-        again.append(node.service.submit(create("orders")))
+        again.append(node.service.execute(create("orders")))
     await quorum.turn()
     await quorum.answer(created)
     await quorum.turn()
@@ -279,7 +279,7 @@ async def test_all_replies_that_wait_for_the_same_commit_leave_with_it() -> None
 async def test_a_refused_command_is_answered_at_once_and_changes_nothing() -> None:
     _, node = await with_broker()
     before = node.service.image
-    future = node.service.submit(BrokerHeartbeat(1, 12345, 0))
+    future = node.service.execute(BrokerHeartbeat(1, 12345, 0))
     assert future.done()
     with pytest.raises(KafkaError) as refused:
         future.result()
@@ -290,7 +290,7 @@ async def test_a_refused_command_is_answered_at_once_and_changes_nothing() -> No
 async def test_commands_beyond_the_limit_are_refused() -> None:
     quorum, node = await with_broker()
     futures = [
-        node.service.submit(create(f"topic-{number}")) for number in range(service_module.MAX_IN_FLIGHT + 1)
+        node.service.execute(create(f"topic-{number}")) for number in range(service_module.MAX_IN_FLIGHT + 1)
     ]
     with pytest.raises(KafkaError) as refused:
         futures[-1].result()
@@ -298,7 +298,7 @@ async def test_commands_beyond_the_limit_are_refused() -> None:
     for future in futures[:-1]:
         await quorum.until(future.done)
     assert len(node.service.image.topics) == service_module.MAX_IN_FLIGHT
-    assert result_of(await quorum.answer(node.service.submit(create("one-more")))) is ErrorCode.NONE
+    assert result_of(await quorum.answer(node.service.execute(create("one-more")))) is ErrorCode.NONE
 
 
 def throttle(topics: int, size: int) -> IncrementalAlterConfigs:
@@ -314,7 +314,7 @@ def throttle(topics: int, size: int) -> IncrementalAlterConfigs:
 async def with_topics(count: int, **settings: int) -> tuple[Quorum, ControllerNode]:
     quorum, node = await with_broker(**settings)
     topics = CreateTopics(tuple(NewTopic(f"topic-{number}", 1, 1) for number in range(count)))
-    assert result_of(await quorum.answer(node.service.submit(topics))) is ErrorCode.NONE
+    assert result_of(await quorum.answer(node.service.execute(topics))) is ErrorCode.NONE
     return quorum, node
 
 
@@ -331,21 +331,21 @@ async def test_what_is_too_large_for_the_log_is_refused_and_nothing_else_is_lost
 ) -> None:
     quorum, node = await with_topics(40, **settings)
     before = node.service.image
-    in_flight = node.service.submit(create("orders"))
-    refused = node.service.submit(command)
+    in_flight = node.service.execute(create("orders"))
+    refused = node.service.execute(command)
     assert result_of(await quorum.answer(in_flight)) is ErrorCode.NONE
     await quorum.until(refused.done)
     with pytest.raises(KafkaError) as refusal:
         refused.result()
     assert refusal.value.code is ErrorCode.POLICY_VIOLATION
     assert node.service.image.configs == before.configs
-    assert result_of(await quorum.answer(node.service.submit(create("invoices")))) is ErrorCode.NONE
+    assert result_of(await quorum.answer(node.service.execute(create("invoices")))) is ErrorCode.NONE
 
 
 async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart() -> None:
     quorum, node = await with_topics(20)
     term = node.service.leadership.term
-    futures = [node.service.submit(throttle(20, size)) for size in (32_000, 31_000, 30_000)]
+    futures = [node.service.execute(throttle(20, size)) for size in (32_000, 31_000, 30_000)]
     for future in futures:
         await quorum.answer(future)
     assert node.service.active
@@ -355,7 +355,7 @@ async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart(
 async def test_batches_bring_an_image_up_to_date_and_only_whole_ones() -> None:
     quorum, node = await with_broker()
     image = node.service.image
-    await quorum.answer(node.service.submit(create("orders")))
+    await quorum.answer(node.service.execute(create("orders")))
     assert node.service.batches_from(node.service.image.next_offset) == []
     assert node.service.batches_from(node.service.image.next_offset + 1) is None
     batches = node.service.batches_from(image.next_offset)
@@ -371,7 +371,7 @@ async def test_a_controller_keeps_so_many_bytes_of_batches_for_brokers_and_no_mo
     before = node.service.image.next_offset
     for number in range(4):
         topics = CreateTopics((NewTopic(f"topic-{number}", 60, 1),))
-        assert result_of(await quorum.answer(node.service.submit(topics))) is ErrorCode.NONE
+        assert result_of(await quorum.answer(node.service.execute(topics))) is ErrorCode.NONE
     assert node.service.batches_from(before) is None
     kept = node.service.batches_from(node.service.image.next_offset - 1)
     assert kept is not None
@@ -382,5 +382,5 @@ async def test_the_last_batch_is_kept_however_large_it_is(monkeypatch: pytest.Mo
     monkeypatch.setattr(service_module, "MAX_RECENT_BYTES", 1)
     quorum, node = await with_broker()
     before = node.service.image.next_offset
-    await quorum.answer(node.service.submit(create("orders")))
+    await quorum.answer(node.service.execute(create("orders")))
     assert node.service.batches_from(before) is not None

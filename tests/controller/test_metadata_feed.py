@@ -13,7 +13,7 @@ import pytest
 from kraft.broker.peers.metadata_feed import MetadataFeed
 from kraft.controller import endpoints
 from kraft.controller.endpoints import ControllerEndpoints
-from kraft.transport.handshake import Identity, Session
+from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
 from kraft.transport.messages import Response
 from kraft.transport.server.handlers import Handlers
@@ -51,7 +51,7 @@ async def items_of(node: ControllerNode) -> list[Any]:
     """What the feed has to say up to the newest record, or to the end of a snapshot."""
     handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
     ControllerEndpoints(node.service, describe_quorum=lambda: None).register(handlers)  # type: ignore[arg-type,return-value]
-    link = Link(Session(bytes(16), b"", Identity(1, "a-cluster", "broker")), lambda: None)
+    link = Link(PeerSession(bytes(16), b"", Identity(1, "a-cluster", "broker")), lambda: None)
     items: list[Any] = []
     async with aclosing(handlers.streams[METADATA_FEED](link, 0)) as replies:  # type: ignore[type-var]
         async for reply in replies:
@@ -68,7 +68,7 @@ async def test_who_is_far_behind_gets_many_batches_together() -> None:
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.submit(CreateTopics((topic,))))
+        await quorum.answer(node.service.execute(CreateTopics((topic,))))
     leader, *items = await items_of(node)
     assert leader == {"leader": node.node_id, "term": node.service.leadership.term}
     batches = [batch for item in items for batch in item["batches"]]
@@ -85,7 +85,7 @@ async def test_who_is_far_behind_gets_many_batches_together() -> None:
 
 async def test_a_broker_takes_an_item_as_one_change() -> None:
     quorum, node = await with_broker()
-    await quorum.answer(node.service.submit(CreateTopics((NewTopic("orders", 3, 1),))))
+    await quorum.answer(node.service.execute(CreateTopics((NewTopic("orders", 3, 1),))))
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     items = await items_of(node)
@@ -99,7 +99,7 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.submit(CreateTopics((topic,))))
+        await quorum.answer(node.service.execute(CreateTopics((topic,))))
     node.service.on_snapshot(node.service.take_snapshot()(), node.service.image.next_offset)
     _, *pieces = await items_of(node)
     assert max(len(item["snapshot"]) for item in pieces) <= ITEM < len(node.service.take_snapshot()())
@@ -132,7 +132,7 @@ async def test_a_broker_that_starts_over_is_not_told_of_what_was_before() -> Non
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.submit(CreateTopics((topic,))))
+        await quorum.answer(node.service.execute(CreateTopics((topic,))))
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     items = await items_of(node)

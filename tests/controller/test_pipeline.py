@@ -16,8 +16,8 @@ from tests.controller.test_controller_service import create, result_of, throttle
 async def test_a_controller_gives_the_log_no_more_at_a_time_than_that_takes() -> None:
     quorum, node = await with_topics(20)
     term = node.service.leadership.term
-    large = [node.service.submit(throttle(20, 32_000 + 11 * number)) for number in range(30)]
-    small = node.service.submit(create("orders"))
+    large = [node.service.execute(throttle(20, 32_000 + 11 * number)) for number in range(30)]
+    small = node.service.execute(create("orders"))
     for future in large:
         await quorum.answer(future)
     assert result_of(await quorum.answer(small)) is ErrorCode.NONE
@@ -29,23 +29,23 @@ async def test_after_a_lost_proposal_a_controller_waits_for_those_that_are_in_th
 ) -> None:
     monkeypatch.setattr(pipeline, "MAX_BYTES_IN_LOG", 1 << 30)
     quorum, node = await with_topics(20, max_pending_bytes=20_000)
-    created = node.service.submit(create("orders"))
+    created = node.service.execute(create("orders"))
     await quorum.turn()
-    lost = node.service.submit(throttle(1, 22_000))
+    lost = node.service.execute(throttle(1, 22_000))
     await quorum.until(lost.done)
     assert isinstance(lost.exception(), KafkaError)
     assert not created.done()
     # Decided without "orders", the second of these would land behind it, and create it once more.
     for name in ("invoices", "orders"):
-        node.service.submit(create(name))
+        node.service.execute(create(name))
         await quorum.turn()
     assert result_of(await quorum.answer(created)) is ErrorCode.NONE
     await quorum.until(lambda: node.service.active)
     assert (
-        result_of(await quorum.answer(node.service.submit(create("orders"))))
+        result_of(await quorum.answer(node.service.execute(create("orders"))))
         is ErrorCode.TOPIC_ALREADY_EXISTS
     )
-    assert result_of(await quorum.answer(node.service.submit(create("payments")))) is ErrorCode.NONE
+    assert result_of(await quorum.answer(node.service.execute(create("payments")))) is ErrorCode.NONE
 
 
 async def test_brokers_are_heard_while_too_many_commands_are_in_flight(
@@ -53,9 +53,9 @@ async def test_brokers_are_heard_while_too_many_commands_are_in_flight(
 ) -> None:
     monkeypatch.setattr(service_module, "MAX_BYTES_IN_FLIGHT", 100)
     quorum, node = await with_broker()
-    first, refused = node.service.submit(create("orders")), node.service.submit(create("invoices"))
+    first, refused = node.service.execute(create("orders")), node.service.execute(create("invoices"))
     heartbeat = BrokerHeartbeat(1, node.service.image.brokers[1].epoch, node.service.image.offset)
-    heard = node.service.submit(heartbeat)
+    heard = node.service.execute(heartbeat)
     with pytest.raises(KafkaError) as refusal:
         refused.result()
     assert refusal.value.code is ErrorCode.THROTTLING_QUOTA_EXCEEDED
@@ -69,7 +69,7 @@ async def test_a_mistake_in_a_decision_fails_its_command_alone() -> None:
     nobody_can_encode = QuotaAlteration(
         (QuotaEntityPart("user", "\ud800"),), (QuotaOp("request_percentage", 1.0),)
     )
-    failing = node.service.submit(AlterClientQuotas((nobody_can_encode,)))
+    failing = node.service.execute(AlterClientQuotas((nobody_can_encode,)))
     assert isinstance(failing.exception(), UnicodeEncodeError)
-    assert result_of(await quorum.answer(node.service.submit(create("orders")))) is ErrorCode.NONE
+    assert result_of(await quorum.answer(node.service.execute(create("orders")))) is ErrorCode.NONE
     assert node.service.image.client_quotas == before.client_quotas

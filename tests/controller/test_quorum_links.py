@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kraft.controller.quorum_links import RAFT, TransportLinks
 from kraft.quorum.links import RaftMessage
-from kraft.transport.handshake import Identity, Session
+from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
@@ -19,7 +19,7 @@ async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -
     cut: list[str] = []
 
     def link(name: str) -> Link:
-        return Link(Session(name.encode(), b"", Identity(2, "a-cluster")), lambda: cut.append(name))
+        return Link(PeerSession(name.encode(), b"", Identity(2, "a-cluster")), lambda: cut.append(name))
 
     old, new = link("old"), link("new")
     for number, each in enumerate((old, new, old, new)):
@@ -41,7 +41,7 @@ async def test_a_second_process_with_the_same_vote_is_not_heard_while_the_first_
 
     def link(name: str) -> Link:
         identity = Identity(2, "a-cluster", "controller", name)
-        return Link(Session(name.encode(), b"", identity), lambda: cut.append(name))
+        return Link(PeerSession(name.encode(), b"", identity), lambda: cut.append(name))
 
     original, copy = link("original"), link("copy")
     for number, each in enumerate((original, copy, original, copy)):

@@ -30,7 +30,7 @@ async def pass_time(quorum: Quorum, seconds: float) -> None:
 async def beat(quorum: Quorum, node: ControllerNode, broker_id: int) -> None:
     image = node.service.image
     heartbeat = BrokerHeartbeat(broker_id, image.brokers[broker_id].epoch, image.offset)
-    await quorum.answer(node.service.submit(heartbeat))
+    await quorum.answer(node.service.execute(heartbeat))
 
 
 def in_sync(node: ControllerNode, broker_id: int) -> int:
@@ -40,7 +40,7 @@ def in_sync(node: ControllerNode, broker_id: int) -> int:
 async def test_a_heartbeat_does_not_wait_for_a_large_command() -> None:
     quorum, node = await with_broker()
     topics = tuple(NewTopic(f"topic-{number}", 1, 1) for number in range(4 * ITEMS_PER_STEP))
-    created = node.service.submit(CreateTopics(topics))
+    created = node.service.execute(CreateTopics(topics))
     await beat(quorum, node, 1)
     assert not created.done()
     assert 0 < len(node.service.image.topics) < len(topics)
@@ -53,13 +53,13 @@ async def test_a_heartbeat_does_not_wait_for_a_large_command() -> None:
 async def test_a_successor_finishes_what_the_active_controller_began(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_changes, "EFFORT_PER_STEP", 100)
     quorum, node = await with_broker()
-    registered = await quorum.answer(node.service.submit(registration(2)))
+    registered = await quorum.answer(node.service.execute(registration(2)))
     assert isinstance(registered, RegisterBrokerReply)
     await beat(quorum, node, 2)
-    await quorum.answer(node.service.submit(CreateTopics((NewTopic("t", PARTITIONS, 2),))))
-    await quorum.answer(node.service.submit(BrokerDisconnected(1, node.service.image.brokers[1].epoch)))
+    await quorum.answer(node.service.execute(CreateTopics((NewTopic("t", PARTITIONS, 2),))))
+    await quorum.answer(node.service.execute(BrokerDisconnected(1, node.service.image.brokers[1].epoch)))
     await pass_time(quorum, 0.3)
-    fencing = node.service.submit(Tick())
+    fencing = node.service.execute(Tick())
     others = [other for other in quorum.nodes if other is not node]
     await quorum.until(lambda: all(in_sync(other, 1) < PARTITIONS for other in others))
     quorum.isolate(node)
@@ -73,7 +73,7 @@ async def test_a_successor_finishes_what_the_active_controller_began(monkeypatch
     assert successor.service.image.is_active(1)
     await beat(quorum, successor, 2)
     await pass_time(quorum, 1.1)
-    await quorum.answer(successor.service.submit(Tick()))
+    await quorum.answer(successor.service.execute(Tick()))
     assert successor.service.image.brokers[1].fenced
     assert in_sync(successor, 1) == 0
     assert in_sync(successor, 2) == PARTITIONS

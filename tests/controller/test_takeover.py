@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from kraft.controller.endpoints import ControllerEndpoints
-from kraft.transport.handshake import Identity, Session
+from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
@@ -28,7 +28,7 @@ class Standby:
 
     def link(self, peer_id: int) -> Link:
         identity = Identity(peer_id, CLUSTER, "broker")
-        link = Link(Session(next(self._numbers).to_bytes(16), b"", identity), lambda: None)
+        link = Link(PeerSession(next(self._numbers).to_bytes(16), b"", identity), lambda: None)
         for tell in self.handlers.link_opened:
             tell(link)
         return link
@@ -39,10 +39,10 @@ async def standbys() -> tuple[Quorum, list[Standby]]:
     quorum = Quorum()
     active = await quorum.active()
     for broker_id in (DEAD, ALIVE):
-        registered = await quorum.answer(active.service.submit(registration(broker_id)))
+        registered = await quorum.answer(active.service.execute(registration(broker_id)))
         assert isinstance(registered, RegisterBrokerReply)
         beat = BrokerHeartbeat(broker_id, registered.broker_epoch, active.service.image.offset)
-        await quorum.answer(active.service.submit(beat))
+        await quorum.answer(active.service.execute(beat))
     others = [node for node in quorum.nodes if node is not active]
     await quorum.until(lambda: all(node.service.image.is_active(ALIVE) for node in others))
     return quorum, [Standby(node) for node in others]
@@ -57,7 +57,7 @@ async def fenced_after(quorum: Quorum, seconds: float) -> set[int]:
     looked_at = quorum.queue.time() + seconds
     quorum.queue.call_at(looked_at, lambda: None)
     await quorum.until(lambda: quorum.queue.time() >= looked_at)
-    await quorum.answer(new.service.submit(Tick()))
+    await quorum.answer(new.service.execute(Tick()))
     return {broker_id for broker_id in (DEAD, ALIVE) if not new.service.image.is_active(broker_id)}
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import Decision, LogRecord, Ticket, TransactionMarker
+from coordinator.decision import LogRecord, ShardDecision, Ticket, TransactionMarker
 from coordinator.group.commands import (
     CommitOffsets,
     DescribedGroup,
@@ -25,7 +25,7 @@ from coordinator.group.commands import (
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import ConsumerGroupConfig, Timing
-from coordinator.group.consumer.topics import Topic, Topics
+from coordinator.group.consumer.topics import KnownTopic, KnownTopics
 from coordinator.group.shard import GroupShard
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
@@ -33,8 +33,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from metadata.image import PartitionImage
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 NOW_MS = 1_700_000_000_000
@@ -81,7 +81,7 @@ class Replica:
         self.replicas = tuple(range(replicas))
         log = Log.open(self.storage, f"/data/{topic}-{index}", config or LogConfig(), now_ms=clock.wall_ms())
         settings = ReplicationSettings(min_insync_replicas=min_isr)
-        self.partition = Partition(topic, (TOPIC_ID, index), log, 0, settings, Outbox(lambda: None))
+        self.partition = LocalReplica(topic, (TOPIC_ID, index), log, 0, settings, PendingWork(lambda: None))
         self.epoch = 0
         self._partition_epoch = 0
 
@@ -166,7 +166,7 @@ class GroupWorld:
         self.room = room
         self.timings: dict[str, Timing] = {}
         self._ids = itertools.count(1)
-        self.topics = Topics()
+        self.topics = KnownTopics()
         self.log: list[LogRecord | TransactionMarker] = []
         self.tickets: dict[Ticket, Waiting] = {}
         self.shard = self.empty_shard()
@@ -196,7 +196,7 @@ class GroupWorld:
         self.tickets.clear()
         self.shard = self.replayed()
 
-    def do(self, decide: Callable[..., Decision[Any]], *command: Any) -> Waiting:
+    def do(self, decide: Callable[..., ShardDecision[Any]], *command: Any) -> Waiting:
         """Let a method of the shard, or of another like it, decide."""
         waiting = Waiting()
         try:
@@ -207,7 +207,7 @@ class GroupWorld:
         self.apply(decision, waiting)
         return waiting
 
-    def apply(self, decision: Decision[Any], waiting: Waiting | None = None) -> None:
+    def apply(self, decision: ShardDecision[Any], waiting: Waiting | None = None) -> None:
         waiting = waiting or Waiting()
         for record in decision.records:
             producer = decision.producer
@@ -302,7 +302,7 @@ class GroupWorld:
     def set_topics(self, **partitions: int) -> None:
         """These topics exist, with so many partitions each; nothing is forgotten."""
         for name, count in partitions.items():
-            self.topics.put(Topic(name, topic_id(name), count))
+            self.topics.put(KnownTopic(name, topic_id(name), count))
         self.topics.version += 1
 
     def beat(self, member_id: str, epoch: int, group_id: str = "g", **fields: Any) -> Any:

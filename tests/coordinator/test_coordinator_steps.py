@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from typing import Any
 
-from coordinator.decision import FOREVER, Decision, LogRecord, TransactionMarker
+from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionMarker
 from kafkawire.records import build_batch
 from kraft.broker.coordination.host import REPLIES_AT_ONCE
 from kraft.broker.coordination.replaying import REPLAYED_AT_ONCE
@@ -50,10 +50,10 @@ class Busy:
     def resumed(self, now: float) -> None:
         """Nobody waits."""
 
-    def tick(self, now: float, now_ms: int) -> Iterator[Decision[Any]]:
+    def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any]]:
         while self.left:
             self.left -= 1
-            yield Decision((LogRecord(b"k", b"v"),), None)
+            yield ShardDecision((LogRecord(b"k", b"v"),), None)
 
     def next_deadline(self) -> float:
         return 0.0 if self.left else FOREVER
@@ -123,7 +123,7 @@ async def test_many_replies_leave_in_several_passes(make_replica: Any, clock: An
 
     async with asyncio.timeout(10), running(count_passes()):
         replies = [
-            runtime.submit(0, lambda *_: Decision((LogRecord(b"k", b"v"),), None))
+            runtime.submit(0, lambda *_: ShardDecision((LogRecord(b"k", b"v"),), None))
             for _ in range(5 * REPLIES_AT_ONCE)
         ]
         for reply in replies:

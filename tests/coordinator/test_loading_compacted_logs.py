@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import Producer, TransactionMarker
+from coordinator.decision import TransactionMarker, TransactionOwner
 from coordinator.group.commands import CommitOffsets, FetchOffsets, NewOffset
 from coordinator.group.config import GroupConfig
 from coordinator.group.shard import GroupShard
@@ -75,7 +75,7 @@ class Coordinator:
         async with asyncio.timeout(TIMEOUT):
             return await self.runtime.observe(0, read)
 
-    async def end_transaction(self, kind: ControlType, producer: Producer) -> None:
+    async def end_transaction(self, kind: ControlType, producer: TransactionOwner) -> None:
         async with asyncio.timeout(TIMEOUT):
             await self.runtime.complete(
                 0, TransactionMarker(kind, producer.producer_id, producer.producer_epoch, 0)
@@ -123,7 +123,9 @@ async def transactions(make_replica: Any, clock: Any) -> Coordinator:
     return Coordinator(replica, clock, lambda index, epoch: TransactionShard(TransactionSettings(), epoch))
 
 
-async def commit(groups: Coordinator, group: str, offset: int, producer: Producer | None = None) -> None:
+async def commit(
+    groups: Coordinator, group: str, offset: int, producer: TransactionOwner | None = None
+) -> None:
     command = CommitOffsets(group, (NewOffset("t", 0, offset, 0, ""),), producer=producer)
     await groups.submit(lambda shard, now, now_ms: shard.commit(command, now, now_ms))
 
@@ -135,7 +137,7 @@ async def committed(groups: Coordinator, group: str) -> int:
 
 
 async def test_offsets_of_groups_and_of_their_transactions(groups: Coordinator) -> None:
-    producers = [Producer(70 + number, 0) for number in range(3)]
+    producers = [TransactionOwner(70 + number, 0) for number in range(3)]
     with running(groups):
         await groups.lead()
         for number in range(30):

@@ -12,7 +12,7 @@ import pytest
 from coordinator.group.commands import JoinGroup, JoinReply, Protocol, SyncGroup
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
-from coordinator.group.consumer.topics import Topic
+from coordinator.group.consumer.topics import KnownTopic
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.coordination.groups import GroupCoordinator
 from kraft.broker.coordination.runtime import RuntimeWorld
@@ -35,7 +35,7 @@ class Scene:
             lambda: 1,
             lambda: f"id{next(ids)}",
         )
-        self.coordinator.topics.put(Topic("t", b"\x07" * 16, 4))
+        self.coordinator.topics.put(KnownTopic("t", b"\x07" * 16, 4))
         self.coordinator.topics.version = 1
         replica.lead()
         replica.follow()
@@ -95,7 +95,7 @@ async def test_a_heartbeat_that_has_to_be_written_keeps_its_member_as_well(scene
     joined = await scene.beat(0, topics=("t",), owned=frozenset(), rebalance_timeout_ms=30_000)
     async with running(scene.coordinator.runtime.run()):
         scene.replica.shrink(0)
-        scene.coordinator.topics.put(Topic("t", b"\x07" * 16, 5))
+        scene.coordinator.topics.put(KnownTopic("t", b"\x07" * 16, 5))
         scene.coordinator.topics.version = 2
         for _ in range(12):
             await scene.pass_time(10)

@@ -11,10 +11,10 @@ import pytest
 from kraft.config import (
     Address,
     ConfigError,
-    Listener,
+    ListenerAddress,
     NodeConfig,
     Role,
-    Voter,
+    VoterAddress,
     build_config,
 )
 from kraft.config_sources import (
@@ -59,9 +59,9 @@ def test_a_node_that_is_told_nothing_but_its_id_is_a_whole_cluster() -> None:
     config = configured(node_id="7")
     host = socket.gethostname()
     assert config.roles == {Role.BROKER, Role.CONTROLLER}
-    assert config.cluster.voters == (Voter(7, Address(host, 9093)),)
-    assert config.network.listeners == (Listener("PLAINTEXT", Address("", 9092)),)
-    assert config.network.advertised_listeners == (Listener("PLAINTEXT", Address(host, 9092)),)
+    assert config.cluster.voters == (VoterAddress(7, Address(host, 9093)),)
+    assert config.network.listeners == (ListenerAddress("PLAINTEXT", Address("", 9092)),)
+    assert config.network.advertised_listeners == (ListenerAddress("PLAINTEXT", Address(host, 9092)),)
     assert config.log_dirs == ("/tmp/kafka-logs",)
     assert config.metadata_dir == "/tmp/kafka-logs"
     assert config.settings["num.partitions"] == 1
@@ -110,10 +110,10 @@ def test_a_broker_of_a_cluster() -> None:
     )
     assert config.is_broker
     assert not config.is_controller
-    assert config.cluster.voters[2] == Voter(103, Address("fd00::3", 9093))
+    assert config.cluster.voters[2] == VoterAddress(103, Address("fd00::3", 9093))
     assert config.network.advertised_listeners == (
-        Listener("PLAINTEXT", Address("127.0.0.1", 0)),
-        Listener("INTERNAL", Address("broker-1", 29092)),
+        ListenerAddress("PLAINTEXT", Address("127.0.0.1", 0)),
+        ListenerAddress("INTERNAL", Address("broker-1", 29092)),
     )
     assert config.network.advertised_node_listener == Address("127.0.0.1", 9100)
     assert (config.log_dirs, config.rack) == (("/data/a", "/data/b"), "r1")
@@ -169,8 +169,8 @@ def test_a_file_of_kafkas_own_is_understood(quorum: str, beside: Mapping[str, st
     given = {key: Setting(value, "f") for key, value in parse_properties(text, "f").items()}
     given |= {key: Setting(value, "env") for key, value in beside.items()}
     config = build_config(given)
-    assert config.cluster.voters == (Voter(1, Address("localhost", 9093)),)
-    assert config.network.listeners == (Listener("PLAINTEXT", Address("", 9092)),)
+    assert config.cluster.voters == (VoterAddress(1, Address("localhost", 9093)),)
+    assert config.network.listeners == (ListenerAddress("PLAINTEXT", Address("", 9092)),)
     assert config.network.node_listener == Address("", 9093)
     assert config.network.advertised_node_listener == Address("localhost", 9093)
     assert config.ignored == (

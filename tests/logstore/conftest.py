@@ -13,7 +13,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage, Storage
 from logstore.log import Log
-from logstore.steps import Step
+from logstore.steps import LogStep
 
 OPENING = ("now_ms", "recovery_point", "clean", "log_start")
 NOW_MS = 1_700_000_000_000
@@ -48,10 +48,10 @@ def open_log(memory: MemoryStorage) -> Callable[..., Log]:
 
 
 @pytest.fixture(scope="session")
-def do_all() -> Callable[[Iterable[Step]], int]:
+def do_all() -> Callable[[Iterable[LogStep]], int]:
     """Does the steps of a long work one after the other, and counts them."""
 
-    def do(steps: Iterable[Step]) -> int:
+    def do(steps: Iterable[LogStep]) -> int:
         count = 0
         for step in steps:
             count += 1

@@ -15,10 +15,10 @@ from kafkawire.records import build_batch, check_crc, headers, read_header, reco
 from logstore.config import LogConfig
 from logstore.log import Log, Origin
 from logstore.preparation import LongPreparation, prepare_at_once
-from logstore.steps import Step
+from logstore.steps import LogStep
 
 OpenLog = Callable[..., Log]
-DoAll = Callable[[Iterable[Step]], int]
+DoAll = Callable[[Iterable[LogStep]], int]
 NOW_MS = 1_700_000_000_000
 NAMES = {
     "uncompressed": Compression.NONE,

@@ -32,7 +32,7 @@ from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import BrokerImage, MetadataImage, PartitionImage, TopicImage
 from metadata.invariants import image_violations, step_violations
-from metadata.records import Endpoint, LeaderRecoveryState, NodeEndpoint, Record
+from metadata.records import Endpoint, LeaderRecoveryState, MetadataRecord, PeerEndpoint
 
 
 class Cluster:
@@ -70,7 +70,7 @@ class Cluster:
         self.controller.config = replace(self.controller.config, **config)  # type: ignore[arg-type]
         self.controller.take_over(self.now)
 
-    def inherit(self, *records: Record) -> None:
+    def inherit(self, *records: MetadataRecord) -> None:
         """Records that no controller of this release would have written."""
         self.controller.commit(records)
 
@@ -87,7 +87,7 @@ class Cluster:
             UUID(int=self.incarnations),
             "cluster",
             (Endpoint("PLAINTEXT", f"host{broker_id}", 9092),),
-            NodeEndpoint(f"host{broker_id}", 9093),
+            PeerEndpoint(f"host{broker_id}", 9093),
             rack,
             previous,
             log_dirs=self.disks.setdefault(broker_id, (UUID(int=1000 + broker_id),)),

@@ -19,12 +19,12 @@ from metadata.records import (
     Endpoint,
     FeatureLevelRecord,
     LeaderRecoveryState,
-    NodeEndpoint,
+    MetadataRecord,
     NoOpRecord,
     PartitionChangeRecord,
     PartitionRecord,
+    PeerEndpoint,
     ProducerIdsRecord,
-    Record,
     RegisterBrokerRecord,
     RemoveTopicRecord,
     TopicRecord,
@@ -44,7 +44,7 @@ def broker(broker_id: int, epoch: int, fenced: bool = False) -> RegisterBrokerRe
         UUID(int=100 + epoch),
         epoch,
         (Endpoint("PLAINTEXT", f"h{broker_id}", 9092),),
-        NodeEndpoint(f"h{broker_id}", 9093),
+        PeerEndpoint(f"h{broker_id}", 9093),
         fenced=fenced,
     )
 
@@ -55,7 +55,7 @@ def partition(
     return PartitionRecord(number, topic, replicas, replicas, leader, 0, 0)
 
 
-BASE: list[Record] = [
+BASE: list[MetadataRecord] = [
     broker(1, 0),
     broker(2, 1),
     broker(3, 2, fenced=True),
@@ -77,7 +77,7 @@ def base() -> MetadataImage:
     return replay(EMPTY_IMAGE, BASE, 0)
 
 
-def after(image: MetadataImage, *records: Record) -> MetadataImage:
+def after(image: MetadataImage, *records: MetadataRecord) -> MetadataImage:
     return replay(image, records, image.next_offset)
 
 
@@ -274,7 +274,7 @@ def test_configs_of_topics_and_brokers_that_are_not_here_do_not_matter(base):
 
 def test_a_delta_of_many_topics_works_out_no_hash_of_those_that_stayed(base):
     topics = [UUID(int=number) for number in range(1000, 1300)]
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     for number, topic_id in enumerate(topics):
         records += [TopicRecord(f"many-{number}", topic_id), partition(0, topic_id)]
     old = replay(base, records, base.next_offset)
@@ -339,7 +339,7 @@ class Recorder:
         self.seen.append((self.name, delta.old.offset, delta.new.offset))
 
 
-def batch(first: int, *records: Record) -> CommittedBatch:
+def batch(first: int, *records: MetadataRecord) -> CommittedBatch:
     return CommittedBatch(first, 1, [encode_record(record) for record in records])
 
 

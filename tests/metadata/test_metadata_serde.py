@@ -28,7 +28,7 @@ from metadata.controller.commands.all_commands import (
     NewTopic,
 )
 from metadata.image import EMPTY_IMAGE
-from metadata.records import RECORD_TYPES, NoOpRecord, PartitionChangeRecord, Record, TopicRecord
+from metadata.records import RECORD_TYPES, MetadataRecord, NoOpRecord, PartitionChangeRecord, TopicRecord
 from metadata.serde import (
     MAX_RECORD_BYTES,
     MalformedError,
@@ -76,7 +76,7 @@ def complaint(decode: Callable[[bytes], object], data: bytes) -> str | None:
 
 
 @given(records)
-def test_a_record_survives_its_bytes(record: Record):
+def test_a_record_survives_its_bytes(record: MetadataRecord):
     assert decode_record(encode_record(record)) == record
 
 
@@ -86,7 +86,7 @@ def test_commands_and_replies_survive_the_wire(value):
 
 
 def test_every_record_has_a_number_and_every_command_a_name():
-    assert set(RECORD_TYPES.values()) == set(get_args(Record))
+    assert set(RECORD_TYPES.values()) == set(get_args(MetadataRecord))
     unsent = {"BrokerConnected", "BrokerDisconnected", "Tick"}
     assert {cls.__name__ for cls in get_args(Command)} == set(COMMANDS) | unsent
 
@@ -122,7 +122,7 @@ def test_the_bytes_of_a_record_are_stable():
 
 
 @given(records, st.dictionaries(st.text(min_size=1), wire_values, max_size=3))
-def test_unknown_fields_are_ignored(record: Record, extra):
+def test_unknown_fields_are_ignored(record: MetadataRecord, extra):
     number, version, body = cbor2.loads(encode_record(record))
     assert (
         decode_record(cbor2.dumps([number, version, {**{f"x-{key}": extra[key] for key in extra}, **body}]))
@@ -186,7 +186,7 @@ def test_hostile_bytes_give_a_clear_error_and_nothing_else(data):
 
 
 @given(records, st.data())
-def test_damaged_records_give_a_clear_error_and_nothing_else(record: Record, data: st.DataObject):
+def test_damaged_records_give_a_clear_error_and_nothing_else(record: MetadataRecord, data: st.DataObject):
     encoded = bytearray(encode_record(record))
     position = data.draw(st.integers(0, len(encoded) - 1))
     encoded[position] ^= data.draw(st.integers(1, 255))

@@ -12,7 +12,7 @@ from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.fetch_client import encode_fetch_request
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 TOPIC = "waited-for"
 
@@ -22,7 +22,7 @@ async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int]
     async with Cluster(nodes.plan.bootstrap) as client:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
         (partition,) = (
-            each for each in gc.get_objects() if isinstance(each, Partition) and each.topic == TOPIC
+            each for each in gc.get_objects() if isinstance(each, LocalReplica) and each.topic == TOPIC
         )
         wanted = [FetchPartition(TOPIC, 0, -1, 0, -1, -1, 1000)]
         request = FetchRequest(-1, 2**31 - 1, 1, 1000, 0, 0, -1, wanted, [], "")

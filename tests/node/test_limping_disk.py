@@ -16,6 +16,8 @@ from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 
 TOPIC = "limping"
+STALL = STALL_BOUND + 2.0
+"""Seconds. The broker subtracts its thread's CPU time, which includes this process's garbage collections."""
 
 Start = Callable[[int, int], Awaitable[Any]]
 
@@ -45,7 +47,7 @@ async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> 
         first = (await client.leader(TOPIC, 0)).node_id
         assert await produce(client, first) is ErrorCode.NONE
 
-        nodes.disks[first].stall = STALL_BOUND + 0.1
+        nodes.disks[first].stall = STALL
         # The stalled write is acknowledged or not, as the leadership goes; either is right.
         assert await produce(client, first) in (ErrorCode.NONE, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         nodes.disks[first].stall = 0.0
@@ -53,7 +55,7 @@ async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> 
         assert await produce(client, second) is ErrorCode.NONE
 
         nodes.disks[first].clock.ahead += STALL_REST
-        nodes.disks[second].stall = STALL_BOUND + 0.1
+        nodes.disks[second].stall = STALL
         async with asyncio.timeout(15):
             while first not in client.brokers:
                 await client.metadata([TOPIC])
@@ -69,7 +71,7 @@ async def test_a_broker_that_is_alone_goes_on(start_nodes: Start) -> None:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=1)
         await client.refresh([TOPIC])
-        nodes.disks[1].stall = STALL_BOUND + 0.1
+        nodes.disks[1].stall = STALL
         assert await produce(client, 1) is ErrorCode.NONE
         nodes.disks[1].stall = 0.0
         # The controller hears a broker's requests in their order: the heartbeat comes before this one.

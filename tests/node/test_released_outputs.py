@@ -58,6 +58,8 @@ async def test_routes_and_their_fields(tmp_path: Path) -> None:
         for path, released in PAGES.items():
             async with http.get(path) as response:
                 assert types_of(await response.json(), released) == released
+        async with http.get("/status") as response:
+            assert (await response.json())["broker"]["partitions"][0]["role"] == "leader"
         for path, method in PEER_ROUTES.items():
             async with http.request(method, path) as response:
                 assert response.status in (400, 401, 403), f"{path} exists, and rejects an empty request"

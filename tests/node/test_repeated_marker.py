@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.marker_queue import Marker
 from kafkawire import messages
 from kafkawire.apis import ApiKey
@@ -32,7 +32,7 @@ class Client:
     def __init__(self, cluster: Cluster, topic: str) -> None:
         self.cluster = cluster
         self.topic = topic
-        self.producer = Producer(-1, -1)
+        self.producer = TransactionOwner(-1, -1)
 
     async def call(self, key: ApiKey, **values: Any) -> Any:
         return await self.cluster.call(1, key, messages.request_class(key)(**values), 10.0)
@@ -50,7 +50,7 @@ class Client:
                     producer_epoch=-1,
                 )
                 if not reply.error_code:
-                    self.producer = Producer(reply.producer_id, reply.producer_epoch)
+                    self.producer = TransactionOwner(reply.producer_id, reply.producer_epoch)
                     return
 
     async def produce(self, value: bytes) -> None:
@@ -74,7 +74,7 @@ class Client:
         request = EndTxnRequest(ID, producer.producer_id, producer.producer_epoch, commit=True)
         reply = await self.cluster.call(1, ApiKey.END_TXN, request, 10.0)
         assert reply.error_code == ErrorCode.NONE
-        self.producer = Producer(reply.producer_id, reply.producer_epoch)
+        self.producer = TransactionOwner(reply.producer_id, reply.producer_epoch)
 
 
 @pytest.mark.parametrize("kind", list(ControlType)[:2])

@@ -16,7 +16,7 @@ from kafkawire.records import headers
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 TOPIC = "alone"
 VERSION = 12
@@ -47,7 +47,9 @@ async def test_the_batches_around_it_are_served(
         async with IdempotentProducer(client) as producer:
             for number in range(4):
                 await (await producer.send(TOPIC, b"%d" % number, partition=0))
-    (partition,) = (each for each in gc.get_objects() if isinstance(each, Partition) and each.topic == TOPIC)
+    (partition,) = (
+        each for each in gc.get_objects() if isinstance(each, LocalReplica) and each.topic == TOPIC
+    )
     (path,) = Path(partition.log.directory).glob("*.log")
     content = bytearray(path.read_bytes())
     starts = [position for position, _ in headers(content)]

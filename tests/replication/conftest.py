@@ -19,7 +19,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 from metadata.configs.keys import TOPIC_KEYS, ConfigLayers, resolve
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
@@ -47,14 +47,14 @@ from metadata.controller.commands.all_commands import (
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import MetadataImage, PartitionImage
-from metadata.records import ConfigResourceType, Endpoint, NodeEndpoint
+from metadata.records import ConfigResourceType, Endpoint, PeerEndpoint
 from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
 from replication.fetches.fetcher import LeaderFetcher
 from replication.fetches.sessions import ReplicaSessions
 from replication.isr import IsrChange
-from replication.leader import Leader
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 from replication.settings import ReplicationSettings
 
@@ -74,7 +74,7 @@ class Waiter:
     def __init__(self) -> None:
         self.told: list[ErrorCode] = []
 
-    def acknowledged(self, partition: Partition, error: ErrorCode) -> None:
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         self.told.append(error)
 
 
@@ -87,7 +87,9 @@ class Host:
         self.high_watermarks: dict[str, int] = {}
         self.journal: list[str] = []
 
-    def open_steps(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> Steps[tuple[Log, int]]:
+    def open_steps(
+        self, topic: str, topic_id: UUID, index: int, config: LogConfig
+    ) -> LogSteps[tuple[Log, int]]:
         name = f"{topic}-{index}.{topic_id.hex}"
         self.journal.append(f"open {topic}-{index}")
         self.storage.make_directory(name)
@@ -140,12 +142,12 @@ class Broker:
     replicas: Replicas = field(init=False)
     sessions: ReplicaSessions = field(init=False)
     fetchers_told: list[LeaderFetcher] = field(init=False)
-    cuts: list[Partition] = field(init=False)
+    cuts: list[LocalReplica] = field(init=False)
 
     def __post_init__(self) -> None:
         self.fetchers_told = []
         self.cuts = []
-        outbox = Outbox(lambda: None, self.cuts.append)
+        outbox = PendingWork(lambda: None, self.cuts.append)
         settings = Settings(self.static)
         self.replicas = Replicas(self.broker_id, self.host, settings, outbox, self.fetchers_told.append)
         self.sessions = ReplicaSessions(1)
@@ -203,7 +205,7 @@ class Bench:
                 UUID(int=self.incarnations),
                 "cluster",
                 (Endpoint("PLAINTEXT", f"b{number}", 9092),),
-                NodeEndpoint(f"b{number}", 9093),
+                PeerEndpoint(f"b{number}", 9093),
                 previous_broker_epoch=broker.epoch if clean else -1,
             ),
             self.now,
@@ -261,10 +263,10 @@ class Bench:
         for number in numbers or self.brokers:
             self.brokers[number].replicas.apply(self.image, self.now)
 
-    def partition(self, number: int, index: int = 0, name: str = "t") -> Partition:
+    def partition(self, number: int, index: int = 0, name: str = "t") -> LocalReplica:
         return self.brokers[number].replicas.find(name, index)
 
-    def leader(self, number: int, index: int = 0) -> Leader:
+    def leader(self, number: int, index: int = 0) -> LeaderRole:
         return self.partition(number, index).leads()
 
     def restart(self, number: int, *, power_lost: bool = False, clean: bool = False) -> None:
@@ -340,7 +342,7 @@ class Bench:
 
     # ISR changes.
 
-    def proposals(self, number: int) -> list[tuple[Partition, IsrChange]]:
+    def proposals(self, number: int) -> list[tuple[LocalReplica, IsrChange]]:
         """Take what the outbox wants sent."""
         broker = self.brokers[number]
         wanted = list(broker.replicas.outbox.isr_changes)
@@ -361,7 +363,7 @@ class Bench:
         assert isinstance(reply, AlterPartitionReply)
         return reply.partitions[0]
 
-    def answer(self, partition: Partition, change: IsrChange, result: AlterPartitionResult) -> None:
+    def answer(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
         if result.error_code is ErrorCode.NONE:
             partition.isr_changed(change, frozenset(result.isr), result.partition_epoch, self.now)
         else:

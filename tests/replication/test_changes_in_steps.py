@@ -11,8 +11,8 @@ import pytest
 from kafkawire.errors import ErrorCode
 from logstore.steps import run
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from replication.follower import Follower
-from replication.leader import Leader
+from replication.follower import FollowerRole
+from replication.leader import LeaderRole
 from replication.replicas import OPENED_TOGETHER
 
 MANY = 3 * OPENED_TOGETHER
@@ -59,7 +59,7 @@ def test_partitions_in_use_change_first(many: Any) -> None:
     many.fetch(3, 1)
     many.fence(1)
     begin(many, 2, 3)
-    for number, role in ((2, Leader), (3, Follower)):
+    for number, role in ((2, LeaderRole), (3, FollowerRole)):
         replicas = many.brokers[number].replicas
         take(replicas.change_roles(), 1)
         changed = [partition.index for partition in replicas if partition.leader_epoch == 1]
@@ -83,9 +83,9 @@ def test_whoever_asks_for_a_partition_finds_it_as_the_image_says(many: Any, refu
     many.fence(1)
     begin(many, 1, 2, 3)
     replicas = many.brokers[2].replicas
-    assert isinstance(replicas.find("t", 7).role, Leader)
-    assert isinstance(replicas.up_to_date(replicas._by_ref["t", 8].key).role, Leader)
-    assert replicas._by_ref["t", 9].role == Follower(1, 0)
+    assert isinstance(replicas.find("t", 7).role, LeaderRole)
+    assert isinstance(replicas.up_to_date(replicas._by_ref["t", 8].key).role, LeaderRole)
+    assert replicas._by_ref["t", 9].role == FollowerRole(1, 0)
     many.produce(2, acks=1, index=9)
     assert refused(many.produce, 1, index=9) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     finish(many, 1, 2, 3)
@@ -114,7 +114,7 @@ def test_a_newer_image_replaces_what_was_not_done_yet(many: Any) -> None:
     begin(many, 3)
     run(steps)
     assert {partition.leader_epoch for partition in many.brokers[3].replicas} == {2}
-    assert all(isinstance(partition.role, Leader) for partition in many.brokers[3].replicas)
+    assert all(isinstance(partition.role, LeaderRole) for partition in many.brokers[3].replicas)
 
 
 def test_a_deleted_topic_is_gone_before_its_turn(many: Any, refused: Refused) -> None:
@@ -155,7 +155,7 @@ def test_a_topic_that_is_deleted_while_its_logs_are_opened_leaves_nothing(make_b
     opening()
     run(steps)
     assert [partition.index for partition in replicas] == [0]
-    assert isinstance(bench.partition(1).role, Leader)
+    assert isinstance(bench.partition(1).role, LeaderRole)
     journal = bench.brokers[1].host.journal
     assert len([each for each in journal if each.startswith("open")]) == OPENED_TOGETHER + 1
     assert len([each for each in journal if each.startswith("delete")]) == OPENED_TOGETHER
@@ -171,7 +171,7 @@ def test_a_role_that_changes_while_the_log_is_opened_is_the_later_one(make_bench
     begin(bench, 1)
     opening()
     run(steps)
-    assert bench.partition(1).role == Follower(2, 1)
+    assert bench.partition(1).role == FollowerRole(2, 1)
 
 
 def test_a_replica_that_leaves_and_comes_back_before_its_turn_keeps_its_log(bench: Any) -> None:

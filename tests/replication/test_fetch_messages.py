@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.fetches.fetch_messages import (
     MAX_PARTITIONS_PER_FETCH,
-    Fetched,
+    FetchedPartition,
     FetchFrom,
     ReplicaFetch,
     ReplicaFetchReply,
@@ -22,7 +22,7 @@ number = st.integers(-(2**63), 2**63 - 1)
 topic_ids = st.binary(min_size=16, max_size=16)
 fetch_froms = st.builds(FetchFrom, topic_ids, number, number, number, number)
 fetcheds = st.builds(
-    Fetched, topic_ids, number, number, number, number, st.integers(0, 2**31), number, number
+    FetchedPartition, topic_ids, number, number, number, number, st.integers(0, 2**31), number, number
 )
 keys = st.tuples(topic_ids, number)
 anything: Any = st.recursive(
@@ -43,7 +43,7 @@ def test_requests_survive_the_wire(numbers: Any, changed: list[FetchFrom], dropp
 
 
 @given(number, number, st.lists(fetcheds))
-def test_replies_survive_the_wire(error: int, session: int, partitions: list[Fetched]) -> None:
+def test_replies_survive_the_wire(error: int, session: int, partitions: list[FetchedPartition]) -> None:
     reply = ReplicaFetchReply(error, session, partitions)
     assert ReplicaFetchReply.from_wire(through_cbor(reply.to_wire())) == reply
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from kafkawire.errors import ErrorCode
 from replication.isr import CommittedIsr, IsrState, PendingExpand, PendingShrink
-from replication.leader import Leader
+from replication.leader import LeaderRole
 from replication.waiting import Acknowledgements
 
 LAG = 10.0
@@ -34,9 +34,9 @@ def isr_states(draw: Any) -> IsrState:
 
 
 @st.composite
-def leaders(draw: Any) -> Leader:
+def leaders(draw: Any) -> LeaderRole:
     """A leader at 50 s whose log ends at 20, followed in every way there is."""
-    leader = Leader(1, 3, draw(st.integers(0, 20)), CommittedIsr(frozenset({1}), 5), EPOCHS.get)
+    leader = LeaderRole(1, 3, draw(st.integers(0, 20)), CommittedIsr(frozenset({1}), 5), EPOCHS.get)
     leader.assign(REPLICAS, 0.0)
     leader.isr = draw(isr_states())
     for broker, follower in leader.followers.items():
@@ -46,7 +46,7 @@ def leaders(draw: Any) -> Leader:
 
 
 @given(leaders(), times)
-def test_nothing_commits_that_a_member_of_the_maximal_isr_lacks(leader: Leader, now: float) -> None:
+def test_nothing_commits_that_a_member_of_the_maximal_isr_lacks(leader: LeaderRole, now: float) -> None:
     """Row 5 (KIP-497)."""
     committed = leader.committed_end(20, now, LAG)
     for broker in leader.isr.maximal - {1}:
@@ -55,7 +55,7 @@ def test_nothing_commits_that_a_member_of_the_maximal_isr_lacks(leader: Leader, 
 
 
 @given(leaders(), times, st.integers(0, 20))
-def test_only_who_has_everything_is_proposed(leader: Leader, now: float, high_watermark: int) -> None:
+def test_only_who_has_everything_is_proposed(leader: LeaderRole, now: float, high_watermark: int) -> None:
     before = leader.isr
     for broker, follower in leader.followers.items():
         if leader.proposes_to_add(broker, high_watermark, now):
@@ -67,7 +67,7 @@ def test_only_who_has_everything_is_proposed(leader: Leader, now: float, high_wa
 
 
 @given(leaders(), times)
-def test_only_who_is_behind_is_to_go_and_never_the_leader(leader: Leader, now: float) -> None:
+def test_only_who_is_behind_is_to_go_and_never_the_leader(leader: LeaderRole, now: float) -> None:
     before = leader.isr
     if leader.proposes_to_remove(20, now, LAG):
         assert isinstance(leader.isr, PendingShrink)
@@ -81,7 +81,7 @@ def test_only_who_is_behind_is_to_go_and_never_the_leader(leader: Leader, now: f
 
 
 @given(leaders(), st.integers(0, 1000))
-def test_a_proposal_names_every_member_once(leader: Leader, epoch: int) -> None:
+def test_a_proposal_names_every_member_once(leader: LeaderRole, epoch: int) -> None:
     if isinstance(leader.isr, CommittedIsr):
         return
     members = leader.members_with_epochs(leader.isr, epoch)

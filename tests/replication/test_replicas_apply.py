@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
 from metadata.image import MetadataImage, TopicImage, TopicsImage
-from replication.follower import Follower, Offline
-from replication.leader import Leader
+from replication.follower import FollowerRole, OfflineRole
+from replication.leader import LeaderRole
 
 Refused = Callable[..., ErrorCode]
 
@@ -24,8 +24,8 @@ def with_partition(image: MetadataImage, **changes: object) -> MetadataImage:
 
 
 def test_each_replica_takes_its_role(bench: Any) -> None:
-    assert isinstance(bench.partition(1).role, Leader)
-    assert bench.partition(2).role == bench.partition(3).role == Follower(1, 0)
+    assert isinstance(bench.partition(1).role, LeaderRole)
+    assert bench.partition(2).role == bench.partition(3).role == FollowerRole(1, 0)
     assert list(bench.brokers[2].replicas.fetchers) == [1]
 
 
@@ -140,7 +140,7 @@ def test_a_partition_without_a_leader_waits(make_bench: Callable[..., Any]) -> N
     bench.fetch(2, 1)
     bench.fence(1, 2)
     bench.hear()
-    assert bench.partition(2).role == Offline(bench.state().leader_epoch)
+    assert bench.partition(2).role == OfflineRole(bench.state().leader_epoch)
     assert bench.brokers[2].replicas.fetchers[1].partitions == {}
 
 
@@ -183,8 +183,8 @@ def test_several_images_at_once_are_as_good_as_one_by_one(bench: Any) -> None:
     bench.create((3, 1), name="u", hear=False)
     bench.elect_preferred()
     bench.brokers[1].replicas.apply(bench.image, bench.now)
-    assert bench.partition(1).role == Follower(2, 1)
-    assert bench.partition(1, name="u").role == Follower(3, 0)
+    assert bench.partition(1).role == FollowerRole(2, 1)
+    assert bench.partition(1, name="u").role == FollowerRole(3, 0)
     assert sorted(bench.brokers[1].replicas.fetchers) == [2, 3]
 
 

@@ -23,8 +23,8 @@ from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
 from metadata.configs.types import Between, ConfigKey, ConfigType
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch, ReplicaFetchReply
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 INT_MAX = 2**31 - 1
@@ -74,11 +74,11 @@ class Leading:
         config = LogConfig(max_message_bytes=INT_MAX)
         (directory / "leader").mkdir()
         log = Log.open(storage, str(directory / "leader"), config, now_ms=NOW_MS)
-        self.partition = Partition("t", KEY, log, 7, ReplicationSettings(), Outbox(lambda: None))
+        self.partition = LocalReplica("t", KEY, log, 7, ReplicationSettings(), PendingWork(lambda: None))
         self.partition.update(PartitionImage((7, 3), (7, 3), 7, 0, 0), lambda broker_id: 0, 0.0)
         self.server = FetchServer(self, SystemClock(), 1, pytest.fail)  # type: ignore[arg-type]
 
-    def up_to_date(self, key: tuple[bytes, int]) -> Partition | None:
+    def up_to_date(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partition if key == KEY else None
 
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from kraft.transport import Limits, PeerOptions, PeerUnavailable, ProtocolError, Reply
+from kraft.transport import CallResult, Limits, PeerOptions, PeerUnavailable, ProtocolError
 from logstore.disk.storage import File, LocalStorage
 
 DATA = bytes(range(256)) * 20_000
@@ -59,7 +59,7 @@ async def test_slices_of_files_and_memory_arrive_in_order(
         Slice(file, 5, 1),
         Slice(file, 7, 70_000),
     ]
-    server.handlers.handle("fetch", lambda link, value: Reply({"epoch": 4}, parts))
+    server.handlers.handle("fetch", lambda link, value: CallResult({"epoch": 4}, parts))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     answer = await peer.call("fetch", None, timeout=10, bulk=bulk)
     assert answer.value == {"epoch": 4}
@@ -75,7 +75,7 @@ def test_both_event_loops_send_files_and_memory(loopback_class: Any, tmp_path: P
     async def fetch() -> None:
         loopback = loopback_class()
         server = loopback.server()
-        server.handlers.handle("fetch", lambda link, value: Reply(None, parts))
+        server.handlers.handle("fetch", lambda link, value: CallResult(None, parts))
         peer = await loopback.connect(await server.start("127.0.0.1", 0))
         for bulk in (False, True):
             answer = await peer.call("fetch", None, timeout=10, bulk=bulk)
@@ -95,7 +95,7 @@ async def test_bulk_calls_run_side_by_side_and_their_connections_are_used_again(
     async def note(request: Any, response: Any) -> None:
         connections.add(request.transport.get_extra_info("peername"))
 
-    server.handlers.handle("fetch", lambda link, size: Reply(size, [Slice(file, size, size)]))
+    server.handlers.handle("fetch", lambda link, size: CallResult(size, [Slice(file, size, size)]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     for _ in range(5):
         sizes = range(1, 2_000_000, 200_001)
@@ -106,7 +106,7 @@ async def test_bulk_calls_run_side_by_side_and_their_connections_are_used_again(
 
 async def test_an_answer_without_payload_is_an_answer(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("fetch", lambda link, value: Reply(None))
+    server.handlers.handle("fetch", lambda link, value: CallResult(None))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     assert await peer.call("fetch", None, timeout=5, bulk=True) == (None, b"")
 
@@ -116,8 +116,8 @@ async def test_a_file_shorter_than_its_slice_fails_the_call_and_nothing_else(
     loopback: Any, tmp_path: Path, make: Callable[[Path], Any]
 ) -> None:
     file, server = make(tmp_path), loopback.server()
-    server.handlers.handle("fetch", lambda link, value: Reply(None, [Slice(file, len(DATA) - 10, 20)]))
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(file, len(DATA) - 10, 20)]))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(PeerUnavailable):
         await peer.call("fetch", None, timeout=5, bulk=True)
@@ -127,7 +127,7 @@ async def test_a_file_shorter_than_its_slice_fails_the_call_and_nothing_else(
 
 async def test_an_answer_beyond_the_callers_limit_is_refused_before_it_is_read(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("fetch", lambda link, value: Reply(None, [b"x" * 500_000]))
+    server.handlers.handle("fetch", lambda link, value: CallResult(None, [b"x" * 500_000]))
     small = PeerOptions(limits=Limits(max_header=1000, max_payload=100_000))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), small)
     with pytest.raises(ProtocolError, match="exceeds the limit of 101004"):
@@ -137,7 +137,7 @@ async def test_an_answer_beyond_the_callers_limit_is_refused_before_it_is_read(l
 async def test_a_bulk_call_fails_when_its_link_is_lost(loopback: Any) -> None:
     server, began = loopback.server(), asyncio.Event()
 
-    def never(link: Any, value: Any) -> asyncio.Future[Reply]:
+    def never(link: Any, value: Any) -> asyncio.Future[CallResult]:
         began.set()
         return asyncio.get_running_loop().create_future()
 
@@ -154,7 +154,7 @@ async def test_a_bulk_call_fails_when_its_link_is_lost(loopback: Any) -> None:
 async def test_a_bulk_call_that_is_too_large_for_a_request_goes_over_the_link(loopback: Any) -> None:
     limits = Limits(max_frame=100_000, whole=50_000, part=20_000)
     server = loopback.server(limits=limits)
-    server.handlers.handle("size", lambda link, value: Reply(len(value)))
+    server.handlers.handle("size", lambda link, value: CallResult(len(value)))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(limits=limits))
     for size in (1000, 200_000):
         assert (await peer.call("size", bytes(size), timeout=loopback.patience, bulk=True)).value == size

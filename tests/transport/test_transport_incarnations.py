@@ -11,7 +11,7 @@ import cbor2
 import pytest
 from aiohttp import web
 
-from kraft.transport import PeerOptions, PeerUnavailable, Reply
+from kraft.transport import CallResult, PeerOptions, PeerUnavailable
 from kraft.transport.handshake import HELLO_PATH, Identity, Introduction
 
 ORIGINAL, COPY = "0a" * 16, "0b" * 16
@@ -19,7 +19,7 @@ ORIGINAL, COPY = "0a" * 16, "0b" * 16
 
 async def serving(loopback: Any, incarnation: str) -> tuple[Any, int]:
     server = loopback.server(incarnation=incarnation)
-    server.handlers.handle("who", lambda link, value: Reply([incarnation, link.peer_incarnation]))
+    server.handlers.handle("who", lambda link, value: CallResult([incarnation, link.peer_incarnation]))
     return server, await server.start("127.0.0.1", 0)
 
 

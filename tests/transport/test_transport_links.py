@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.transport import Limits, Link, PeerOptions, PeerTimeout, PeerUnavailable, Reply
+from kraft.transport import CallResult, Limits, Link, PeerOptions, PeerTimeout, PeerUnavailable
 from logstore.disk.storage import StorageError
 
 BULK = pytest.mark.parametrize("bulk", [False, True], ids=["websocket", "bulk"])
@@ -20,7 +20,7 @@ BULK = pytest.mark.parametrize("bulk", [False, True], ids=["websocket", "bulk"])
 async def test_a_call_is_answered(loopback: Any, bulk: bool) -> None:
     server = loopback.server()
     server.handlers.handle(
-        "whoami", lambda link, value: Reply([link.peer_id, link.peer_role, value], [b"pay", b"load"])
+        "whoami", lambda link, value: CallResult([link.peer_id, link.peer_role, value], [b"pay", b"load"])
     )
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(role="broker"))
     answer = await peer.call("whoami", {"n": 1}, timeout=5, bulk=bulk)
@@ -30,10 +30,10 @@ async def test_a_call_is_answered(loopback: Any, bulk: bool) -> None:
 
 @BULK
 async def test_calls_overtake_each_other(loopback: Any, bulk: bool) -> None:
-    server, waiting = loopback.server(), dict[str, asyncio.Future[Reply]]()
+    server, waiting = loopback.server(), dict[str, asyncio.Future[CallResult]]()
     both = asyncio.Event()
 
-    def later(link: Link, name: str) -> asyncio.Future[Reply]:
+    def later(link: Link, name: str) -> asyncio.Future[CallResult]:
         waiting[name] = asyncio.get_running_loop().create_future()
         if len(waiting) == 2:
             both.set()
@@ -44,17 +44,17 @@ async def test_calls_overtake_each_other(loopback: Any, bulk: bool) -> None:
     first = asyncio.create_task(peer.call("later", "first", timeout=5, bulk=bulk))
     second = asyncio.create_task(peer.call("later", "second", timeout=5, bulk=bulk))
     await loopback.soon(both)
-    waiting["second"].set_result(Reply(2))
+    waiting["second"].set_result(CallResult(2))
     assert (await second).value == 2
     assert not first.done()
-    waiting["first"].set_result(Reply(1))
+    waiting["first"].set_result(CallResult(1))
     assert (await first).value == 1
 
 
 async def test_notifications_and_calls_arrive_in_the_order_they_were_sent(loopback: Any) -> None:
     server, seen = loopback.server(), list[int]()
     server.handlers.handle_notify("note", lambda link, value: seen.append(value))
-    server.handlers.handle("seen", lambda link, value: Reply(list(seen)))
+    server.handlers.handle("seen", lambda link, value: CallResult(list(seen)))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     assert all(peer.notify("note", n) for n in range(500))
     assert (await peer.call("seen", None, timeout=5)).value == list(range(500))
@@ -62,16 +62,16 @@ async def test_notifications_and_calls_arrive_in_the_order_they_were_sent(loopba
 
 async def test_a_notification_that_nobody_knows_is_ignored(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     assert peer.notify("from a later version", 1)
     assert (await peer.call("echo", 1, timeout=5)).value == 1
 
 
 async def test_many_calls_at_once_keep_apart(loopback: Any) -> None:
-    async def echo(link: Link, value: int) -> Reply:
+    async def echo(link: Link, value: int) -> CallResult:
         await asyncio.sleep(0)
-        return Reply(value, [bytes([value % 256]) * value])
+        return CallResult(value, [bytes([value % 256]) * value])
 
     server = loopback.server()
     server.handlers.handle("echo", echo)
@@ -83,7 +83,7 @@ async def test_many_calls_at_once_keep_apart(loopback: Any) -> None:
 
 async def test_big_values_and_payloads_cross_both_ways(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("turn", lambda link, value: Reply(value, [value]))
+    server.handlers.handle("turn", lambda link, value: CallResult(value, [value]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     data = bytes(range(256)) * 32768
     for answer in await asyncio.gather(*(peer.call("turn", data, timeout=30) for _ in range(3))):
@@ -93,10 +93,10 @@ async def test_big_values_and_payloads_cross_both_ways(loopback: Any) -> None:
 
 @BULK
 async def test_what_a_handler_raises_reaches_the_caller(loopback: Any, bulk: bool) -> None:
-    def refuse(link: Link, value: Any) -> Reply:
+    def refuse(link: Link, value: Any) -> CallResult:
         raise KafkaError(ErrorCode.NOT_CONTROLLER, "ask node 2")
 
-    async def fail(link: Link, value: Any) -> Reply:
+    async def fail(link: Link, value: Any) -> CallResult:
         raise StorageError("/data/t-0/0.log", "Input/output error")
 
     server = loopback.server()
@@ -118,18 +118,18 @@ async def test_what_a_handler_raises_reaches_the_caller(loopback: Any, bulk: boo
 @BULK
 @pytest.mark.parametrize("style", ["inline", "task", "reply"])
 async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, bulk: bool, style: str) -> None:
-    def inline(link: Link, value: Any) -> Reply:
+    def inline(link: Link, value: Any) -> CallResult:
         raise ZeroDivisionError
 
-    async def task(link: Link, value: Any) -> Reply:
+    async def task(link: Link, value: Any) -> CallResult:
         raise ZeroDivisionError
 
-    def reply(link: Link, value: Any) -> Reply:
-        return Reply(object())
+    def reply(link: Link, value: Any) -> CallResult:
+        return CallResult(object())
 
     server = loopback.server()
     server.handlers.handle("bug", {"inline": inline, "task": task, "reply": reply}[style])
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(KafkaError) as caught:
         await peer.call("bug", None, timeout=5, bulk=bulk)
@@ -139,8 +139,8 @@ async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, bulk: b
 
 
 async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) -> None:
-    async def broken(link: Link, value: Any) -> AsyncIterator[Reply]:
-        yield Reply(1)
+    async def broken(link: Link, value: Any) -> AsyncIterator[CallResult]:
+        yield CallResult(1)
         raise ZeroDivisionError
 
     def note(link: Link, value: Any) -> None:
@@ -162,14 +162,14 @@ async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) ->
 
 @BULK
 async def test_a_call_times_out_and_a_late_answer_harms_nothing(loopback: Any, bulk: bool) -> None:
-    server, answers = loopback.server(), list[asyncio.Future[Reply]]()
+    server, answers = loopback.server(), list[asyncio.Future[CallResult]]()
 
-    def never(link: Link, value: Any) -> asyncio.Future[Reply]:
+    def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
         answers.append(asyncio.get_running_loop().create_future())
         return answers[-1]
 
     server.handlers.handle("never", never)
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     with pytest.raises(PeerTimeout, match="never"):
         await peer.call("never", None, timeout=0.05, bulk=bulk)
@@ -180,13 +180,13 @@ async def test_a_call_times_out_and_a_late_answer_harms_nothing(loopback: Any, b
 async def test_giving_a_call_up_cancels_its_handler(loopback: Any) -> None:
     server, began, cancelled = loopback.server(), asyncio.Event(), asyncio.Event()
 
-    async def forever(link: Link, value: Any) -> Reply:
+    async def forever(link: Link, value: Any) -> CallResult:
         began.set()
         try:
             await asyncio.Event().wait()
         finally:
             cancelled.set()
-        return Reply(None)
+        return CallResult(None)
 
     server.handlers.handle("forever", forever)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
@@ -197,9 +197,9 @@ async def test_giving_a_call_up_cancels_its_handler(loopback: Any) -> None:
 
 
 async def test_a_stream_brings_its_items_in_order_and_ends(loopback: Any) -> None:
-    async def count(link: Link, value: int) -> AsyncIterator[Reply]:
+    async def count(link: Link, value: int) -> AsyncIterator[CallResult]:
         for n in range(value):
-            yield Reply(n, [b"x" * 3000])
+            yield CallResult(n, [b"x" * 3000])
 
     server = loopback.server()
     server.handlers.handle_stream("count", count)
@@ -210,8 +210,8 @@ async def test_a_stream_brings_its_items_in_order_and_ends(loopback: Any) -> Non
 
 
 async def test_a_stream_ends_with_the_error_of_its_handler(loopback: Any) -> None:
-    async def fails(link: Link, value: Any) -> AsyncIterator[Reply]:
-        yield Reply("before")
+    async def fails(link: Link, value: Any) -> AsyncIterator[CallResult]:
+        yield CallResult("before")
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, "take a snapshot")
 
     server = loopback.server()
@@ -229,10 +229,10 @@ async def test_a_stream_ends_with_the_error_of_its_handler(loopback: Any) -> Non
 async def test_leaving_a_stream_early_ends_its_handler(loopback: Any) -> None:
     server, ended = loopback.server(), asyncio.Event()
 
-    async def forever(link: Link, value: Any) -> AsyncIterator[Reply]:
+    async def forever(link: Link, value: Any) -> AsyncIterator[CallResult]:
         try:
             while True:
-                yield Reply(1)
+                yield CallResult(1)
         finally:
             ended.set()
 
@@ -247,15 +247,15 @@ async def test_leaving_a_stream_early_ends_its_handler(loopback: Any) -> None:
 async def test_a_lagging_consumer_bounds_its_stream_and_delays_nobody(loopback: Any) -> None:
     window, size, made = 100_000, 10_000, [0]
 
-    async def flood(link: Link, value: Any) -> AsyncIterator[Reply]:
+    async def flood(link: Link, value: Any) -> AsyncIterator[CallResult]:
         while True:
             made[0] += 1
-            yield Reply(made[0], [b"x" * size])
+            yield CallResult(made[0], [b"x" * size])
 
     limits = Limits(stream_window=window)
     server = loopback.server(limits=limits)
     server.handlers.handle_stream("flood", flood)
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(limits=limits))
     async with contextlib.aclosing(peer.stream("flood", None)) as items:
         assert (await anext(items)).value == 1
@@ -270,14 +270,14 @@ async def test_a_lagging_consumer_bounds_its_stream_and_delays_nobody(loopback: 
 async def test_a_stream_that_never_waits_lets_others_have_their_turn(loopback: Any) -> None:
     made, seen = [0], list[int]()
 
-    async def flood(link: Link, value: Any) -> AsyncIterator[Reply]:
+    async def flood(link: Link, value: Any) -> AsyncIterator[CallResult]:
         while True:
             made[0] += 1
-            yield Reply(None)
+            yield CallResult(None)
 
-    def look(link: Link, value: Any) -> Reply:
+    def look(link: Link, value: Any) -> CallResult:
         seen.append(made[0])
-        return Reply(None)
+        return CallResult(None)
 
     limits = Limits(stream_window=1 << 40)
     server = loopback.server(limits=limits)
@@ -292,9 +292,9 @@ async def test_a_stream_that_never_waits_lets_others_have_their_turn(loopback: A
 
 async def test_more_calls_than_a_link_may_have_close_it(loopback: Any) -> None:
     limits = Limits(calls_per_link=8)
-    server, forever = loopback.server(limits=limits), list[asyncio.Future[Reply]]()
+    server, forever = loopback.server(limits=limits), list[asyncio.Future[CallResult]]()
 
-    def wait(link: Link, value: Any) -> asyncio.Future[Reply]:
+    def wait(link: Link, value: Any) -> asyncio.Future[CallResult]:
         forever.append(asyncio.get_running_loop().create_future())
         return forever[-1]
 
@@ -323,6 +323,6 @@ async def test_calls_to_a_peer_that_is_away_fail_at_once(loopback: Any) -> None:
 @pytest.mark.parametrize("name", ["", "a/b", "white space", "x" * 101, "taken"])
 def test_a_method_name_fits_into_a_url_and_is_used_once(loopback: Any, name: str) -> None:
     server = loopback.server()
-    server.handlers.handle("taken", lambda link, value: Reply(None))
+    server.handlers.handle("taken", lambda link, value: CallResult(None))
     with pytest.raises(ValueError, match=r"already|no method name"):
         server.handlers.handle_notify(name, lambda link, value: None)

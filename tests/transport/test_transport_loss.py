@@ -10,7 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from kraft.transport import Limits, Link, PeerOptions, PeerUnavailable, Reply
+from kraft.transport import CallResult, Limits, Link, PeerOptions, PeerUnavailable
 
 CLIENT = """
 import asyncio, sys
@@ -42,7 +42,7 @@ asyncio.run(main(bytes.fromhex(sys.argv[1])))
 
 async def echo_server(loopback: Any, port: int = 0) -> tuple[Any, int]:
     server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     return server, await server.start("127.0.0.1", port)
 
 
@@ -91,7 +91,7 @@ async def test_a_peer_finds_its_server_again_after_a_restart(loopback: Any) -> N
 async def test_a_peer_follows_its_address(loopback: Any) -> None:
     _, first = await echo_server(loopback)
     moved, second = await echo_server(loopback)
-    moved.handlers.handle("where", lambda link, value: Reply("moved"))
+    moved.handlers.handle("where", lambda link, value: CallResult("moved"))
     peer, changes = recorded(loopback, first)
     async with asyncio.timeout(loopback.patience):
         assert await changes.get() == "up"
@@ -130,12 +130,12 @@ async def test_an_address_that_is_none_is_a_peer_that_is_away(
 async def test_losing_the_link_fails_what_is_under_way_before_on_down(loopback: Any) -> None:
     server, began = loopback.server(), asyncio.Event()
 
-    def never(link: Link, value: Any) -> asyncio.Future[Reply]:
+    def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
         began.set()
         return asyncio.get_running_loop().create_future()
 
-    async def one(link: Link, value: Any) -> AsyncIterator[Reply]:
-        yield Reply(1)
+    async def one(link: Link, value: Any) -> AsyncIterator[CallResult]:
+        yield CallResult(1)
         await asyncio.Event().wait()
 
     server.handlers.handle("never", never)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from kraft.transport.outbox import Outbox
+from kraft.transport.outbox import SendQueue
 
 
 class Socket:
@@ -31,14 +31,14 @@ class Socket:
 
 async def test_a_message_is_written_before_post_returns() -> None:
     socket = Socket()
-    outbox = Outbox(socket.send, 100, lambda: None)
+    outbox = SendQueue(socket.send, 100, lambda: None)
     assert outbox.post(b"a")
     assert socket.written == [b"a"]
 
 
 async def test_messages_keep_their_order_while_the_socket_is_full() -> None:
     socket = Socket()
-    outbox = Outbox(socket.send, 100, lambda: None)
+    outbox = SendQueue(socket.send, 100, lambda: None)
     socket.full = True
     for data in (b"a", b"b", b"c"):
         assert outbox.post(data)
@@ -55,7 +55,7 @@ async def test_messages_keep_their_order_while_the_socket_is_full() -> None:
 
 async def test_what_exceeds_the_limit_closes_the_link_and_frees_the_memory() -> None:
     socket, overflows = Socket(), list[str]()
-    outbox = Outbox(socket.send, 10, lambda: overflows.append("now"))
+    outbox = SendQueue(socket.send, 10, lambda: overflows.append("now"))
     socket.full = True
     assert outbox.post(b"written")
     assert outbox.post(b"x" * 11)
@@ -70,7 +70,7 @@ async def test_what_exceeds_the_limit_closes_the_link_and_frees_the_memory() -> 
 
 async def test_a_broken_socket_is_told_of() -> None:
     socket = Socket()
-    outbox = Outbox(socket.send, 10, lambda: None)
+    outbox = SendQueue(socket.send, 10, lambda: None)
     socket.broken = True
     assert not outbox.post(b"a")
     assert not outbox.post(b"b")
@@ -78,7 +78,7 @@ async def test_a_broken_socket_is_told_of() -> None:
 
 async def test_a_socket_that_breaks_while_full_drops_the_queue() -> None:
     socket = Socket()
-    outbox = Outbox(socket.send, 10, lambda: None)
+    outbox = SendQueue(socket.send, 10, lambda: None)
     socket.full = True
     assert outbox.post(b"a")
     assert outbox.post(b"b")
@@ -92,7 +92,7 @@ async def test_a_socket_that_breaks_while_full_drops_the_queue() -> None:
 
 async def test_closing_while_full_ends_the_waiting() -> None:
     socket = Socket()
-    outbox = Outbox(socket.send, 10, lambda: None)
+    outbox = SendQueue(socket.send, 10, lambda: None)
     socket.full = True
     outbox.post(b"a")
     outbox.close()

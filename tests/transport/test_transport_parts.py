@@ -9,10 +9,10 @@ import aiohttp
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.transport import Limits, Link, PeerOptions, ProtocolError, Reply
+from kraft.transport import CallResult, Limits, Link, PeerOptions, ProtocolError
 from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, Identity, Introduction
 from kraft.transport.messages import Kind, Message, decode, encode
-from kraft.transport.outbox import Outbox
+from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
 
 SMALL = Limits(max_header=1000, max_payload=1000, whole=100, part=40)
@@ -43,7 +43,7 @@ class CountedFile:
 
 async def test_a_large_request_and_its_answer_arrive_whole(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: Reply(value, [value, b"end"]))
+    server.handlers.handle("echo", lambda link, value: CallResult(value, [value, b"end"]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     value = bytes(range(256)) * 20_000
     answer = await peer.call("echo", value, timeout=loopback.patience)
@@ -54,7 +54,7 @@ async def test_a_large_request_and_its_answer_arrive_whole(loopback: Any) -> Non
 async def test_a_release_without_parts_gets_large_messages_whole(loopback: Any) -> None:
     """It would take a part for a broken link, and could not follow the partitions of upgraded brokers."""
     server = loopback.server()
-    server.handlers.handle("large", lambda link, value: Reply(None, [bytes(17 << 20)]))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(17 << 20)]))
     port = await server.start("127.0.0.1", 0)
     identity = Identity(loopback.client_id, loopback.cluster, "broker")
     introduction = Introduction(identity, loopback.secret, loopback.server_id)
@@ -75,8 +75,8 @@ async def test_a_small_call_does_not_wait_for_a_large_answer(loopback: Any) -> N
     parts = 400
     file = CountedFile(parts * Limits().part)
     server = loopback.server()
-    server.handlers.handle("large", lambda link, value: Reply(None, [file]))
-    server.handlers.handle("reads", lambda link, value: Reply(file.reads))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [file]))
+    server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.patience))
     while (reads := (await peer.call("reads", None, timeout=loopback.patience)).value) == 0:
@@ -88,8 +88,8 @@ async def test_a_small_call_does_not_wait_for_a_large_answer(loopback: Any) -> N
 async def test_nothing_more_is_read_for_a_caller_that_gave_up(loopback: Any) -> None:
     file = CountedFile(4000 * Limits().part)
     server = loopback.server()
-    server.handlers.handle("large", lambda link, value: Reply(None, [file]))
-    server.handlers.handle("reads", lambda link, value: Reply(file.reads))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [file]))
+    server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.patience))
     while (await peer.call("reads", None, timeout=loopback.patience)).value == 0:
@@ -107,7 +107,7 @@ async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_a
     async def send(data: bytes) -> None:
         await socket_has_room.wait()
 
-    outbox = Outbox(send, 1000, lambda: None)
+    outbox = SendQueue(send, 1000, lambda: None)
     sender = PartsSender(outbox, failures.append)
     outbox.post(b"a small one")
     sender.post(Parts(1, bytes(200), (), SMALL))
@@ -123,7 +123,7 @@ async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_a
 
 async def test_an_answer_that_cannot_be_completed_closes_its_link_alone(loopback: Any) -> None:
     server, down = loopback.server(), asyncio.Event()
-    server.handlers.handle("large", lambda link, value: Reply(None, [CountedFile(2_000_000, missing=1)]))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [CountedFile(2_000_000, missing=1)]))
     port = await server.start("127.0.0.1", 0)
     peer = await loopback.connect(port, on_down=down.set)
     with pytest.raises(Exception, match="lost"):
@@ -134,7 +134,7 @@ async def test_an_answer_that_cannot_be_completed_closes_its_link_alone(loopback
 
 
 async def test_a_request_beyond_every_limit_is_refused_where_it_is_made(loopback: Any) -> None:
-    def never(link: Link, value: Any) -> Reply:
+    def never(link: Link, value: Any) -> CallResult:
         raise AssertionError
 
     server = loopback.server()

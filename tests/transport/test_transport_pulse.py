@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kraft.transport import Limits, PeerOptions, Reply
+from kraft.transport import CallResult, Limits, PeerOptions
 
 PIECE = 16 * 1024
 PAUSE = 0.01
@@ -62,8 +62,8 @@ async def test_a_link_lives_while_the_bytes_of_a_large_answer_move(loopback: Any
     whole = PAYLOAD * 2 if style == "whole" else PIECE
     limits = Limits(dead_after=DEAD_AFTER, whole=whole, part=PIECE)
     server, down = loopback.server(limits=limits), asyncio.Event()
-    server.handlers.handle("large", lambda link, value: Reply(None, [bytes(PAYLOAD)]))
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(PAYLOAD)]))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     async with slow_wire(await server.start("127.0.0.1", 0)) as port:
         peer = await loopback.connect(
             port, PeerOptions(limits=limits, incarnation="0c" * 16), on_down=down.set
@@ -79,7 +79,7 @@ async def test_a_link_lives_while_the_bytes_of_a_large_answer_move(loopback: Any
 async def test_an_answer_may_take_longer_than_the_timeout_while_it_moves(loopback: Any, bulk: bool) -> None:
     limits = Limits(whole=PIECE, part=PIECE)
     server = loopback.server(limits=limits)
-    server.handlers.handle("large", lambda link, value: Reply(None, [bytes(PAYLOAD)]))
+    server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(PAYLOAD)]))
     async with slow_wire(await server.start("127.0.0.1", 0)) as port:
         peer = await loopback.connect(port, PeerOptions(limits=limits, incarnation="0c" * 16))
         answer = await peer.call("large", None, timeout=DEAD_AFTER, bulk=bulk)

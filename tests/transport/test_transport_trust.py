@@ -13,7 +13,14 @@ import cbor2
 import pytest
 from aiohttp import web
 
-from kraft.transport import AuthenticationError, Limits, PeerOptions, PeerUnavailable, ProtocolError, Reply
+from kraft.transport import (
+    AuthenticationError,
+    CallResult,
+    Limits,
+    PeerOptions,
+    PeerUnavailable,
+    ProtocolError,
+)
 from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, Identity, Introduction, Signer
 
 OTHER_SECRET = b"another secret, of equal length ."
@@ -157,7 +164,7 @@ async def post(
 async def test_a_replayed_proof_link_or_call_is_refused(loopback: Any) -> None:
     calls = []
     server = loopback.server()
-    server.handlers.handle("count", lambda link, value: Reply(calls.append(value)))
+    server.handlers.handle("count", lambda link, value: CallResult(calls.append(value)))
     port = await server.start("127.0.0.1", 0)
     async with aiohttp.ClientSession() as http:
         raw = Raw(http, port, loopback)
@@ -183,7 +190,7 @@ async def test_a_replayed_proof_link_or_call_is_refused(loopback: Any) -> None:
 
 async def test_a_bulk_call_needs_its_link(loopback: Any) -> None:
     server = loopback.server()
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     port = await server.start("127.0.0.1", 0)
     async with aiohttp.ClientSession() as http:
         _, signer = await Raw(http, port, loopback).prove()
@@ -238,7 +245,7 @@ async def test_a_message_beyond_the_servers_limit_closes_the_link_unread(loopbac
 
 async def test_an_answer_beyond_the_clients_limit_closes_the_link(loopback: Any) -> None:
     server, down = loopback.server(), asyncio.Event()
-    server.handlers.handle("big", lambda link, value: Reply(None, [b"x" * 11_000]))
+    server.handlers.handle("big", lambda link, value: CallResult(None, [b"x" * 11_000]))
     small = PeerOptions(limits=Limits(max_header=10_000, max_payload=10_000))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), small, on_down=down.set)
     with pytest.raises(PeerUnavailable):

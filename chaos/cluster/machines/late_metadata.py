@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kraft.broker.broker import Broker
+from kraft.broker.broker import BrokerServer
 from metadata.delta import MetadataDelta
 
 
-class LateBroker(Broker):
-    """A `Broker` whose metadata can be held back."""
+class LateBroker(BrokerServer):
+    """A `BrokerServer` whose metadata can be held back."""
 
     _is_held_back = False
     _missed: MetadataDelta | None = None

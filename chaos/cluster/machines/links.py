@@ -15,11 +15,11 @@ from yarl import URL
 
 from chaos.cluster.machines.streams import Address, End, Streams
 from kraft.transport.client.client import Peer, PeerOptions
-from kraft.transport.client.connection import Connection
+from kraft.transport.client.connection import PeerConnection
 from kraft.transport.errors import PeerError, PeerUnavailable, ProtocolError
-from kraft.transport.handshake import Identity, Session
+from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
-from kraft.transport.outbox import Outbox
+from kraft.transport.outbox import SendQueue
 from kraft.transport.server.conversation import Conversation
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
@@ -60,8 +60,8 @@ class SimulatedSocket:
         self._end.close()
 
 
-class SimulatedConnection(Connection):
-    """A `Connection` that is handed each message as it arrives, where a WebSocket's has to be woken."""
+class SimulatedConnection(PeerConnection):
+    """A `PeerConnection` that is handed each message as it arrives, where a WebSocket's has to be woken."""
 
     def __init__(self, end: End, url: URL, peer: Identity) -> None:
         socket = cast(Any, SimulatedSocket(end))
@@ -109,7 +109,7 @@ class SimulatedPeer(Peer):
         super().configure(options)
         return self
 
-    async def _dial(self) -> Connection:
+    async def _dial(self) -> PeerConnection:
         try:
             async with asyncio.timeout(DEFAULT_LIMITS.dead_after):
                 end = await self._streams.connect(
@@ -133,14 +133,14 @@ class SimulatedServer:
         """See `Streams.listen`."""
         self._links += 1
         identity = Identity(introduction.node_id, "simulated", introduction.role, introduction.incarnation)
-        link = Link(Session(self._links.to_bytes(16, "big"), b"", identity), lambda: ended(abort=True))
+        link = Link(PeerSession(self._links.to_bytes(16, "big"), b"", identity), lambda: ended(abort=True))
 
         async def send(data: bytes) -> None:
             if end.closed:
                 raise ConnectionResetError("the link is closed")
             end.send(data)
 
-        outbox = Outbox(send, DEFAULT_LIMITS.outgoing_bytes, lambda: ended(abort=True))
+        outbox = SendQueue(send, DEFAULT_LIMITS.outgoing_bytes, lambda: ended(abort=True))
         conversation = Conversation(link, self.handlers, outbox)
 
         def received(data: bytes) -> None:

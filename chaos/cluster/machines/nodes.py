@@ -32,7 +32,7 @@ from kraft.quorum.storage.disk import DiskWorkDone, Work
 from kraft.transport.client.client import PeerOptions
 from logstore.disk.storage import StorageError
 from metadata.controller.decision import ControllerConfig
-from metadata.records import Endpoint, NodeEndpoint
+from metadata.records import Endpoint, PeerEndpoint
 
 CLUSTER_ID = "simulated-cluster"
 NODE_PORT = 9093
@@ -273,7 +273,7 @@ class NodeProcess:
 
     def _addresses(self) -> BrokerAddresses:
         name = host(self.node_id)
-        return BrokerAddresses((Endpoint("PLAINTEXT", name, KAFKA_PORT),), NodeEndpoint(name, NODE_PORT))
+        return BrokerAddresses((Endpoint("PLAINTEXT", name, KAFKA_PORT),), PeerEndpoint(name, NODE_PORT))
 
     def _peer(
         self,

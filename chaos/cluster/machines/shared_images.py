@@ -12,7 +12,7 @@ from functools import cache
 
 from metadata import loader
 from metadata.image import MetadataImage
-from metadata.records import Record
+from metadata.records import MetadataRecord
 
 
 @contextmanager
@@ -20,9 +20,9 @@ def shared_images() -> Iterator[None]:
     """While inside, equal records are one record, and an image with records applied to it is one image."""
     names = vars(loader)
     decode, replay = names["decode_record"], names["replay"]
-    known: dict[tuple[int, ...], tuple[MetadataImage, Sequence[Record], MetadataImage]] = {}
+    known: dict[tuple[int, ...], tuple[MetadataImage, Sequence[MetadataRecord], MetadataImage]] = {}
 
-    def replayed(image: MetadataImage, records: Sequence[Record], first_offset: int) -> MetadataImage:
+    def replayed(image: MetadataImage, records: Sequence[MetadataRecord], first_offset: int) -> MetadataImage:
         key = (id(image), first_offset, *map(id, records))
         found = known.get(key)
         if found is None:

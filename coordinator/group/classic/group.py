@@ -45,18 +45,18 @@ class Stable(msgspec.Struct, frozen=True):
     name = "Stable"
 
 
-class Dead(msgspec.Struct, frozen=True):
+class Removed(msgspec.Struct, frozen=True):
     """The group was removed; nobody finds it any more."""
 
     name = "Dead"
 
 
-State = Empty | PreparingRebalance | CompletingRebalance | Stable | Dead
+ClassicState = Empty | PreparingRebalance | CompletingRebalance | Stable | Removed
 
 EMPTY: Final = Empty()
 COMPLETING: Final = CompletingRebalance()
 STABLE: Final = Stable()
-DEAD: Final = Dead()
+DEAD: Final = Removed()
 
 
 _MEMBER_OVERHEAD: Final = 24
@@ -68,7 +68,7 @@ def metadata_sizes(protocols: tuple[Protocol, ...]) -> dict[str, int]:
     return {each.name: len(each.metadata) for each in reversed(protocols)}
 
 
-class Member(msgspec.Struct):
+class ClassicGroupMember(msgspec.Struct):
     """A member. `is_new` until its first rebalance is over: until then it does not know its id, so that it
     cannot send heartbeats."""
 
@@ -103,12 +103,12 @@ class ClassicGroup(msgspec.Struct):
 
     group_id: str
     since_ms: int = -1
-    state: State = EMPTY
+    state: ClassicState = EMPTY
     generation: int = 0
     protocol_type: str | None = None
     protocol: str | None = None
     leader: str | None = None
-    members: dict[str, Member] = msgspec.field(default_factory=dict)
+    members: dict[str, ClassicGroupMember] = msgspec.field(default_factory=dict)
     static: dict[str, str] = msgspec.field(default_factory=dict)
     pending: set[str] = msgspec.field(default_factory=set)
     joining: dict[str, Ticket] = msgspec.field(default_factory=dict)
@@ -119,7 +119,7 @@ class ClassicGroup(msgspec.Struct):
     said: Counter[str] = msgspec.field(default_factory=Counter)
     """Bytes that the members say under each protocol."""
     size: int = 0
-    """Sum of `Member.size`. All three are kept up to date, since everybody who joins asks."""
+    """Sum of `ClassicGroupMember.size`. All three are kept up to date, since everybody who joins asks."""
     topics: frozenset[str] | None = None
     """What the members subscribe to; None if that is not known."""
     written: bool = False
@@ -134,7 +134,7 @@ class ClassicGroup(msgspec.Struct):
         for each in value.members:
             protocols = (Protocol(value.protocol or "", each.subscription),)
             group.add(
-                Member(
+                ClassicGroupMember(
                     each.member_id,
                     each.instance_id,
                     each.client_id,
@@ -252,7 +252,7 @@ class ClassicGroup(msgspec.Struct):
             for each in self.members.values()
         )
 
-    def check_member(self, member_id: str, instance_id: str | None) -> Member:
+    def check_member(self, member_id: str, instance_id: str | None) -> ClassicGroupMember:
         """Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID (another has the instance id now)."""
         if instance_id is not None:
             known = self.static.get(instance_id)
@@ -265,7 +265,9 @@ class ClassicGroup(msgspec.Struct):
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         return member
 
-    def check_commit(self, generation: int, who: MemberIdentity, *, transactional: bool) -> Member | None:
+    def check_commit(
+        self, generation: int, who: MemberIdentity, *, transactional: bool
+    ) -> ClassicGroupMember | None:
         """Whether offsets may be committed in the name of `who`, and who that is, if a member. Raises
         KafkaError (`ClassicGroup.validateOffsetCommit`)."""
         empty = isinstance(self.state, Empty)
@@ -284,12 +286,12 @@ class ClassicGroup(msgspec.Struct):
 
     # -- what changes -----------------------------------------------------------------------------
 
-    def become(self, state: State, now_ms: int) -> None:
+    def become(self, state: ClassicState, now_ms: int) -> None:
         """Change the state."""
         self.state = state
         self.since_ms = now_ms
 
-    def add(self, member: Member) -> None:
+    def add(self, member: ClassicGroupMember) -> None:
         """A new member; the first one leads."""
         self.members[member.member_id] = member
         self._count(member, 1)
@@ -299,7 +301,7 @@ class ClassicGroup(msgspec.Struct):
         if self.leader is None:
             self.leader = member.member_id
 
-    def remove(self, member_id: str) -> Member:
+    def remove(self, member_id: str) -> ClassicGroupMember:
         """A member leaves; another one leads, if it did. Whoever waits for its replies is the caller's."""
         member = self.members.pop(member_id)
         self._count(member, -1)
@@ -312,7 +314,7 @@ class ClassicGroup(msgspec.Struct):
             self.leader = next(iter(self.members), None)
         return member
 
-    def rename(self, member: Member, member_id: str) -> None:
+    def rename(self, member: ClassicGroupMember, member_id: str) -> None:
         """A static member came back and has another id."""
         self.members = {(member_id if each is member else key): each for key, each in self.members.items()}
         if self.leader == member.member_id:
@@ -325,7 +327,7 @@ class ClassicGroup(msgspec.Struct):
         if member.instance_id is not None:
             self.static[member.instance_id] = member_id
 
-    def change(self, member: Member, command: JoinGroup) -> None:
+    def change(self, member: ClassicGroupMember, command: JoinGroup) -> None:
         """A member joins again, and may offer something else."""
         self._count(member, -1)
         member.protocols = command.protocols
@@ -334,11 +336,11 @@ class ClassicGroup(msgspec.Struct):
         member.client_id, member.client_host = command.client_id, command.client_host
         self._count(member, 1)
 
-    def assign(self, member: Member, assignment: bytes) -> None:
+    def assign(self, member: ClassicGroupMember, assignment: bytes) -> None:
         """A member has this from now on."""
         member.assignment = assignment
 
-    def _count(self, member: Member, by: int) -> None:
+    def _count(self, member: ClassicGroupMember, by: int) -> None:
         """Count a member in, or out."""
         self.size += by * member.size()
         for name, size in metadata_sizes(member.protocols).items():

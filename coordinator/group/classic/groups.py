@@ -10,15 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import assert_never
 
-from coordinator.decision import Decision, LogRecord, Ticket, size_of
+from coordinator.decision import LogRecord, ShardDecision, Ticket, size_of
 from coordinator.group.classic.group import (
     DEAD,
     ClassicGroup,
+    ClassicGroupMember,
     CompletingRebalance,
-    Dead,
     Empty,
-    Member,
     PreparingRebalance,
+    Removed,
     Stable,
 )
 from coordinator.group.classic.rebalance import Rebalancing
@@ -35,7 +35,7 @@ from coordinator.group.commands import (
 )
 from coordinator.group.config import GroupConfig
 from coordinator.group.formats import GroupValue, encode_group, encode_group_key
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode, KafkaError
 
 _CLIENT_ID_KEPT = 256
@@ -94,13 +94,13 @@ class ClassicGroups:
 
     # -- time -------------------------------------------------------------------------------------
 
-    def tick(self, now: float, now_ms: int) -> Iterator[Decision[None]]:
+    def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[None]]:
         """Sessions and phases whose time is over."""
         for group_id, member_id in self.rebalancing.timers.due(now):
             group = self.groups.get(group_id)
             if group is None:
                 continue
-            out = Outcome()
+            out = Effects()
             if member_id is None:
                 self.rebalancing.phase_over(group, out, now, now_ms)
             elif member_id in group.pending:
@@ -111,7 +111,7 @@ class ClassicGroups:
             yield out.decision(None)
 
     @staticmethod
-    def _waits_here(group: ClassicGroup, member: Member) -> bool:
+    def _waits_here(group: ClassicGroup, member: ClassicGroupMember) -> bool:
         # It waits for our reply, which renews its session; a new one may wait in vain (see `expect_join`).
         waits = member.member_id in group.joining or member.member_id in group.syncing
         return waits and not member.is_new
@@ -122,7 +122,7 @@ class ClassicGroups:
 
     # -- JoinGroup --------------------------------------------------------------------------------
 
-    def join(self, command: JoinGroup, now: float, now_ms: int) -> Decision[JoinReply]:
+    def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """Raises KafkaError with the code of the reply."""
         self.check_join(command)
         group = self.groups.get(command.group_id)
@@ -130,7 +130,7 @@ class ClassicGroups:
             if command.member_id != UNKNOWN_MEMBER:
                 raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
             group = ClassicGroup(command.group_id, since_ms=now_ms)
-        if isinstance(group.state, Dead):
+        if isinstance(group.state, Removed):
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         if len(group.pending) > _MAX_PENDING:
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
@@ -139,7 +139,7 @@ class ClassicGroups:
             return self._turned_out(group, command.member_id, now, now_ms)
         if not group.supports(command.protocol_type, command.protocols):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-        out = Outcome()
+        out = Effects()
         if command.member_id == UNKNOWN_MEMBER:
             reply = self._join_new(group, command, out, now, now_ms)
         else:
@@ -159,11 +159,11 @@ class ClassicGroups:
 
     def _turned_out(
         self, group: ClassicGroup, member_id: str, now: float, now_ms: int
-    ) -> Decision[JoinReply]:
+    ) -> ShardDecision[JoinReply]:
         """There is no place for the member, and the others do not wait for it."""
         if member_id not in group.members and member_id not in group.pending:
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
-        out, known = Outcome(), member_id in group.members
+        out, known = Effects(), member_id in group.members
         lose = self.rebalancing.lose if known else self.rebalancing.lose_pending
         lose(group, member_id, out, now, now_ms)
         return out.decision(JoinReply(ErrorCode.GROUP_MAX_SIZE_REACHED, member_id))
@@ -174,7 +174,7 @@ class ClassicGroups:
         return size_of((record,)) <= self.room()
 
     def _join_new(
-        self, group: ClassicGroup, command: JoinGroup, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
     ) -> JoinReply | Ticket:
         self.groups[group.group_id] = group
         instance_id = command.instance_id
@@ -188,7 +188,7 @@ class ClassicGroups:
         return self._add(group, command, member_id, out, now, now_ms)
 
     def _join_known(
-        self, group: ClassicGroup, command: JoinGroup, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
     ) -> JoinReply | Ticket:
         if command.member_id in group.pending:
             if command.instance_id is not None:
@@ -209,17 +209,17 @@ class ClassicGroups:
                 if unchanged and not leads:
                     return self.rebalancing.joined(group, member)
                 return self._join_again(group, member, command, out, now, now_ms)
-            case Empty() | Dead():
+            case Empty() | Removed():
                 raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
             case _:
                 assert_never(group.state)
 
     def _add(
-        self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> Ticket:
         if not group.members:
             group.protocol_type = command.protocol_type
-        member = Member(
+        member = ClassicGroupMember(
             member_id,
             command.instance_id,
             command.client_id,
@@ -238,7 +238,13 @@ class ClassicGroups:
         return ticket
 
     def _join_again(
-        self, group: ClassicGroup, member: Member, command: JoinGroup, out: Outcome, now: float, now_ms: int
+        self,
+        group: ClassicGroup,
+        member: ClassicGroupMember,
+        command: JoinGroup,
+        out: Effects,
+        now: float,
+        now_ms: int,
     ) -> Ticket:
         waiting = group.joining.pop(member.member_id, None)
         if waiting is not None:
@@ -250,7 +256,7 @@ class ClassicGroups:
         return ticket
 
     def _replace(
-        self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> JoinReply | Ticket:
         """A static member comes back without its id (KIP-345): the one that had its place is fenced."""
         assert command.instance_id is not None
@@ -276,7 +282,7 @@ class ClassicGroups:
 
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
 
-    def sync(self, command: SyncGroup, now: float, now_ms: int) -> Decision[SyncReply]:
+    def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
         """Raises KafkaError with the code of the reply."""
         group, member = self._member(
             command.group_id, command.generation, command.member_id, command.instance_id
@@ -286,9 +292,9 @@ class ClassicGroups:
             group.protocol,
         ):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-        out = Outcome()
+        out = Effects()
         match group.state:
-            case Empty() | Dead():
+            case Empty() | Removed():
                 raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
             case PreparingRebalance():
                 raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
@@ -304,7 +310,7 @@ class ClassicGroups:
             case _:
                 assert_never(group.state)
 
-    def _await_assignment(self, group: ClassicGroup, member: Member, out: Outcome) -> Ticket:
+    def _await_assignment(self, group: ClassicGroup, member: ClassicGroupMember, out: Effects) -> Ticket:
         waiting = group.syncing.pop(member.member_id, None)
         if waiting is not None:
             out.answer(waiting, SyncReply(ErrorCode.REBALANCE_IN_PROGRESS))
@@ -312,7 +318,7 @@ class ClassicGroups:
         self.rebalancing.note_synced(group, member)
         return ticket
 
-    def _assign(self, group: ClassicGroup, command: SyncGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def _assign(self, group: ClassicGroup, command: SyncGroup, out: Effects, now: float, now_ms: int) -> None:
         for each in group.members.values():
             group.assign(each, bytes(command.assignments.get(each.member_id, b"")))
         if not self._fits(group):
@@ -333,14 +339,14 @@ class ClassicGroups:
             case PreparingRebalance():
                 self.rebalancing.heard_of(group, member, now)
                 return ErrorCode.REBALANCE_IN_PROGRESS
-            case Empty() | Dead():
+            case Empty() | Removed():
                 raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
             case _:
                 assert_never(group.state)
 
     def _member(
         self, group_id: str, generation: int, member_id: str, instance_id: str | None
-    ) -> tuple[ClassicGroup, Member]:
+    ) -> tuple[ClassicGroup, ClassicGroupMember]:
         if not group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
         group = self.groups.get(group_id)
@@ -351,20 +357,20 @@ class ClassicGroups:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         return group, member
 
-    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> Decision[LeaveReply]:
+    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> ShardDecision[LeaveReply]:
         """Each member leaves on its own. Raises KafkaError with the code of the whole."""
         if not command.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
         group = self.groups.get(command.group_id)
         if group is None:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-        out = Outcome()
+        out = Effects()
         results = tuple((each, self._leave(group, each, out, now, now_ms)) for each in command.members)
         self._forget_if_nobody(group)
         return out.decision(LeaveReply(ErrorCode.NONE, results))
 
     def _leave(
-        self, group: ClassicGroup, who: MemberIdentity, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, who: MemberIdentity, out: Effects, now: float, now_ms: int
     ) -> ErrorCode:
         member_id = who.member_id
         if member_id in group.pending:
@@ -382,7 +388,7 @@ class ClassicGroups:
         self.rebalancing.lose(group, member_id, out, now, now_ms)
         return ErrorCode.NONE
 
-    def committed(self, group: ClassicGroup, member: Member, now: float) -> None:
+    def committed(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """A commit keeps a session alive."""
         if isinstance(group.state, Stable | PreparingRebalance):
             self.rebalancing.heard_of(group, member, now)

@@ -19,17 +19,17 @@ from msgspec.structs import replace
 from coordinator.group.classic.group import (
     STABLE,
     ClassicGroup,
+    ClassicGroupMember,
     CompletingRebalance,
-    Dead,
     Empty,
-    Member,
     PreparingRebalance,
+    Removed,
     Stable,
 )
 from coordinator.group.commands import JoinReply, SyncReply
 from coordinator.group.config import GroupConfig
 from coordinator.group.formats import encode_group, encode_group_key
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
 from kafkawire.errors import ErrorCode
 
@@ -49,11 +49,11 @@ class Rebalancing:
 
     # -- sessions ---------------------------------------------------------------------------------
 
-    def heard_of(self, group: ClassicGroup, member: Member, now: float) -> None:
+    def heard_of(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """The member lives: its session begins anew."""
         self.timers.put((group.group_id, member.member_id), now + member.session_timeout_ms / 1000)
 
-    def expect_join(self, group: ClassicGroup, member: Member, now: float) -> None:
+    def expect_join(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """A new member waits for its first rebalance and cannot send heartbeats. If its client went away it
         will come back under another id; this is how the old one ends."""
         self.timers.put(
@@ -70,13 +70,13 @@ class Rebalancing:
             seconds = group.rebalance_timeout if member is None else member.session_timeout_ms / 1000
             self.timers.put((group_id, member_id), now + max(seconds, SHORTEST_WAIT))
 
-    def lose(self, group: ClassicGroup, member_id: str, out: Outcome, now: float, now_ms: int) -> None:
+    def lose(self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int) -> None:
         """A member is gone, and the others share its work."""
         self._take_out(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
         self.recompose(group, out, now, now_ms)
 
     def lose_pending(
-        self, group: ClassicGroup, member_id: str, out: Outcome, now: float, now_ms: int
+        self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> None:
         """Somebody who was given an id does not come back with it."""
         group.pending.discard(member_id)
@@ -84,12 +84,12 @@ class Rebalancing:
         if isinstance(group.state, PreparingRebalance):
             self.complete_if_all_joined(group, out, now, now_ms)
 
-    def _take_out(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Outcome) -> None:
+    def _take_out(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
         self.turn_away(group, member_id, error, out)
         group.remove(member_id)
         self.timers.drop((group.group_id, member_id))
 
-    def turn_away(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Outcome) -> None:
+    def turn_away(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
         """Answer what the member waits for with an error."""
         joining = group.joining.pop(member_id, None)
         if joining is not None:
@@ -100,7 +100,7 @@ class Rebalancing:
 
     # -- phases -----------------------------------------------------------------------------------
 
-    def recompose(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def recompose(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """The members or what they offer changed: begin a rebalance, or go on with the one that runs."""
         match group.state:
             case Stable() | CompletingRebalance():
@@ -110,12 +110,12 @@ class Rebalancing:
             case Empty():
                 if group.members:
                     self.prepare(group, out, now, now_ms)
-            case Dead():
+            case Removed():
                 pass
             case _:
                 assert_never(group.state)
 
-    def prepare(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def prepare(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Ask everybody to join again."""
         if isinstance(group.state, CompletingRebalance):
             self.withhold_assignments(group, ErrorCode.REBALANCE_IN_PROGRESS, out, now)
@@ -134,7 +134,7 @@ class Rebalancing:
         if isinstance(group.state, PreparingRebalance) and group.state.initial_left is not None:
             group.state = replace(group.state, newcomers=True)
 
-    def complete_if_all_joined(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def complete_if_all_joined(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """End the joining if nobody is missing; else give them their time."""
         assert isinstance(group.state, PreparingRebalance)
         if group.state.initial_left is not None:
@@ -144,7 +144,7 @@ class Rebalancing:
         elif (group.group_id, None) not in self.timers:
             self.timers.put((group.group_id, None), now + group.rebalance_timeout)
 
-    def phase_over(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def phase_over(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """The time of the present phase is over."""
         match group.state:
             case PreparingRebalance(None):
@@ -162,12 +162,12 @@ class Rebalancing:
                     for member_id in tuple(group.unsynced):
                         self._take_out(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
                     self.prepare(group, out, now, now_ms)
-            case Empty() | Dead():
+            case Empty() | Removed():
                 pass
             case _:
                 assert_never(group.state)
 
-    def complete_join(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def complete_join(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Whoever has joined makes up the next generation; static members may be late."""
         for member in tuple(group.members.values()):
             if member.member_id not in group.joining and member.instance_id is None:
@@ -198,7 +198,7 @@ class Rebalancing:
     @staticmethod
     def joined(
         group: ClassicGroup,
-        member: Member,
+        member: ClassicGroupMember,
         told: tuple[object, ...] = (),
         *,
         leader: str | None = None,
@@ -218,7 +218,7 @@ class Rebalancing:
 
     # -- assignments ------------------------------------------------------------------------------
 
-    def withhold_assignments(self, group: ClassicGroup, error: ErrorCode, out: Outcome, now: float) -> None:
+    def withhold_assignments(self, group: ClassicGroup, error: ErrorCode, out: Effects, now: float) -> None:
         """There is no assignment after all."""
         for member in group.members.values():
             group.assign(member, b"")
@@ -227,7 +227,7 @@ class Rebalancing:
                 out.answer(ticket, SyncReply(error))
                 self.heard_of(group, member, now)
 
-    def hand_out(self, group: ClassicGroup, out: Outcome, now: float, now_ms: int) -> None:
+    def hand_out(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """The leader brought the assignments: write them, and tell who waits."""
         group.become(STABLE, now_ms)
         self.write(group, out)
@@ -237,18 +237,18 @@ class Rebalancing:
             self.heard_of(group, member, now)
         group.syncing.clear()
 
-    def note_synced(self, group: ClassicGroup, member: Member) -> None:
+    def note_synced(self, group: ClassicGroup, member: ClassicGroupMember) -> None:
         """The member asked for its assignment, so it need not be waited for."""
         group.unsynced.discard(member.member_id)
         if not group.unsynced:
             self.timers.drop((group.group_id, None))
 
     @staticmethod
-    def synced(group: ClassicGroup, member: Member) -> SyncReply:
+    def synced(group: ClassicGroup, member: ClassicGroupMember) -> SyncReply:
         """The reply to a member of a stable group."""
         return SyncReply(ErrorCode.NONE, group.protocol_type, group.protocol, member.assignment)
 
     @staticmethod
-    def write(group: ClassicGroup, out: Outcome) -> None:
+    def write(group: ClassicGroup, out: Effects) -> None:
         """Write the group as it is."""
         out.write(encode_group_key(group.group_id), encode_group(group.value()))

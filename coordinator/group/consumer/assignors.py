@@ -12,28 +12,29 @@ from typing import Final
 
 import msgspec
 
-from coordinator.group.consumer.members import NOTHING, Assignment, TopicPartition
+from coordinator.group.consumer.members import NOTHING, PartitionSet
+from kafkawire.aliases import TopicIdPartition
 
 
-class Subscriber(msgspec.Struct, frozen=True):
+class Assignee(msgspec.Struct, frozen=True):
     """A member as an assignor sees it: the ids of its topics that exist, and what it was to have before."""
 
     member_id: str
     instance_id: str | None
     topics: frozenset[bytes]
-    previous: Assignment = NOTHING
+    previous: PartitionSet = NOTHING
 
 
-Assignor = Callable[[list[Subscriber], Mapping[bytes, int]], dict[str, Assignment]]
+Assignor = Callable[[list[Assignee], Mapping[bytes, int]], dict[str, PartitionSet]]
 """From members, and the number of partitions of each topic that one of them wants, to what each is to have.
 """
 
 
-def assign_range(members: list[Subscriber], topics: Mapping[bytes, int]) -> dict[str, Assignment]:
+def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> dict[str, PartitionSet]:
     """Of each topic a contiguous range of partitions to each subscriber, in the order of their instances and
     ids: topics with equally many partitions are cut at the same places."""
     order = sorted(members, key=lambda each: (each.instance_id is None, each.instance_id or each.member_id))
-    given: dict[str, list[TopicPartition]] = {each.member_id: [] for each in members}
+    given: dict[str, list[TopicIdPartition]] = {each.member_id: [] for each in members}
     for topic_id, count in topics.items():
         subscribers = [each for each in order if topic_id in each.topics]
         start = 0
@@ -44,7 +45,7 @@ def assign_range(members: list[Subscriber], topics: Mapping[bytes, int]) -> dict
     return {member_id: frozenset(partitions) for member_id, partitions in given.items()}
 
 
-def assign_uniform(members: list[Subscriber], topics: Mapping[bytes, int]) -> dict[str, Assignment]:
+def assign_uniform(members: list[Assignee], topics: Mapping[bytes, int]) -> dict[str, PartitionSet]:
     """As many partitions to each as to any other, as far as subscriptions allow, and as few moves as that
     takes."""
     wanted = {each.topics for each in members}
@@ -56,7 +57,7 @@ def assign_uniform(members: list[Subscriber], topics: Mapping[bytes, int]) -> di
 class _Alike:
     """Everybody wants the same topics: each gets a share of all partitions, some one more."""
 
-    def __init__(self, members: list[Subscriber], topics: Mapping[bytes, int]) -> None:
+    def __init__(self, members: list[Assignee], topics: Mapping[bytes, int]) -> None:
         every = [(topic_id, number) for topic_id in sorted(topics) for number in range(topics[topic_id])]
         self._every = every
         valid = frozenset(every)
@@ -65,14 +66,14 @@ class _Alike:
             for each in sorted(members, key=lambda each: each.member_id)
         }
 
-    def assign(self) -> dict[str, Assignment]:
+    def assign(self) -> dict[str, PartitionSet]:
         kept = self._kept
         share, extra = divmod(len(self._every), len(kept))
         # Whoever has most is the first to keep one more than the others.
         order = sorted(kept, key=lambda member_id: -len(kept[member_id]))
         shares = {member_id: share + (position < extra) for position, member_id in enumerate(order)}
-        result: dict[str, list[TopicPartition]] = {}
-        taken: set[TopicPartition] = set()
+        result: dict[str, list[TopicIdPartition]] = {}
+        taken: set[TopicIdPartition] = set()
         for member_id, partitions in kept.items():
             result[member_id] = [each for each in partitions if each not in taken][: shares[member_id]]
             taken.update(result[member_id])
@@ -86,7 +87,7 @@ class _Mixed:
     """Members want different topics: who has least gets what nobody has, then partitions move from those who
     have most to those who have least, as long as that makes them more alike."""
 
-    def __init__(self, members: list[Subscriber], topics: Mapping[bytes, int]) -> None:
+    def __init__(self, members: list[Assignee], topics: Mapping[bytes, int]) -> None:
         order = sorted(members, key=lambda each: each.member_id)
         self._subscribers: dict[bytes, list[str]] = {topic_id: [] for topic_id in sorted(topics)}
         for each in order:
@@ -107,13 +108,13 @@ class _Mixed:
         owners[number] = member_id
         self._load[member_id] += 1
 
-    def assign(self) -> dict[str, Assignment]:
+    def assign(self) -> dict[str, PartitionSet]:
         # Topics that few want come first: there is the least choice.
         for topic_id in sorted(self._subscribers, key=lambda each: len(self._subscribers[each])):
             self._hand_out(topic_id)
         while any(self._balance(topic_id) for topic_id in self._subscribers):
             pass
-        result: dict[str, list[TopicPartition]] = {member_id: [] for member_id in self._load}
+        result: dict[str, list[TopicIdPartition]] = {member_id: [] for member_id in self._load}
         for topic_id, owners in self._owners.items():
             for number, member_id in owners.items():
                 result[member_id].append((topic_id, number))

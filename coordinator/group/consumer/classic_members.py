@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from coordinator.decision import Decision
+from coordinator.decision import ShardDecision
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from coordinator.group.commands import (
     UNKNOWN_MEMBER,
@@ -30,16 +30,16 @@ from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.groups import ConsumerGroups
 from coordinator.group.consumer.heartbeats import advance
 from coordinator.group.consumer.members import (
-    Assignment,
     ClassicMember,
-    Member,
+    ConsumerMember,
     MemberState,
+    PartitionSet,
     Progress,
     by_topic,
 )
 from coordinator.group.consumer.timeouts import Wait
-from coordinator.group.consumer.topics import Topics
-from coordinator.group.outcome import Outcome
+from coordinator.group.consumer.topics import KnownTopics
+from coordinator.group.outcome import Effects
 from kafkawire.consumer_protocol import (
     MalformedProtocolError,
     Subscription,
@@ -66,7 +66,7 @@ class ClassicMembers:
 
     # -- JoinGroup --------------------------------------------------------------------------------
 
-    def join(self, command: JoinGroup, now: float, now_ms: int) -> Decision[JoinReply]:
+    def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """Raises KafkaError with the code of the reply."""
         group = self._groups.groups[command.group_id]
         self._groups.check_room(group, command.member_id)
@@ -76,8 +76,8 @@ class ClassicMembers:
         is_new = command.member_id == UNKNOWN_MEMBER
         member_id = self._new_id() if is_new else command.member_id
         if is_new and command.instance_id is None and command.requires_member_id:
-            return Decision((), JoinReply(ErrorCode.MEMBER_ID_REQUIRED, member_id))
-        out = Outcome()
+            return ShardDecision((), JoinReply(ErrorCode.MEMBER_ID_REQUIRED, member_id))
+        out = Effects()
         draft = self._groups.draft(command.group_id, out)
         known = self._find(draft, member_id, command.instance_id, is_new=is_new)
         subscription = _subscription_of(command)
@@ -98,20 +98,20 @@ class ClassicMembers:
         )
 
     @staticmethod
-    def _find(draft: Draft, member_id: str, instance_id: str | None, *, is_new: bool) -> Member:
+    def _find(draft: Draft, member_id: str, instance_id: str | None, *, is_new: bool) -> ConsumerMember:
         group = draft.group
         if instance_id is None:
-            return group.members.get(member_id) or Member(member_id)
+            return group.members.get(member_id) or ConsumerMember(member_id)
         if not is_new:
             return group.check_member(member_id, instance_id)
         if instance_id not in group.static:
-            return Member(member_id)
+            return ConsumerMember(member_id)
         old = group.members[group.static[instance_id]]
         new = replace(old, member_id=member_id)
         draft.replace(old, new)
         return new
 
-    def _expect_sync(self, group_id: str, member: Member, now: float) -> None:
+    def _expect_sync(self, group_id: str, member: ConsumerMember, now: float) -> None:
         timeouts = self._groups.timeouts
         timeouts.met(group_id, member.member_id, Wait.JOIN)
         timeouts.met(group_id, member.member_id, Wait.REVOKE)
@@ -121,7 +121,7 @@ class ClassicMembers:
 
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
 
-    def sync(self, command: SyncGroup, now: float, now_ms: int) -> Decision[SyncReply]:
+    def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
         """Raises KafkaError with the code of the reply."""
         del now_ms
         group = self._groups.groups[command.group_id]
@@ -141,7 +141,7 @@ class ClassicMembers:
         self._groups.heard_of(group.group_id, member, now)
         assignment = assignment_for(progress.assigned, protocol.metadata, self._groups.topics)
         reply = SyncReply(ErrorCode.NONE, command.protocol_type, command.protocol, assignment)
-        return Decision((), reply)
+        return ShardDecision((), reply)
 
     def heartbeat(self, command: Heartbeat, now: float) -> ErrorCode:
         """NONE, or REBALANCE_IN_PROGRESS: join again. Raises KafkaError with any other code."""
@@ -158,12 +158,12 @@ class ClassicMembers:
             return ErrorCode.REBALANCE_IN_PROGRESS
         return ErrorCode.NONE
 
-    def _expect_join(self, group_id: str, member: Member, now: float) -> None:
+    def _expect_join(self, group_id: str, member: ConsumerMember, now: float) -> None:
         deadline = now + member.rebalance_timeout_ms / 1000
         self._groups.timeouts.expect_once(group_id, member.member_id, Wait.JOIN, deadline)
 
     @staticmethod
-    def _check(group: ConsumerGroup, command: SyncGroup | Heartbeat) -> tuple[Member, ClassicMember]:
+    def _check(group: ConsumerGroup, command: SyncGroup | Heartbeat) -> tuple[ConsumerMember, ClassicMember]:
         member = group.check_member(command.member_id, command.instance_id)
         if member.classic is None:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
@@ -171,11 +171,11 @@ class ClassicMembers:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         return member, member.classic
 
-    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> Decision[LeaveReply]:
+    def leave(self, command: LeaveGroup, now: float, now_ms: int) -> ShardDecision[LeaveReply]:
         """Each member leaves on its own, also one that speaks the new protocol: an administrator takes out
         members of any kind."""
         group = self._groups.groups[command.group_id]
-        out = Outcome()
+        out = Effects()
         gone: dict[str, None] = {}
         results = []
         for who in command.members:
@@ -198,7 +198,7 @@ def _leaving(group: ConsumerGroup, who: MemberIdentity) -> str:
     return group.check_member(member_id, who.instance_id).member_id
 
 
-def _is_released(group: ConsumerGroup, member: Member, progress: Progress) -> bool:
+def _is_released(group: ConsumerGroup, member: ConsumerMember, progress: Progress) -> bool:
     """Whether nobody has what the member waits for any more."""
     missing = group.target_of(member.member_id).assignment - progress.assigned
     return all(map(group.is_free, missing))
@@ -212,8 +212,8 @@ def _subscription_of(command: JoinGroup) -> Subscription:
         raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from error
 
 
-def _joined(known: Member, command: JoinGroup, subscription: Subscription) -> Member:
-    return Member(
+def _joined(known: ConsumerMember, command: JoinGroup, subscription: Subscription) -> ConsumerMember:
+    return ConsumerMember(
         known.member_id,
         known.instance_id if command.instance_id is None else command.instance_id,
         subscription.rack_id or known.rack_id,
@@ -227,7 +227,7 @@ def _joined(known: Member, command: JoinGroup, subscription: Subscription) -> Me
     )
 
 
-def owned_by(subscription: Subscription, topics: Topics) -> Assignment:
+def owned_by(subscription: Subscription, topics: KnownTopics) -> PartitionSet:
     """What a consumer says that it owns, as far as the topics exist."""
     return frozenset(
         (topic.topic_id, partition)
@@ -237,7 +237,7 @@ def owned_by(subscription: Subscription, topics: Topics) -> Assignment:
     )
 
 
-def assignment_for(assignment: Assignment, metadata: bytes, topics: Topics) -> bytes:
+def assignment_for(assignment: PartitionSet, metadata: bytes, topics: KnownTopics) -> bytes:
     """How an assignment is told to a consumer that subscribed with `metadata`. Raises
     KafkaError(UNKNOWN_SERVER_ERROR) if that cannot be read."""
     try:

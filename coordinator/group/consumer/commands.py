@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import msgspec
 
-from coordinator.group.consumer.members import Assignment, Member, Progress
+from coordinator.group.consumer.members import ConsumerMember, PartitionSet, Progress
 from kafkawire.errors import ErrorCode
 
 
@@ -23,7 +23,7 @@ class ConsumerHeartbeat(msgspec.Struct, frozen=True):
     topics: tuple[str, ...] | None = None
     regex: str | None = None
     assignor: str | None = None
-    owned: Assignment | None = None
+    owned: PartitionSet | None = None
     client_id: str = ""
     client_host: str = ""
     names_itself: bool = True
@@ -41,15 +41,15 @@ class ConsumerHeartbeatReply(msgspec.Struct, frozen=True):
     member_id: str
     epoch: int
     interval_ms: int = 0
-    assignment: Assignment | None = None
+    assignment: PartitionSet | None = None
 
 
 class DescribedConsumer(msgspec.Struct, frozen=True):
     """A member as an administrator sees it."""
 
-    member: Member
+    member: ConsumerMember
     progress: Progress
-    target: Assignment
+    target: PartitionSet
 
 
 class DescribedConsumerGroup(msgspec.Struct, frozen=True):

@@ -6,14 +6,14 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from coordinator.group.consumer.assignors import ASSIGNORS, Subscriber
+from coordinator.group.consumer.assignors import ASSIGNORS, Assignee
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import NOTHING, Assignment, Member, Progress
+from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
 from coordinator.group.consumer.reconciliation import reconcile
 from coordinator.group.consumer.records import (
-    Change,
     EpochChange,
+    GroupChange,
     GroupEpoch,
     MemberChange,
     PartitionMetadataChange,
@@ -23,8 +23,8 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
-from coordinator.group.consumer.topics import Topics
-from coordinator.group.outcome import Outcome
+from coordinator.group.consumer.topics import KnownTopics
+from coordinator.group.outcome import Effects
 from kafkawire.errors import KafkaError
 
 
@@ -32,13 +32,13 @@ class Draft:
     """`group` is the group itself until something is written, then a copy that has it. The group itself
     changes when the records are replayed, which they are not if they cannot be written."""
 
-    def __init__(self, group: ConsumerGroup, topics: Topics, out: Outcome) -> None:
+    def __init__(self, group: ConsumerGroup, topics: KnownTopics, out: Effects) -> None:
         self.group = group
         self.out = out
         self._original = group
         self._topics = topics
 
-    def write(self, change: Change) -> None:
+    def write(self, change: GroupChange) -> None:
         """Write the record of a change."""
         if self.group is self._original:
             self.group = self._original.copy()
@@ -51,7 +51,7 @@ class Draft:
 
     # -- members ----------------------------------------------------------------------------------
 
-    def put_member(self, member: Member) -> None:
+    def put_member(self, member: ConsumerMember) -> None:
         """Write what a member asks for, if that is new."""
         if self.group.members.get(member.member_id) != member:
             self.write(MemberChange(self.group_id, member.member_id, member))
@@ -67,7 +67,7 @@ class Draft:
         self.write(TargetChange(self.group_id, member_id, None))
         self.write(MemberChange(self.group_id, member_id, None))
 
-    def replace(self, old: Member, new: Member) -> None:
+    def replace(self, old: ConsumerMember, new: ConsumerMember) -> None:
         """A static member came back under another id: it has what it had, and starts with epoch 0."""
         target = self.group.targets.get(old.member_id, NOTHING)
         had = self.group.progress_of(old.member_id)
@@ -77,7 +77,7 @@ class Draft:
         progress = replace(had.moved(0, had.state, had.assigned, had.revoking), previous_epoch=0)
         self.write(ProgressChange(self.group_id, new.member_id, progress))
 
-    def reconcile(self, member_id: str, owned: Assignment | None) -> None:
+    def reconcile(self, member_id: str, owned: PartitionSet | None) -> None:
         """Let a member take its next step. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
         group = self.group
         target = group.target_of(member_id)
@@ -137,9 +137,7 @@ class Draft:
                 wanted[subscription] = frozenset(each.topic_id for each in topics)
                 counts.update({each.topic_id: each.partitions for each in topics})
             previous = group.targets.get(member.member_id, NOTHING)
-            subscribers.append(
-                Subscriber(member.member_id, member.instance_id, wanted[subscription], previous)
-            )
+            subscribers.append(Assignee(member.member_id, member.instance_id, wanted[subscription], previous))
         for member_id, target in assign(subscribers, counts).items() if subscribers else ():
             if group.targets.get(member_id) != target:
                 self.write(TargetChange(self.group_id, member_id, target))
@@ -151,10 +149,10 @@ class Draft:
             self.remove(member_id)
         self.look_at_topics(now_ms, bump=True)
 
-    def delete(self, out: Outcome) -> None:
+    def delete(self, out: Effects) -> None:
         """Write to `out` that the group is gone."""
         group, group_id = self.group, self.group_id
-        changes: list[Change] = [ProgressChange(group_id, each, None) for each in group.members]
+        changes: list[GroupChange] = [ProgressChange(group_id, each, None) for each in group.members]
         changes += [TargetChange(group_id, each, None) for each in group.members]
         changes.append(TargetEpochChange(group_id, None))
         changes += [MemberChange(group_id, each, None) for each in group.members]

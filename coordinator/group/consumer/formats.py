@@ -29,17 +29,16 @@ from typing import TypeVar, assert_never
 
 from coordinator.group.commands import Protocol
 from coordinator.group.consumer.members import (
-    Assignment,
     ClassicMember,
-    Member,
+    ConsumerMember,
     MemberState,
+    PartitionSet,
     Progress,
-    TopicPartition,
     by_topic,
 )
 from coordinator.group.consumer.records import (
-    Change,
     EpochChange,
+    GroupChange,
     GroupEpoch,
     MemberChange,
     PartitionMetadataChange,
@@ -49,6 +48,7 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.primitives import compact_nullable, plain_nullable
 from kafkawire.reader import Reader
@@ -80,7 +80,7 @@ T = TypeVar("T")
 # -- writing --------------------------------------------------------------------------------------
 
 
-def encode(change: Change) -> tuple[bytes, bytes | None]:
+def encode(change: GroupChange) -> tuple[bytes, bytes | None]:
     """The record of a change: its key, and its value."""
     match change:
         case EpochChange(group_id, value):
@@ -114,7 +114,7 @@ def _epoch(value: GroupEpoch) -> bytes:
     return _FRONT + _INT32.pack(value.epoch) + b"\x01\x00\x08" + _INT64.pack(value.metadata_hash)
 
 
-def _member(member: Member) -> bytes:
+def _member(member: ConsumerMember) -> bytes:
     parts = [
         _FRONT,
         compact_nullable(member.instance_id),
@@ -154,7 +154,7 @@ def _resolved(resolved: Resolved) -> bytes:
     return _FRONT + topics + _INT64_PAIR.pack(resolved.version, resolved.timestamp_ms) + _NO_TAGS
 
 
-def _partitions(assignment: Assignment, progress: Progress | None = None) -> bytes:
+def _partitions(assignment: PartitionSet, progress: Progress | None = None) -> bytes:
     topics = by_topic(assignment)
     return _array(
         (
@@ -182,7 +182,7 @@ def _array(items: Iterable[bytes], count: int) -> bytes:
 # -- reading --------------------------------------------------------------------------------------
 
 
-def decode(key: bytes, value: bytes | None) -> Change | None:
+def decode(key: bytes, value: bytes | None) -> GroupChange | None:
     """The change that a record is; None for a key of another kind of group. Raises
     KafkaError(CORRUPT_MESSAGE)."""
     try:
@@ -191,7 +191,7 @@ def decode(key: bytes, value: bytes | None) -> Change | None:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"an unreadable record of a group: {error}") from error
 
 
-def _decode(key: bytes, value: bytes | None) -> Change | None:
+def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
     reader = Reader(memoryview(key), compact=False)
     version = reader.int16()
     match version:
@@ -241,7 +241,7 @@ def _read_epoch(reader: Reader) -> GroupEpoch:
     return GroupEpoch(epoch, 0 if tagged is None else tagged.int64())
 
 
-def _read_member(reader: Reader, member_id: str) -> Member:
+def _read_member(reader: Reader, member_id: str) -> ConsumerMember:
     instance_id, rack_id = reader.nullable_string(), reader.nullable_string()
     client_id, client_host = reader.string(), reader.string()
     topics = tuple(reader.string() for _ in reader.items())
@@ -250,7 +250,7 @@ def _read_member(reader: Reader, member_id: str) -> Member:
     assignor = reader.nullable_string()
     tagged = reader.tags().get(0)
     classic = None if tagged is None else _read_classic(tagged)
-    return Member(
+    return ConsumerMember(
         member_id,
         instance_id,
         rack_id,
@@ -278,7 +278,7 @@ def _read_classic(reader: Reader) -> ClassicMember | None:
 def _read_progress(reader: Reader) -> Progress:
     epoch, previous_epoch, state = reader.int32(), reader.int32(), reader.int8()
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
-    since: dict[TopicPartition, int] = {}
+    since: dict[TopicIdPartition, int] = {}
     assigned, revoking = _read_partitions(reader, since), _read_partitions(reader, since)
     since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != max(epoch, 0)}
     return Progress(epoch, previous_epoch, known, assigned, revoking, since)
@@ -289,9 +289,9 @@ def _read_resolved(reader: Reader) -> Resolved:
     return Resolved(topics, reader.int64(), reader.int64())
 
 
-def _read_partitions(reader: Reader, since: dict[TopicPartition, int] | None = None) -> Assignment:
+def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
     """The partitions; notes in `since` the epochs in which they were assigned, where the record says them."""
-    found: list[TopicPartition] = []
+    found: list[TopicIdPartition] = []
     for _ in reader.items():
         topic_id = reader.uuid()
         partitions = [(topic_id, reader.int32()) for _ in reader.items()]

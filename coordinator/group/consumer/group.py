@@ -8,11 +8,11 @@ from typing import NamedTuple, assert_never
 
 from msgspec.structs import replace
 
-from coordinator.group.consumer.members import NOTHING, Assignment, Member, Progress, TopicPartition
+from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
 from coordinator.group.consumer.reconciliation import Target
 from coordinator.group.consumer.records import (
-    Change,
     EpochChange,
+    GroupChange,
     MemberChange,
     PartitionMetadataChange,
     ProgressChange,
@@ -21,6 +21,7 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
 _FRESH = Progress()
@@ -44,14 +45,14 @@ class ConsumerGroup:
         self.epoch_since_ms = -1
         self.metadata_hash = 0
         self.target_epoch = 0
-        self.members: dict[str, Member] = {}
+        self.members: dict[str, ConsumerMember] = {}
         self.static: dict[str, str] = {}
         self.subscriptions: dict[tuple[str, ...], _Subscription] = {}
         """Each list of topics that members subscribe to, by itself. All members with equal lists share one,
         so that lists of hundreds of topics are compared by identity."""
         self.progress: dict[str, Progress] = {}
-        self.targets: dict[str, Assignment] = {}
-        self.owners: dict[TopicPartition, str] = {}
+        self.targets: dict[str, PartitionSet] = {}
+        self.owners: dict[TopicIdPartition, str] = {}
         self.regexes: dict[str, Resolved] = {}
         self.has_old_metadata = False
         self.checked: int | None = None
@@ -70,7 +71,7 @@ class ConsumerGroup:
 
     # -- what changes -----------------------------------------------------------------------------
 
-    def apply(self, change: Change) -> None:
+    def apply(self, change: GroupChange) -> None:
         """Take a change in; one that says nothing new changes nothing. That the group is gone is for whoever
         keeps it."""
         match change:
@@ -98,7 +99,7 @@ class ConsumerGroup:
             case _:
                 assert_never(change)
 
-    def _put_member(self, member_id: str, member: Member | None) -> None:
+    def _put_member(self, member_id: str, member: ConsumerMember | None) -> None:
         known = self.members.pop(member_id, None)
         instance_id = None if known is None else known.instance_id
         # Another may have its place by now.
@@ -144,11 +145,11 @@ class ConsumerGroup:
         """What the member is to have."""
         return Target(self.target_epoch, self.targets.get(member_id, NOTHING))
 
-    def is_free(self, partition: TopicPartition) -> bool:
+    def is_free(self, partition: TopicIdPartition) -> bool:
         """Whether nobody owns it."""
         return partition not in self.owners
 
-    def wants(self, member: Member) -> set[str]:
+    def wants(self, member: ConsumerMember) -> set[str]:
         """The names that a member subscribes to, those that its expression stands for among them."""
         names = set(member.topics)
         if member.regex is not None and member.regex in self.regexes:
@@ -172,7 +173,7 @@ class ConsumerGroup:
         votes = Counter(each.assignor for each in self.members.values() if each.assignor is not None)
         return max(sorted(votes), key=lambda name: votes[name]) if votes else default
 
-    def classic_members(self) -> list[Member]:
+    def classic_members(self) -> list[ConsumerMember]:
         """Those that speak the classic protocol."""
         return [each for each in self.members.values() if each.classic is not None]
 
@@ -185,7 +186,7 @@ class ConsumerGroup:
             offered.update({each.name for each in member.classic.protocols})
         return any(offered[name] == len(classic) for name in names)
 
-    def check_member(self, member_id: str, instance_id: str | None) -> Member:
+    def check_member(self, member_id: str, instance_id: str | None) -> ConsumerMember:
         """Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID (another has the instance id now)."""
         if instance_id is not None:
             known = self.static.get(instance_id)

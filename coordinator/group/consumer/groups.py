@@ -7,7 +7,7 @@ from math import inf
 
 import msgspec
 
-from coordinator.decision import Decision, LogRecord
+from coordinator.decision import LogRecord, ShardDecision
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from coordinator.group.commands import (
     NO_GENERATION,
@@ -28,11 +28,11 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import decode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.heartbeats import advance, find_member, updated
-from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, Member, Progress
+from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, ConsumerMember, Progress
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
-from coordinator.group.consumer.topics import Topics
-from coordinator.group.outcome import Outcome
+from coordinator.group.consumer.topics import KnownTopics
+from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -50,7 +50,7 @@ class ConsumerGroupWorld(msgspec.Struct, frozen=True):
 
     config: ConsumerGroupConfig
     new_id: Callable[[], str]
-    topics: Topics
+    topics: KnownTopics
     timing: TimingOf
 
 
@@ -109,14 +109,16 @@ class ConsumerGroups:
 
     # -- time -------------------------------------------------------------------------------------
 
-    def heard_of(self, group_id: str, member: Member, now: float) -> None:
+    def heard_of(self, group_id: str, member: ConsumerMember, now: float) -> None:
         """The member lives: its session begins anew."""
         classic = member.classic
         own = self._timing(group_id).session_timeout_ms
         timeout_ms = own if classic is None else classic.session_timeout_ms
         self.timeouts.expect(group_id, member.member_id, Wait.HEARTBEAT, now + timeout_ms / 1000)
 
-    def expect_revocation(self, group_id: str, member: Member, progress: Progress, now: float) -> None:
+    def expect_revocation(
+        self, group_id: str, member: ConsumerMember, progress: Progress, now: float
+    ) -> None:
         """Give the member its time, if it has to give partitions up."""
         deadline = now + member.rebalance_timeout_ms / 1000
         self.timeouts.expect_revocation(group_id, member.member_id, progress, deadline)
@@ -125,7 +127,7 @@ class ConsumerGroups:
         """When to call `tick` (monotonic seconds)."""
         return -inf if self._late else self.timeouts.timers.earliest
 
-    def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[Decision[None]]:
+    def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:
         """Members that were too late are out, as many of a group together as fit into one decision: each
         look at a group of thousands takes its time. May be given up after any decision."""
         for due in self.timeouts.due(now):
@@ -140,7 +142,7 @@ class ConsumerGroups:
             # It may be late with several things, or have come since.
             lost = dict.fromkeys(each.member_id for each in part if self._is_late(each))
             if lost:
-                out = Outcome()
+                out = Effects()
                 self.lose(self.draft(group_id, out), tuple(lost), now, now_ms)
                 yield out.decision(None)
 
@@ -169,7 +171,7 @@ class ConsumerGroups:
 
     # -- heartbeats -------------------------------------------------------------------------------
 
-    def draft(self, group_id: str, out: Outcome) -> Draft:
+    def draft(self, group_id: str, out: Effects) -> Draft:
         """For changes of a group, a new one if there is none."""
         return Draft(self.groups.get(group_id) or ConsumerGroup(group_id), self.topics, out)
 
@@ -195,7 +197,7 @@ class ConsumerGroups:
     ) -> ConsumerHeartbeatReply | None:
         """A heartbeat of a member while nothing can be written: its session begins anew. None if the
         heartbeat would change the group. Raises KafkaError as `heartbeat`."""
-        draft = self.draft(command.group_id, Outcome())
+        draft = self.draft(command.group_id, Effects())
         known = find_member(draft, command, command.member_id)
         self.heard_of(command.group_id, known, now)
         advance(draft, known, updated(known, command), self.topics, now_ms)
@@ -214,7 +216,7 @@ class ConsumerGroups:
         return ConsumerHeartbeatReply(member_id, progress.epoch, interval_ms, told)
 
     def _note_life(
-        self, group_id: str, member: Member, before: Progress, progress: Progress, now: float
+        self, group_id: str, member: ConsumerMember, before: Progress, progress: Progress, now: float
     ) -> None:
         self.heard_of(group_id, member, now)
         self.timeouts.met(group_id, member.member_id, Wait.JOIN)
@@ -304,7 +306,7 @@ class ConsumerGroups:
         group = self.groups[group_id]
         return None if group.members else group.epoch_since_ms  # a new epoch begins when a member leaves
 
-    def delete(self, group_id: str, out: Outcome) -> None:
+    def delete(self, group_id: str, out: Effects) -> None:
         """Write that the group is gone."""
         self.draft(group_id, out).delete(out)
 
@@ -337,7 +339,9 @@ def _removal_size(due: Due) -> int:
     return TOMBSTONES * tombstone_size(due.group_id, due.member_id)
 
 
-def _check_member_epoch(group: ConsumerGroup, member: Member, epoch: int, *, transactional: bool) -> None:
+def _check_member_epoch(
+    group: ConsumerGroup, member: ConsumerMember, epoch: int, *, transactional: bool
+) -> None:
     expected = group.progress_of(member.member_id).epoch
     if epoch != expected:
         code = (

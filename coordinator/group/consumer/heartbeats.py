@@ -11,8 +11,8 @@ from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import ConsumerGroupConfig
 from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_FOR_NOW, Member, Progress
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_FOR_NOW, ConsumerMember, Progress
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.patterns import compiled
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -59,7 +59,7 @@ def _invalid(message: str) -> KafkaError:
     return KafkaError(ErrorCode.INVALID_REQUEST, message)
 
 
-def find_member(draft: Draft, command: ConsumerHeartbeat, member_id: str) -> Member:
+def find_member(draft: Draft, command: ConsumerHeartbeat, member_id: str) -> ConsumerMember:
     """The member that sends the heartbeat, a new one if it joins; a static one that comes back takes the
     place of the one before it. Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH,
     FENCED_INSTANCE_ID, UNRELEASED_INSTANCE_ID."""
@@ -70,10 +70,10 @@ def find_member(draft: Draft, command: ConsumerHeartbeat, member_id: str) -> Mem
         return member
     if command.instance_id is not None and command.instance_id in group.static:
         return _come_back(draft, group.members[group.static[command.instance_id]], member_id)
-    return group.members.get(member_id) or Member(member_id)
+    return group.members.get(member_id) or ConsumerMember(member_id)
 
 
-def _come_back(draft: Draft, old: Member, member_id: str) -> Member:
+def _come_back(draft: Draft, old: ConsumerMember, member_id: str) -> ConsumerMember:
     left = draft.group.progress_of(old.member_id).epoch == LEAVING_FOR_NOW
     if old.member_id == member_id and not left:
         return old
@@ -106,11 +106,11 @@ def check_epoch(progress: Progress, command: ConsumerHeartbeat) -> None:
         )
 
 
-def updated(member: Member, command: ConsumerHeartbeat) -> Member:
+def updated(member: ConsumerMember, command: ConsumerHeartbeat) -> ConsumerMember:
     """The member with what the heartbeat says of it."""
     topics = member.topics if command.topics is None else tuple(sorted(set(command.topics)))
     timeout = command.rebalance_timeout_ms
-    return Member(
+    return ConsumerMember(
         member.member_id,
         member.instance_id if command.instance_id is None else command.instance_id,
         member.rack_id if command.rack_id is None else command.rack_id,
@@ -123,12 +123,14 @@ def updated(member: Member, command: ConsumerHeartbeat) -> Member:
     )
 
 
-def needs_epoch(group: ConsumerGroup, before: Member, after: Member) -> bool:
+def needs_epoch(group: ConsumerGroup, before: ConsumerMember, after: ConsumerMember) -> bool:
     """Whether what a member asks for makes a new target necessary."""
     return group.epoch == 0 or (before.topics, before.regex) != (after.topics, after.regex)
 
 
-def advance(draft: Draft, before: Member, after: Member, topics: Topics, now_ms: int) -> None:
+def advance(
+    draft: Draft, before: ConsumerMember, after: ConsumerMember, topics: KnownTopics, now_ms: int
+) -> None:
     """Write what the member asks for, and begin a new epoch where that or the topics make it necessary."""
     bump = needs_epoch(draft.group, before, after)
     draft.put_member(after)

@@ -9,13 +9,11 @@ from typing import Final
 import msgspec
 
 from coordinator.group.commands import Protocol
+from kafkawire.aliases import TopicIdPartition
 
-TopicPartition = tuple[bytes, int]
-"""A topic's id and a partition's number."""
+PartitionSet = frozenset[TopicIdPartition]
 
-Assignment = frozenset[TopicPartition]
-
-NOTHING: Final[Assignment] = frozenset()
+NOTHING: Final[PartitionSet] = frozenset()
 
 JOINING: Final = 0
 """The epoch that a member says when it joins or comes back."""
@@ -45,7 +43,7 @@ class ClassicMember(msgspec.Struct, frozen=True):
     protocols: tuple[Protocol, ...]
 
 
-class Member(msgspec.Struct, frozen=True):
+class ConsumerMember(msgspec.Struct, frozen=True):
     """What a member asks for. `topics` are sorted; a `regex` is never empty."""
 
     member_id: str
@@ -67,18 +65,18 @@ class Progress(msgspec.Struct, frozen=True):
     epoch: int = 0
     previous_epoch: int = 0
     state: MemberState = MemberState.STABLE
-    assigned: Assignment = NOTHING
-    revoking: Assignment = NOTHING
-    since: Mapping[TopicPartition, int] = msgspec.field(default_factory=dict)
+    assigned: PartitionSet = NOTHING
+    revoking: PartitionSet = NOTHING
+    since: Mapping[TopicIdPartition, int] = msgspec.field(default_factory=dict)
     """The epochs in which partitions were assigned to the member, where that is not `epoch`."""
 
     def moved(
         self,
         epoch: int,
         state: MemberState,
-        assigned: Assignment,
-        revoking: Assignment = NOTHING,
-        taken: Assignment = NOTHING,
+        assigned: PartitionSet,
+        revoking: PartitionSet = NOTHING,
+        taken: PartitionSet = NOTHING,
     ) -> Progress:
         """The member's next step. Partitions that are `taken` are assigned to it from now on."""
         usual = max(epoch, 0)
@@ -86,12 +84,12 @@ class Progress(msgspec.Struct, frozen=True):
         since = {each: known for each, known in since.items() if known != usual}
         return Progress(epoch, self.epoch, state, assigned, revoking, since)
 
-    def owned_since(self, partition: TopicPartition) -> int:
+    def owned_since(self, partition: TopicIdPartition) -> int:
         """The epoch in which a partition that the member owns was assigned to it."""
         return self.since.get(partition, max(self.epoch, 0))
 
     @property
-    def owned(self) -> Assignment:
+    def owned(self) -> PartitionSet:
         """What nobody else may have."""
         return self.assigned | self.revoking
 
@@ -100,7 +98,7 @@ class Progress(msgspec.Struct, frozen=True):
         return self.state is MemberState.STABLE and self.epoch == target_epoch
 
 
-def by_topic(assignment: Iterable[TopicPartition]) -> dict[bytes, list[int]]:
+def by_topic(assignment: Iterable[TopicIdPartition]) -> dict[bytes, list[int]]:
     """The partitions of each topic, both in order."""
     topics: dict[bytes, list[int]] = {}
     for topic_id, partition in sorted(assignment):

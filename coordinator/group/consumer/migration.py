@@ -14,9 +14,9 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from coordinator.decision import Decision, LogRecord, size_of
+from coordinator.decision import LogRecord, ShardDecision, size_of
 from coordinator.group.classic.group import STABLE, ClassicGroup, Empty
-from coordinator.group.classic.group import Member as JoinedMember
+from coordinator.group.classic.group import ClassicGroupMember as JoinedMember
 from coordinator.group.classic.groups import ClassicGroups
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from coordinator.group.commands import JoinGroup, JoinReply
@@ -26,7 +26,7 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.groups import ConsumerGroups, ConsumerGroupWorld
 from coordinator.group.consumer.heartbeats import check_heartbeat, leaves
-from coordinator.group.consumer.members import JOINING, Assignment, ClassicMember, Member, Progress
+from coordinator.group.consumer.members import JOINING, ClassicMember, ConsumerMember, PartitionSet, Progress
 from coordinator.group.consumer.records import (
     EpochChange,
     GroupEpoch,
@@ -35,9 +35,9 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import encode_group_key
-from coordinator.group.outcome import Outcome
+from coordinator.group.outcome import Effects
 from kafkawire.consumer_protocol import (
     EmbeddedAssignment,
     MalformedProtocolError,
@@ -61,12 +61,12 @@ class Migration:
 
     def heartbeat(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
-    ) -> Decision[ConsumerHeartbeatReply]:
+    ) -> ShardDecision[ConsumerHeartbeatReply]:
         """A heartbeat of the new protocol; it may turn a classic group into one of its kind. Raises
         KafkaError: see `check_heartbeat`, `ConsumerGroups.heartbeat` and `leave`; GROUP_ID_NOT_FOUND for a
         group that is not there, or cannot be changed."""
         check_heartbeat(command, self.consumer.config)
-        out = Outcome()
+        out = Effects()
         if self.consumer.has(command.group_id):
             draft = self.consumer.draft(command.group_id, out)
             serve = self.consumer.leave if leaves(command) else self.consumer.heartbeat
@@ -95,20 +95,20 @@ class Migration:
             return None
         return self.consumer.heartbeat_unwritten(command, now, now_ms)
 
-    def join(self, command: JoinGroup, now: float, now_ms: int) -> Decision[JoinReply]:
+    def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """A member of the classic protocol joins a KIP-848 group, which becomes a classic one if it has no
         members. Raises KafkaError with the code of the reply."""
         self._classic.check_join(command)
         if not self.consumer.is_empty(command.group_id):
             return self.members.join(command, now, now_ms)
         decision = self._classic.join(command, now, now_ms)
-        out = Outcome()
+        out = Effects()
         self.consumer.delete(command.group_id, out)
         return replace(decision, records=(*out.records, *decision.records))
 
     # -- from classic -----------------------------------------------------------------------------
 
-    def _upgraded(self, group_id: str, group: ClassicGroup | None, out: Outcome) -> Draft:
+    def _upgraded(self, group_id: str, group: ClassicGroup | None, out: Effects) -> Draft:
         """The classic group as a KIP-848 one; an empty one if there is none, or nobody in it."""
         if group is None:
             return self.consumer.draft(group_id, out)
@@ -128,7 +128,11 @@ class Migration:
         return self._moved(group, members, assignments, out)
 
     def _moved(
-        self, group: ClassicGroup, members: list[Member], assignments: dict[str, Assignment], out: Outcome
+        self,
+        group: ClassicGroup,
+        members: list[ConsumerMember],
+        assignments: dict[str, PartitionSet],
+        out: Effects,
     ) -> Draft:
         """Everybody has what the classic group's last generation gave to it."""
         group_id, generation = group.group_id, group.generation
@@ -149,7 +153,7 @@ class Migration:
         """Whether they can be written: what does not fit into a batch must not have changed anything."""
         return size_of(records) <= self._classic.room()
 
-    def _send_on(self, group: ClassicGroup, out: Outcome) -> None:
+    def _send_on(self, group: ClassicGroup, out: Effects) -> None:
         """Whoever waits for the classic group's rebalance is to join again."""
         for member_id in tuple(group.members):
             self._classic.rebalancing.turn_away(group, member_id, ErrorCode.REBALANCE_IN_PROGRESS, out)
@@ -168,7 +172,7 @@ class Migration:
         return self._downgraded(draft, list(draft.group.members.values()), rebalances, now, now_ms)
 
     def _downgraded(
-        self, draft: Draft, members: list[Member], rebalances: bool, now: float, now_ms: int
+        self, draft: Draft, members: list[ConsumerMember], rebalances: bool, now: float, now_ms: int
     ) -> bool:
         """Make it a classic group of `members`; False if it has to stay what it is."""
         if not self._can_downgrade(members):
@@ -177,7 +181,7 @@ class Migration:
             group = self._as_classic(draft.group, members, now_ms)
         except KafkaError:  # what a member offers beside its first protocol was never looked at
             return False
-        rebalancing, out = self._classic.rebalancing, Outcome()
+        rebalancing, out = self._classic.rebalancing, Effects()
         draft.delete(out)
         rebalancing.write(group, out)
         records = draft.out.records + out.records
@@ -191,14 +195,14 @@ class Migration:
             rebalancing.prepare(group, draft.out, now, now_ms)
         return True
 
-    def _can_downgrade(self, members: list[Member]) -> bool:
+    def _can_downgrade(self, members: list[ConsumerMember]) -> bool:
         return (
             self._policy.downgrades
             and all(each.classic is not None for each in members)
             and len(members) <= self._classic.config.max_size
         )
 
-    def _as_classic(self, group: ConsumerGroup, members: list[Member], now_ms: int) -> ClassicGroup:
+    def _as_classic(self, group: ConsumerGroup, members: list[ConsumerMember], now_ms: int) -> ClassicGroup:
         classic = ClassicGroup(group.group_id, since_ms=now_ms, state=STABLE, generation=group.epoch)
         classic.protocol_type = CONSUMER_PROTOCOL_TYPE
         for member in members:
@@ -227,11 +231,13 @@ def _not_found(group_id: str, reason: str) -> KafkaError:
     return KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} {reason}.")
 
 
-def _embedded(group: ClassicGroup, topics: Topics) -> tuple[list[Member], dict[str, Assignment]]:
+def _embedded(
+    group: ClassicGroup, topics: KnownTopics
+) -> tuple[list[ConsumerMember], dict[str, PartitionSet]]:
     """The members of a classic group, and what each has. Raises MalformedProtocolError, also for what would
     be lost: user data of an assignor of the client's, or a partition that several were given."""
-    members: list[Member] = []
-    assignments: dict[str, Assignment] = {}
+    members: list[ConsumerMember] = []
+    assignments: dict[str, PartitionSet] = {}
     taken: set[tuple[bytes, int]] = set()
     for joined in group.members.values():
         metadata = joined.metadata(group.protocol) or joined.protocols[0].metadata
@@ -245,7 +251,7 @@ def _embedded(group: ClassicGroup, topics: Topics) -> tuple[list[Member], dict[s
     return members, assignments
 
 
-def _assigned(given: EmbeddedAssignment, topics: Topics) -> Assignment:
+def _assigned(given: EmbeddedAssignment, topics: KnownTopics) -> PartitionSet:
     if given.user_data:
         raise MalformedProtocolError("an assignor of its own left user data")
     return frozenset(
@@ -256,8 +262,8 @@ def _assigned(given: EmbeddedAssignment, topics: Topics) -> Assignment:
     )
 
 
-def _as_member(joined: JoinedMember, subscription: Subscription) -> Member:
-    return Member(
+def _as_member(joined: JoinedMember, subscription: Subscription) -> ConsumerMember:
+    return ConsumerMember(
         joined.member_id,
         joined.instance_id,
         subscription.rack_id,

@@ -17,12 +17,8 @@ from typing import assert_never
 
 import msgspec
 
-from coordinator.group.consumer.members import (
-    Assignment,
-    MemberState,
-    Progress,
-    TopicPartition,
-)
+from coordinator.group.consumer.members import MemberState, PartitionSet, Progress
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
 
@@ -30,14 +26,14 @@ class Target(msgspec.Struct, frozen=True):
     """What a member is to have, under which epoch."""
 
     epoch: int
-    assignment: Assignment
+    assignment: PartitionSet
 
 
 def reconcile(
     progress: Progress,
     target: Target,
-    owned: Assignment | None,
-    is_free: Callable[[TopicPartition], bool],
+    owned: PartitionSet | None,
+    is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
     """The member's next step, or `progress` itself where there is none.
 
@@ -67,8 +63,8 @@ def _advance(
     progress: Progress,
     epoch: int,
     target: Target,
-    owned: Assignment | None,
-    is_free: Callable[[TopicPartition], bool],
+    owned: PartitionSet | None,
+    is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
     """From an epoch in which nothing is left to be given up."""
     kept = progress.assigned & target.assignment

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from coordinator.group.consumer.members import Assignment, Member, Progress
+from coordinator.group.consumer.members import ConsumerMember, PartitionSet, Progress
 
 
 class GroupEpoch(NamedTuple):
@@ -47,7 +47,7 @@ class MemberChange(msgspec.Struct, frozen=True):
 
     group_id: str
     member_id: str
-    value: Member | None
+    value: ConsumerMember | None
 
 
 class TargetEpochChange(msgspec.Struct, frozen=True):
@@ -62,7 +62,7 @@ class TargetChange(msgspec.Struct, frozen=True):
 
     group_id: str
     member_id: str
-    value: Assignment | None
+    value: PartitionSet | None
 
 
 class ProgressChange(msgspec.Struct, frozen=True):
@@ -81,7 +81,7 @@ class RegexChange(msgspec.Struct, frozen=True):
     value: Resolved | None
 
 
-Change = (
+GroupChange = (
     EpochChange
     | PartitionMetadataChange
     | MemberChange

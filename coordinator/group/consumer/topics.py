@@ -15,7 +15,7 @@ _FEW: Final = 1000
 """So many names of topics that are gone are not worth an effort."""
 
 
-class Topic(NamedTuple):
+class KnownTopic(NamedTuple):
     """A topic; its id has 16 bytes."""
 
     name: str
@@ -34,7 +34,7 @@ class _Resolved(NamedTuple):
 _NOTHING_RESOLVED: Final = _Resolved(None, 0, ())
 
 
-class Topics:
+class KnownTopics:
     """Kept by the broker with `changed`, and read by every shard. `version` moves when a topic comes, goes or
     gets more partitions, and not when a leader does.
 
@@ -44,7 +44,7 @@ class Topics:
     def __init__(self, every: Callable[[], TopicsImage] = TopicsImage) -> None:
         self.version = -1
         self._every = every
-        self._by_name: dict[str, Topic] = {}
+        self._by_name: dict[str, KnownTopic] = {}
         self._names: dict[bytes, str] = {}
         self._arrivals: list[str] = []
         """Names in the order in which their topics came; a name comes again with each new topic."""
@@ -63,18 +63,18 @@ class Topics:
         for name in grown.union(each.name for each in delta.created_topics):
             image = delta.new.topics.get(name)
             assert image is not None
-            self.put(Topic(name, image.topic_id.bytes, len(image.partitions)))
+            self.put(KnownTopic(name, image.topic_id.bytes, len(image.partitions)))
         # While logs are being opened, several images come under the same offset.
         self.version = max(delta.new.offset, self.version + 1)
 
-    def put(self, topic: Topic) -> None:
+    def put(self, topic: KnownTopic) -> None:
         """There is such a topic."""
         if topic.name not in self._by_name:
             self._arrivals.append(topic.name)
         self._by_name[topic.name] = topic
         self._names[topic.topic_id] = topic.name
 
-    def get(self, name: str) -> Topic | None:
+    def get(self, name: str) -> KnownTopic | None:
         return self._by_name.get(name)
 
     def has(self, name: str, topic_id: bytes | None = None) -> bool:
@@ -94,7 +94,7 @@ class Topics:
         """The topic's name, None if it is gone."""
         return self._names.get(topic_id)
 
-    def existing(self, names: Iterable[str]) -> list[Topic]:
+    def existing(self, names: Iterable[str]) -> list[KnownTopic]:
         """Those that there are, in the order of their names."""
         return [self._by_name[name] for name in sorted(names) if name in self._by_name]
 

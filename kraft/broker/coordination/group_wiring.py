@@ -15,8 +15,8 @@ from kraft.broker.coordination.runtime import RuntimeWorld
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.clock import Clock
 from metadata.image import CONSUMER_OFFSETS
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 
@@ -58,9 +58,9 @@ def group_coordinator(
     )
 
 
-def led_partitions(replicas: Replicas, topic: str) -> list[Partition]:
+def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:
     """The partitions of `topic` that this broker leads."""
-    return [partition for partition in replicas.of_topic(topic) if isinstance(partition.role, Leader)]
+    return [partition for partition in replicas.of_topic(topic) if isinstance(partition.role, LeaderRole)]
 
 
 def group_config(configuration: BrokerConfiguration) -> GroupConfig:

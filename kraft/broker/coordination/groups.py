@@ -7,12 +7,12 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from coordinator.decision import Decision, TransactionMarker
+from coordinator.decision import ShardDecision, TransactionMarker
 from coordinator.group.commands import Heartbeat, ListedGroup
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.consumer.config import TimingOf
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.shard import GroupShard
 from coordinator.placement import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
@@ -46,7 +46,7 @@ class GroupCoordinator:
         self._partition_count = partition_count
         self._new_id = new_id
         self._timing = timing
-        self.topics = Topics(every_topic)
+        self.topics = KnownTopics(every_topic)
         self._deleted_meanwhile: dict[int, set[str]] = {}
 
     def _make_shard(self, index: int, epoch: int) -> GroupShard:
@@ -61,7 +61,7 @@ class GroupCoordinator:
         return partition_of(group_id, count) if count else _NO_PARTITION
 
     def submit(
-        self, group_id: str, decide: Callable[[GroupShard, float, int], Decision[R]]
+        self, group_id: str, decide: Callable[[GroupShard, float, int], ShardDecision[R]]
     ) -> asyncio.Future[R]:
         """Decide on something of the group; see `CoordinatorRuntime.submit`."""
         return self.runtime.submit(self.partition_of(group_id), decide)

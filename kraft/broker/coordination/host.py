@@ -11,12 +11,12 @@ from typing import Any, Final, Generic, TypeVar
 from coordinator.decision import (
     NO_PRODUCER_ID,
     Answer,
-    Decision,
     LogRecord,
-    Producer,
     Shard,
+    ShardDecision,
     Ticket,
     TransactionMarker,
+    TransactionOwner,
     size_of,
 )
 from kafkawire.errors import ErrorCode, KafkaError
@@ -24,7 +24,7 @@ from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_cont
 from kraft.clock import Clock
 from logstore.disk.storage import StorageError
 from logstore.log import Origin
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 S = TypeVar("S", bound=Shard)
 R = TypeVar("R")
@@ -59,7 +59,7 @@ class _Replies:
         self.open = True
         self.waiting: deque[tuple[asyncio.Future[Any], Any]] = deque()
 
-    def acknowledged(self, partition: Partition, error: ErrorCode) -> None:  # noqa: ARG002 - see the protocol
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - see the protocol
         self.open = False
         self._release(None if error is ErrorCode.NONE else KafkaError(as_coordinator(error)))
 
@@ -92,7 +92,7 @@ def _reply_or(refused: KafkaError, reply: R | None) -> R:
     return reply
 
 
-def room_in(partition: Partition) -> int:
+def room_in(partition: LocalReplica) -> int:
     """Bytes of records that one batch can have there; `size_of` says what records take."""
     config = partition.log.config
     return min(config.max_message_bytes, config.segment_bytes) - BATCH_OVERHEAD
@@ -107,7 +107,7 @@ class Host(Generic[S]):
     def __init__(
         self,
         shard: S,
-        partition: Partition,
+        partition: LocalReplica,
         clock: Clock,
         commit_timeout: float,
         on_failed: Callable[[Host[S], KafkaError | StorageError], None],
@@ -133,7 +133,7 @@ class Host(Generic[S]):
 
     def submit(
         self,
-        decide: Callable[[S, float, int], Decision[R]],
+        decide: Callable[[S, float, int], ShardDecision[R]],
         unwritten: Callable[[S, float, int], R | None] | None = None,
     ) -> asyncio.Future[R]:
         """See `CoordinatorRuntime.submit`."""
@@ -170,7 +170,7 @@ class Host(Generic[S]):
         """Whether everything that the shard holds is committed: what it says may be told at once."""
         return self._gone is None and not self._records and self.partition.high_watermark >= self._end
 
-    def apply(self, decision: Decision[R], future: asyncio.Future[R], now_ms: int) -> None:
+    def apply(self, decision: ShardDecision[R], future: asyncio.Future[R], now_ms: int) -> None:
         """Write what was decided, and let the reply go to `future` when that is committed."""
         if decision.records:
             try:
@@ -254,7 +254,7 @@ class Host(Generic[S]):
 
     # -- records ----------------------------------------------------------------------------------
 
-    def _write(self, written: tuple[LogRecord, ...], producer: Producer | None, now_ms: int) -> None:
+    def _write(self, written: tuple[LogRecord, ...], producer: TransactionOwner | None, now_ms: int) -> None:
         size, room = size_of(written), room_in(self.partition)
         if size > room:
             raise KafkaError(
@@ -281,7 +281,7 @@ class Host(Generic[S]):
                 LogRecord(each.key, each.value, timestamp, offset, producer_id, producer_epoch, transactional)
             )
 
-    _producer: Producer | None = None
+    _producer: TransactionOwner | None = None
 
     def flush(self) -> None:
         """Append what was decided in this turn of the loop as one batch."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from coordinator.decision import NO_PRODUCER_ID, LogRecord, Shard, TransactionMarker
 from kafkawire.records import headers, parse_control_record, records
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 LOAD_CHUNK: Final = 65_536
 """Bytes of the log that are replayed before others get their turn: a few milliseconds."""
@@ -16,7 +16,7 @@ REPLAYED_AT_ONCE: Final = 500
 """Records of one batch that are replayed before others get their turn."""
 
 
-def replay_log(partition: Partition, shard: Shard) -> Iterator[None]:
+def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:
     """Replay a log from its start to its end; yields between chunks. What a deposed leader wrote was
     truncated before this replica was elected, and what is above the high watermark will be committed or
     the shard is dropped, so that all of it counts. Raises KafkaError, StorageError."""

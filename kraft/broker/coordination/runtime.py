@@ -30,12 +30,12 @@ import msgspec
 from coordinator.decision import (
     FOREVER,
     Answer,
-    Decision,
     LogRecord,
-    Producer,
     Shard,
+    ShardDecision,
     Ticket,
     TransactionMarker,
+    TransactionOwner,
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.coordination.host import Host, as_coordinator, resolve, room_in
@@ -43,22 +43,22 @@ from kraft.broker.coordination.replaying import replay_log
 from kraft.clock import Clock
 from kraft.events import Events
 from logstore.disk.storage import StorageError
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 
 __all__ = [
     "FOREVER",
     "Answer",
     "CoordinatorRuntime",
-    "Decision",
     "Following",
     "LogRecord",
     "Nobody",
-    "Producer",
     "RuntimeWorld",
     "Shard",
+    "ShardDecision",
     "Ticket",
     "TransactionMarker",
+    "TransactionOwner",
     "as_coordinator",
 ]
 
@@ -85,7 +85,7 @@ class RuntimeWorld(msgspec.Struct, frozen=True):
     """
 
     clock: Clock
-    led: Callable[[], Iterable[Partition]]
+    led: Callable[[], Iterable[LocalReplica]]
     on_failure: Callable[[BaseException], None]
     commit_timeout: float = 5.0
     """Seconds that a reply waits for its records to be committed (`offsets.commit.timeout.ms`); after that it
@@ -121,7 +121,7 @@ class Nobody:
 class _Loading(msgspec.Struct, frozen=True):
     """The log is being replayed; `failed` if that came to nothing."""
 
-    partition: Partition
+    partition: LocalReplica
     epoch: int
     failed: bool = False
 
@@ -152,7 +152,7 @@ class CoordinatorRuntime(Generic[S]):
     def submit(
         self,
         index: int,
-        decide: Callable[[S, float, int], Decision[R]],
+        decide: Callable[[S, float, int], ShardDecision[R]],
         unwritten: Callable[[S, float, int], R | None] | None = None,
     ) -> asyncio.Future[R]:
         """Run `decide(shard, now, now_ms)` at once; its reply comes when its records are committed.
@@ -220,7 +220,7 @@ class CoordinatorRuntime(Generic[S]):
         place = self._places.get(index)
         if isinstance(place, Host):
             role = place.partition.role
-            if isinstance(role, Leader) and role.epoch == place.epoch:
+            if isinstance(role, LeaderRole) and role.epoch == place.epoch:
                 return place
             return KafkaError(ErrorCode.NOT_COORDINATOR)
         if place is None or place.failed:
@@ -241,7 +241,7 @@ class CoordinatorRuntime(Generic[S]):
             if index not in self._places:
                 self._begin(index, partition)
 
-    def _begin(self, index: int, partition: Partition) -> None:
+    def _begin(self, index: int, partition: LocalReplica) -> None:
         loading = _Loading(partition, partition.leader_epoch)
         self._places[index] = loading
         if partition.log.start_offset == partition.log.end_offset:
@@ -370,5 +370,5 @@ def _refused(error: KafkaError) -> asyncio.Future[Any]:
     return future
 
 
-def _leads(partition: Partition, epoch: int) -> bool:
-    return isinstance(partition.role, Leader) and partition.role.epoch == epoch
+def _leads(partition: LocalReplica, epoch: int) -> bool:
+    return isinstance(partition.role, LeaderRole) and partition.role.epoch == epoch

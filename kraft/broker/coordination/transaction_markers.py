@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from coordinator.decision import Producer, TransactionMarker
+from coordinator.decision import TransactionMarker, TransactionOwner
 from coordinator.transaction.formats import by_topic
 from coordinator.transaction.marker_queue import Marker
 from kafkawire.errors import ErrorCode, KafkaError
@@ -21,13 +21,13 @@ from kraft.broker.coordination.transactional_offsets import TransactionalOffsets
 from kraft.broker.peers.neighbours import Neighbours
 from kraft.clock import Clock
 from kraft.transport.errors import PeerError
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.log import Origin
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE
-from replication.leader import Leader
-from replication.partition import Partition
+from replication.leader import LeaderRole
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 WRITE_MARKERS: Final = "transactions.write_markers"
@@ -55,7 +55,7 @@ class _Written:
     def __init__(self) -> None:
         self.code: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
 
-    def acknowledged(self, partition: Partition, error: ErrorCode) -> None:  # noqa: ARG002 - the protocol's
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - the protocol's
         if not self.code.done():
             self.code.set_result(error)
 
@@ -76,10 +76,10 @@ class MarkerWriter:
         self._clock = clock
         self._on_storage_failure = on_storage_failure
 
-    async def handle(self, _: Link, value: Any) -> Reply:
+    async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer WRITE_MARKERS."""
         answers = await self.write([_decode(each) for each in value])
-        return Reply([[int(code) for code in codes] for codes in answers])
+        return CallResult([[int(code) for code in codes] for codes in answers])
 
     async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
         """Write all of them; returns when each is committed or refused."""
@@ -107,7 +107,7 @@ class MarkerWriter:
                 written.code.set_result(ErrorCode.NONE)
         return written.code
 
-    def _find(self, topic: str, index: int) -> Partition:
+    def _find(self, topic: str, index: int) -> LocalReplica:
         """The partition to write to; not one of the states of transactions, of which their coordinator has to
         know every offset."""
         if topic == TRANSACTION_STATE:
@@ -118,12 +118,12 @@ class MarkerWriter:
         """Whether a marker with an epoch of its own comes again. By now it might end the next transaction,
         which has that epoch (KIP-890, second part); it counts when what is in the log is committed."""
         partition = self._replicas.get(topic, index)
-        if partition is None or not isinstance(partition.role, Leader):
+        if partition is None or not isinstance(partition.role, LeaderRole):
             return False
         state = partition.log.producers.get(marker.producer.producer_id)
         return state is not None and state.epoch == marker.producer.producer_epoch
 
-    def _append(self, partition: Partition, marker: Marker) -> int:
+    def _append(self, partition: LocalReplica, marker: Marker) -> int:
         now_ms = self._clock.wall_ms()
         batch = build_control_batch(
             marker.kind,
@@ -176,7 +176,9 @@ def _encode(marker: Marker) -> list[Any]:
 def _decode(value: Any) -> Marker:
     producer_id, epoch, kind, coordinator_epoch, topics, bumped = value
     partitions = tuple((topic, index) for topic, indexes in topics for index in indexes)
-    return Marker(Producer(producer_id, epoch), ControlType(kind), coordinator_epoch, partitions, bumped)
+    return Marker(
+        TransactionOwner(producer_id, epoch), ControlType(kind), coordinator_epoch, partitions, bumped
+    )
 
 
 def _for_offsets(marker: Marker) -> TransactionMarker:

@@ -11,10 +11,11 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions, VerifyPartitions
 from coordinator.transaction.marker_queue import LeaderOf
-from coordinator.transaction.states import TRANSACTION_V2, TopicPartition
+from coordinator.transaction.states import TRANSACTION_V2
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProduceRequest
 from kafkawire.records import NO_SEQUENCE, read_header
@@ -22,11 +23,11 @@ from kraft.broker.coordination.transactions import TransactionCoordinator
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import Neighbours
 from kraft.transport.errors import PeerError
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.producers.verification import Verification
 from metadata.image import INTERNAL_TOPICS, TRANSACTION_STATE, MetadataImage
-from replication.partition import Partition
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 VERIFY: Final = "transactions.verify"
@@ -45,13 +46,13 @@ class Question(NamedTuple):
     """A partition in which a transaction is about to begin, the lowest sequence that a producer without state
     may begin with there, and the leave that is asked for."""
 
-    partition: Partition
-    producer: Producer
+    partition: LocalReplica
+    producer: TransactionOwner
     sequence: int
     verification: Verification
 
     @property
-    def place(self) -> TopicPartition:
+    def place(self) -> PartitionName:
         return (self.partition.topic, self.partition.index)
 
 
@@ -74,15 +75,15 @@ class TransactionVerification:
         self._leader_of = leader_of
         self._metadata = metadata
 
-    async def handle(self, _: Link, value: Any) -> Reply:
+    async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer VERIFY."""
         transactional_id, producer_id, epoch, partitions, add = value
         command = VerifyPartitions(
             transactional_id,
-            Producer(producer_id, epoch),
+            TransactionOwner(producer_id, epoch),
             tuple((topic, index) for topic, index in partitions),
         )
-        return Reply([int(code) for code in await self._answer(command, add)])
+        return CallResult([int(code) for code in await self._answer(command, add)])
 
     async def _answer(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
         if not add:
@@ -97,7 +98,7 @@ class TransactionVerification:
         )
         return [ErrorCode.NONE] * len(command.partitions)
 
-    async def _knows(self, partitions: Sequence[TopicPartition]) -> bool:
+    async def _knows(self, partitions: Sequence[PartitionName]) -> bool:
         """Whether this broker's metadata have the partitions. The broker that asks may have heard of them
         first."""
 
@@ -124,7 +125,7 @@ class TransactionVerification:
             except KafkaError:
                 continue
             if header.is_transactional and header.producer_id >= 0:
-                producer = Producer(header.producer_id, header.producer_epoch)
+                producer = TransactionOwner(header.producer_id, header.producer_epoch)
                 sequence = 0 if begins_at_zero else header.base_sequence
                 question = self.question(partition, producer, sequence)
                 if question is not None:
@@ -139,7 +140,7 @@ class TransactionVerification:
         return [question for question in questions if question.place not in places]
 
     def question(
-        self, partition: Partition, producer: Producer, sequence: int = NO_SEQUENCE
+        self, partition: LocalReplica, producer: TransactionOwner, sequence: int = NO_SEQUENCE
     ) -> Question | None:
         """What to ask before the producer writes there; None if its transaction is open already."""
         if partition.log.producers.has_open(producer.producer_id, producer.producer_epoch):
@@ -147,7 +148,7 @@ class TransactionVerification:
         return self._ask_for(partition, producer, sequence)
 
     @staticmethod
-    def _ask_for(partition: Partition, producer: Producer, sequence: int) -> Question:
+    def _ask_for(partition: LocalReplica, producer: TransactionOwner, sequence: int) -> Question:
         verifications = partition.log.producers.verifications
         verification = verifications.ask(producer.producer_id, producer.producer_epoch, sequence)
         return Question(partition, producer, sequence, verification)
@@ -156,14 +157,14 @@ class TransactionVerification:
 
     async def ask(
         self, transactional_id: str, questions: Sequence[Question]
-    ) -> dict[TopicPartition, ErrorCode]:
+    ) -> dict[PartitionName, ErrorCode]:
         """Why transactions may not begin, by partition; they may in all others, if the append follows without
         an await. TRANSACTION_ABORTABLE says that the partition is not part of the transaction."""
         return await self._ask_all(transactional_id, questions, add=False)
 
     async def add(
         self, transactional_id: str, questions: Sequence[Question]
-    ) -> dict[TopicPartition, ErrorCode]:
+    ) -> dict[PartitionName, ErrorCode]:
         """Make the partitions part of the transaction; the answer is that of `ask`.
 
         CONCURRENT_TRANSACTIONS says that the one before is not over in every partition.
@@ -178,7 +179,7 @@ class TransactionVerification:
 
     async def _ask_all(
         self, transactional_id: str, questions: Sequence[Question], *, add: bool
-    ) -> dict[TopicPartition, ErrorCode]:
+    ) -> dict[PartitionName, ErrorCode]:
         producers = dict.fromkeys(question.producer for question in questions)
         groups = [[each for each in questions if each.producer == producer] for producer in producers]
         answers = await asyncio.gather(*(self._ask_one(transactional_id, group, add) for group in groups))

@@ -8,7 +8,7 @@ import msgspec
 
 from coordinator.transaction.commands import TransactionSettings
 from coordinator.transaction.marker_queue import NO_LEADER
-from coordinator.transaction.states import TopicPartition
+from kafkawire.aliases import PartitionName
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.coordination.group_wiring import led_partitions
 from kraft.broker.coordination.producer_ids import ProducerIds
@@ -78,7 +78,7 @@ class Transactions:
         topic = self._metadata.image.topics.get(TRANSACTION_STATE)
         return 0 if topic is None else len(topic.partitions)
 
-    def _leader_of(self, partition: TopicPartition) -> int | None:
+    def _leader_of(self, partition: PartitionName) -> int | None:
         name, index = partition
         topic = self._metadata.image.topics.get(name)
         if topic is None or index >= len(topic.partitions):

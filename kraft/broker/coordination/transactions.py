@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.placement import partition_of
 from coordinator.transaction.commands import (
     AddPartitions,
@@ -91,7 +91,7 @@ class TransactionCoordinator:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         return partition_of(transactional_id, count)
 
-    async def init_producer(self, command: InitProducer) -> Producer:
+    async def init_producer(self, command: InitProducer) -> TransactionOwner:
         """The producer id and epoch under which the client is alone. CONCURRENT_TRANSACTIONS while a
         transaction of its predecessor is being ended: ask again."""
         index = self.partition_for(command.transactional_id)
@@ -101,7 +101,7 @@ class TransactionCoordinator:
             reply = await self._begin(
                 index, InitProducer(command.transactional_id, command.timeout_ms, command.expected, spare)
             )
-        if isinstance(reply, Producer):
+        if isinstance(reply, TransactionOwner):
             return reply
         raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
 
@@ -113,7 +113,9 @@ class TransactionCoordinator:
                 raise
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, error.message) from error
 
-    def _begin(self, index: int, command: InitProducer) -> asyncio.Future[Producer | Decided | SpareWanted]:
+    def _begin(
+        self, index: int, command: InitProducer
+    ) -> asyncio.Future[TransactionOwner | Decided | SpareWanted]:
         future = self.runtime.submit(index, lambda shard, _, now_ms: shard.init_producer(command, now_ms))
         return self._delivering(index, future)
 
@@ -149,17 +151,19 @@ class TransactionCoordinator:
         index = self.partition_for(command.transactional_id)
         return await self.runtime.observe(index, lambda shard, _, __: shard.verify(command))
 
-    async def end(self, command: EndTransaction) -> Producer:
+    async def end(self, command: EndTransaction) -> TransactionOwner:
         """Commit or abort. Returns when the fate is sealed, with who the producer is from now on; the
         partitions are told afterwards."""
         index = self.partition_for(command.transactional_id)
         reply = await self._end(index, command)
         if isinstance(reply, SpareWanted):
             reply = await self._end(index, replace(command, spare_producer_id=await self._spare()))
-        assert isinstance(reply, Decided | Producer), "a spare one was given"
+        assert isinstance(reply, Decided | TransactionOwner), "a spare one was given"
         return reply.successor if isinstance(reply, Decided) else reply
 
-    def _end(self, index: int, command: EndTransaction) -> asyncio.Future[Decided | Producer | SpareWanted]:
+    def _end(
+        self, index: int, command: EndTransaction
+    ) -> asyncio.Future[Decided | TransactionOwner | SpareWanted]:
         future = self.runtime.submit(index, lambda shard, _, now_ms: shard.end(command, now_ms))
         return self._delivering(index, future)
 

@@ -21,8 +21,8 @@ from kraft.events import Events
 from logstore.disk.storage import StorageError
 from logstore.segments.deletion import ExpiredFile
 from replication.fetches.fetcher import LeaderFetcher
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 REMOVE_EVERY = 5.0
@@ -64,11 +64,11 @@ class Durability:
         self._syncs = LogSyncs(replicas, directories, clock, stalls, on_synced, on_failure)
         # Both by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
-        self._unsynced: dict[bool, dict[Partition, None]] = {True: {}, False: {}}
+        self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
 
     @property
-    def _outbox(self) -> Outbox[Partition]:
+    def _outbox(self) -> PendingWork[LocalReplica]:
         return self._replicas.outbox
 
     def wake(self) -> None:
@@ -106,11 +106,11 @@ class Durability:
             self._unsynced[partition.settings.sync_before_acknowledging][partition] = None
         unsynced.clear()
 
-    async def sync(self, partitions: Iterable[Partition]) -> None:
+    async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """See `LogSyncs`."""
         await self._syncs.sync(partitions)
 
-    def _is_here(self, partition: Partition) -> bool:
+    def _is_here(self, partition: LocalReplica) -> bool:
         """Whether it was not deleted while others had their turn: another log may be where its own was."""
         return self._replicas.by_key(partition.key) is partition
 

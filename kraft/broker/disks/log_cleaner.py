@@ -23,7 +23,7 @@ from kraft.events import Events
 from logstore.compaction.compaction import CleaningAborted
 from logstore.disk.storage import StorageError, StorageFullError
 from metadata.image import MetadataImage
-from replication.partition import Partition
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 _LOOKS_AT_ONCE = 64
@@ -63,7 +63,7 @@ class LogCleaner:
         directories: LogDirectories,
         clock: Clock,
         settings: Callable[[], CleanerSettings],
-        sync: Callable[[Iterable[Partition]], Awaitable[None]],
+        sync: Callable[[Iterable[LocalReplica]], Awaitable[None]],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
@@ -94,7 +94,7 @@ class LogCleaner:
         except StorageError as failure:
             self._on_failure(failure)
 
-    async def _dirtiest(self) -> Partition | None:
+    async def _dirtiest(self) -> LocalReplica | None:
         """Of the logs that are due the one with the largest dirty share."""
         now_ms = self._clock.wall_ms()
         dirtiest, most = None, -1.0
@@ -119,17 +119,17 @@ class LogCleaner:
                 dirtiest, most = partition, dirt.ratio
         return dirtiest
 
-    def _is_wanted(self, partition: Partition) -> bool:
+    def _is_wanted(self, partition: LocalReplica) -> bool:
         """Whether the replica is still here, and its topic compacted."""
         here = self._replicas.by_key(partition.key) is partition
         return here and partition.log.failed is None and partition.log.config.compacts
 
-    def _give_up(self, partition: Partition, error: KafkaError) -> None:
+    def _give_up(self, partition: LocalReplica, error: KafkaError) -> None:
         self._uncleanable.add(partition.key)
         partition.log.integrity.doubt_all()  # whoever looks at it next finds what is damaged
         self._events.error("log.uncleanable", **_name(partition), failure=error)
 
-    async def _clean(self, partition: Partition) -> bool:
+    async def _clean(self, partition: LocalReplica) -> bool:
         """Clean a log; False if that came to nothing. Raises StorageError."""
         log = partition.log
         size, before, began = log.size, log.compaction.cleaned_to, self._clock.monotonic()
@@ -155,7 +155,7 @@ class LogCleaner:
         )
         return cleaned_to > before
 
-    async def _do(self, partition: Partition) -> None:
+    async def _do(self, partition: LocalReplica) -> None:
         self._check_wanted(partition)
         settings = self._settings()
         steps = partition.log.compaction.clean(
@@ -169,18 +169,18 @@ class LogCleaner:
                 partial(self._check_wanted, partition),
             )
 
-    def _check_wanted(self, partition: Partition) -> None:
+    def _check_wanted(self, partition: LocalReplica) -> None:
         if not self._is_wanted(partition):
             raise CleaningAborted
 
-    def retry(self, partition: Partition) -> None:
+    def retry(self, partition: LocalReplica) -> None:
         """The log was given up, and may be right by now."""
         self._uncleanable.discard(partition.key)
 
 
-def _stable_end(partition: Partition) -> int:
+def _stable_end(partition: LocalReplica) -> int:
     return partition.log.last_stable_offset(partition.high_watermark)
 
 
-def _name(partition: Partition) -> dict[str, object]:
+def _name(partition: LocalReplica) -> dict[str, object]:
     return {"topic": partition.topic, "partition": partition.index}

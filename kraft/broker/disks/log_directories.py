@@ -36,8 +36,8 @@ from logstore.checkpoints import (
 from logstore.config import LogConfig
 from logstore.disk.storage import CrossDeviceError, Storage, StorageError, Syncable
 from logstore.log import Log
-from logstore.steps import Aside, Steps, run
-from replication.partition import Partition
+from logstore.steps import Aside, LogSteps, run
+from replication.partition import LocalReplica
 
 _DELETED = "-delete"
 _CHECKPOINTS = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS)
@@ -102,7 +102,9 @@ class LogDirectories:
         """Do all of `open_steps` at once."""
         return run(self.open_steps(topic, topic_id, index, config))
 
-    def open_steps(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> Steps[tuple[Log, int]]:
+    def open_steps(
+        self, topic: str, topic_id: UUID, index: int, config: LogConfig
+    ) -> LogSteps[tuple[Log, int]]:
         """See `LogHost`. A new log goes where it was asked for, else where the fewest are."""
         self._take_marks_back()
         key, name = (topic, index), f"{topic}-{index}"
@@ -251,7 +253,7 @@ class LogDirectories:
         """Do all of `stray_steps` at once."""
         run(self.stray_steps())
 
-    def stray_steps(self) -> Steps[None]:
+    def stray_steps(self) -> LogSteps[None]:
         """The metadata is known now: rename what it does not place here, one log in each step. A log that is
         being opened has been placed: if its topic was deleted meanwhile, `delete` follows."""
         for name in tuple(self._found):
@@ -268,13 +270,13 @@ class LogDirectories:
 
     # -- checkpoints ------------------------------------------------------------------------------
 
-    def checkpoint_high_watermarks(self, partitions: Iterable[Partition]) -> None:
+    def checkpoint_high_watermarks(self, partitions: Iterable[LocalReplica]) -> None:
         """Remember how far every replica knew that records were committed."""
         for path, here in self._by_path(partitions).items():
             offsets = {(each.topic, each.index): each.high_watermark for each in here}
             self._checkpoint(path, HIGH_WATERMARKS, offsets)
 
-    def checkpoint_recovery_points(self, partitions: Iterable[Partition]) -> None:
+    def checkpoint_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
         """Remember below what every log is on the disk for good, and where it starts."""
         for path, here in self._by_path(partitions).items():
             points = {(each.topic, each.index): each.log.recovery_point for each in here}
@@ -282,14 +284,14 @@ class LogDirectories:
             starts = {(each.topic, each.index): each.log.start_offset for each in here}
             self._checkpoint(path, LOG_STARTS, starts)
 
-    def checkpoint_cleaned(self, partitions: Iterable[Partition]) -> None:
+    def checkpoint_cleaned(self, partitions: Iterable[LocalReplica]) -> None:
         """Remember up to where every log was compacted."""
         for path, here in self._by_path(partitions).items():
             cleaned = {(each.topic, each.index): each.log.compaction.cleaned_to for each in here}
             offsets = {key: offset for key, offset in cleaned.items() if offset}
             self._checkpoint(path, CLEANED_OFFSETS, offsets)
 
-    def log_was_cut(self, partition: Partition) -> None:
+    def log_was_cut(self, partition: LocalReplica) -> None:
         """A log is shorter than it was: what is appended in place of its end is neither synced nor compacted
         nor before its start, and a restart must know."""
         path = partition.log.directory.rpartition("/")[0]
@@ -339,13 +341,13 @@ class LogDirectories:
         write_offsets(self._storage, path, name, offsets, durable=durable)
         self._written[path, name] = offsets
 
-    def _by_path(self, partitions: Iterable[Partition]) -> dict[str, list[Partition]]:
-        by_path: dict[str, list[Partition]] = {path: [] for path in self.paths}
+    def _by_path(self, partitions: Iterable[LocalReplica]) -> dict[str, list[LocalReplica]]:
+        by_path: dict[str, list[LocalReplica]] = {path: [] for path in self.paths}
         for partition in partitions:
             by_path[partition.log.directory.rpartition("/")[0]].append(partition)
         return by_path
 
-    def close(self, replicas: Iterable[Partition], broker_epoch: int) -> None:
+    def close(self, replicas: Iterable[LocalReplica], broker_epoch: int) -> None:
         """Close every log, which has been synced, and say that it ended well: under `broker_epoch`, or, if
         that is -1 because the broker never registered, under the epoch of the process before."""
         self.checkpoint_high_watermarks(replicas)
@@ -367,7 +369,7 @@ class LogDirectories:
         return status.f_blocks * status.f_frsize, status.f_bavail * status.f_frsize
 
 
-def _opened(directory: str, opening: Aside[Log]) -> Steps[Log]:
+def _opened(directory: str, opening: Aside[Log]) -> LogSteps[Log]:
     """See a log opened aside. Raises StorageError."""
     try:
         yield opening

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.spread_steps import spread
@@ -27,9 +28,8 @@ from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError
 from logstore.disk.storage import StorageError, StorageFullError
 from logstore.recovery.repair import Repair, RepairAborted, repairing
-from logstore.steps import Step
-from replication.fetches.fetch_messages import Key
-from replication.partition import Partition
+from logstore.steps import LogStep
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 LOOK_EVERY = 1.0
@@ -68,7 +68,7 @@ class LogScrubber:
         peer_of: Callable[[int], Peer | None],
         clock: Clock,
         settings: ScrubberSettings,
-        on_repaired: Callable[[Partition], None],
+        on_repaired: Callable[[LocalReplica], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._replicas = replicas
@@ -78,9 +78,9 @@ class LogScrubber:
         self._settings = settings
         self._on_repaired = on_repaired
         self._on_failure = on_failure
-        self._retry_at: dict[Key, float] = {}
-        self._waits: dict[Key, float] = {}
-        self._told: set[tuple[Key, int]] = set()
+        self._retry_at: dict[TopicIdPartition, float] = {}
+        self._waits: dict[TopicIdPartition, float] = {}
+        self._told: set[tuple[TopicIdPartition, int]] = set()
         self._look_at_all = clock.monotonic() + settings.interval
         self._events = Events("log")
 
@@ -112,18 +112,18 @@ class LogScrubber:
                 partition.log.integrity.doubt_all()
         return False
 
-    async def _spread(self, partition: Partition, steps: Iterable[Step]) -> None:
+    async def _spread(self, partition: LocalReplica, steps: Iterable[LogStep]) -> None:
         with contextlib.suppress(RepairAborted, FileNotFoundError):
             check = partial(self._check_here, partition)
             await spread(steps, self._clock, self._settings.bytes_per_second, check)
 
-    def _check_here(self, partition: Partition) -> None:
+    def _check_here(self, partition: LocalReplica) -> None:
         if self._replicas.by_key(partition.key) is not partition:
             raise RepairAborted("the replica has left")
 
     # Mending.
 
-    async def _mend(self, partition: Partition) -> None:
+    async def _mend(self, partition: LocalReplica) -> None:
         """Try every other replica. Raises StorageError."""
         self._tell(partition)
         self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
@@ -151,12 +151,12 @@ class LogScrubber:
         if refused:
             self._wait_longer(partition)
 
-    def _wait_longer(self, partition: Partition) -> None:
+    def _wait_longer(self, partition: LocalReplica) -> None:
         wait = self._waits.get(partition.key, RETRY_AFTER)
         self._waits[partition.key] = min(2 * wait, MOST_RETRY_AFTER)
         self._retry_at[partition.key] = self._clock.monotonic() + wait
 
-    def _tell(self, partition: Partition) -> None:
+    def _tell(self, partition: LocalReplica) -> None:
         """Say it once of each segment."""
         self._told = {told for told in self._told if self._replicas.by_key(told[0])}
         for base_offset, offset in partition.log.integrity.damaged.items():
@@ -164,7 +164,7 @@ class LogScrubber:
                 self._told.add((partition.key, base_offset))
                 self._events.error("log.damaged", **_name(partition), segment=base_offset, offset=offset)
 
-    def _sources(self, partition: Partition) -> Iterator[tuple[int, Peer]]:
+    def _sources(self, partition: LocalReplica) -> Iterator[tuple[int, Peer]]:
         """The other replicas that can be reached, the leader first and those in sync before the rest."""
         topic = self._metadata.image.topics.find(partition.topic)
         if topic is None or partition.index >= len(topic.partitions):
@@ -176,7 +176,7 @@ class LogScrubber:
             if peer is not None and peer.connected:
                 yield broker_id, peer
 
-    async def _mend_from(self, partition: Partition, peer: Peer) -> None:
+    async def _mend_from(self, partition: LocalReplica, peer: Peer) -> None:
         """Raises KafkaError, PeerError (this source does not help), RepairAborted, StorageError."""
         log = partition.log
         with repairing(log.integrity, partition.high_watermark, _CHUNK) as work:
@@ -188,7 +188,7 @@ class LogScrubber:
                 await self._do(partition, work, work.add(got.payload, *told))
             await self._do(partition, work, work.finish())
 
-    async def _do(self, partition: Partition, work: Repair, steps: Iterable[Step]) -> None:
+    async def _do(self, partition: LocalReplica, work: Repair, steps: Iterable[LogStep]) -> None:
         def check() -> None:
             work.check()
             self._check_here(partition)
@@ -198,5 +198,5 @@ class LogScrubber:
         await spread(steps, self._clock, math.inf, check)
 
 
-def _name(partition: Partition) -> dict[str, Any]:
+def _name(partition: LocalReplica) -> dict[str, Any]:
     return {"topic": partition.topic, "partition": partition.index}

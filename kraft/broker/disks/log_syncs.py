@@ -18,7 +18,7 @@ from kraft.broker.disks.stalls import DiskWork, StallDetector
 from kraft.clock import Clock
 from logstore.disk.storage import LocalFile, Syncable
 from replication.fetches.fetcher import LeaderFetcher
-from replication.partition import Partition
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 MOST_AT_ONCE = 32
@@ -44,12 +44,12 @@ class LogSyncs:
         self._on_synced = on_synced
         self._on_failure = on_failure
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
-        self._under_way: dict[asyncio.Future[None], frozenset[Partition]] = {}
+        self._under_way: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
 
-    async def sync(self, partitions: Iterable[Partition]) -> None:
+    async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs up to where they end now, or later. Raises StorageError."""
-        awaited: list[Partition] = []
-        others: list[Partition] = []
+        awaited: list[LocalReplica] = []
+        others: list[LocalReplica] = []
         for each in partitions:
             (awaited if each.settings.sync_before_acknowledging else others).append(each)
         for lane, logs in ((True, awaited), (False, others)):
@@ -62,7 +62,7 @@ class LogSyncs:
         if self._under_way:
             await asyncio.wait(tuple(self._under_way))
 
-    async def _sync(self, partitions: Sequence[Partition]) -> None:
+    async def _sync(self, partitions: Sequence[LocalReplica]) -> None:
         # A log may have changed its lane while it was being synced.
         while busy := [each for each, logs in self._under_way.items() if not logs.isdisjoint(partitions)]:
             await asyncio.wait(busy)
@@ -93,7 +93,7 @@ class LogSyncs:
                 self._on_failure(failure)
             raise
 
-    def _is_here(self, partition: Partition) -> bool:
+    def _is_here(self, partition: LocalReplica) -> bool:
         """Whether it was not deleted while others had their turn: another log may be where its own was."""
         return self._replicas.by_key(partition.key) is partition
 

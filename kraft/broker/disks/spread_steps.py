@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 
 from kraft.broker.disks.disk_threads import in_disk_thread
 from kraft.clock import Clock
-from logstore.steps import Aside, Step
+from logstore.steps import Aside, LogStep
 
 SLICE = 0.002
 """Seconds of the event loop that are taken at once."""
@@ -20,7 +20,7 @@ REST = 0.004
 
 
 async def spread(
-    steps: Iterable[Step], clock: Clock, bytes_per_second: float, check: Callable[[], object]
+    steps: Iterable[LogStep], clock: Clock, bytes_per_second: float, check: Callable[[], object]
 ) -> None:
     """Take the steps over time, at most so many bytes of a disk a second. `check` is called each time that
     others had the loop, and raises what ends the work. Raises what the steps raise."""

@@ -13,14 +13,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID
 
+from kafkawire.aliases import PartitionName
 from kraft.broker.disks.partition_metadata import PARTITION_METADATA, read_topic_id
 from logstore.checkpoints import read_offsets, write_offsets
 from logstore.disk.storage import CrossDeviceError, Storage
 
 STRAY: Final = "-stray"
 _NAME: Final = re.compile(r".*-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?" + STRAY)
-
-TopicPartition = tuple[str, int]
 
 
 class ReturnedLog(NamedTuple):
@@ -51,8 +50,8 @@ class StrayLogs:
         self,
         directory: str,
         stem: str,
-        key: TopicPartition,
-        checkpoints: Mapping[str, Mapping[TopicPartition, int]],
+        key: PartitionName,
+        checkpoints: Mapping[str, Mapping[PartitionName, int]],
     ) -> str:
         """Rename `directory` to `stem` with a suffix that nothing has yet; returns the new name.
 
@@ -71,7 +70,7 @@ class StrayLogs:
         self.found(stray)
         return stray
 
-    def take_back(self, topic_id: UUID, key: TopicPartition, names: Sequence[str]) -> ReturnedLog | None:
+    def take_back(self, topic_id: UUID, key: PartitionName, names: Sequence[str]) -> ReturnedLog | None:
         """Give a log its own name again; None if there is none of this topic and partition. `names` are those
         of the checkpoints."""
         stray = self._known.pop((topic_id, key[1]), None)

@@ -12,7 +12,7 @@ import msgspec
 
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
-from kraft.broker.network.outgoing import Outgoing, Segment
+from kraft.broker.network.outgoing import Outgoing, ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_buffer import RequestBuffer
 from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
@@ -53,32 +53,32 @@ class SharedByConnections(msgspec.Struct, frozen=True):
     quiet: QuietConnections
     unread: UnreadAnswers
     memory: RequestMemory
-    open: dict[Connection, None]
+    open: dict[ClientConnection, None]
     """Oldest first."""
-    late: set[Connection] = set()
+    late: set[ClientConnection] = set()
     """Those whose turn ended before their requests. They share the time of one turn."""
 
 
 class Dispatch(Protocol):
-    """What a connection does with a frame: answer at once, later (`Connection.defer`), or not at all."""
+    """What a connection does with a frame: answer at once, later (`ClientConnection.defer`), or not at all."""
 
-    def __call__(self, connection: Connection, frame: memoryview) -> Sequence[Segment] | None: ...
+    def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None: ...
 
 
-class Reply:
+class ResponseSlot:
     """A place in the order of replies, filled once."""
 
     __slots__ = ("_connection", "_segments", "holds", "when_lost")
 
-    def __init__(self, connection: Connection, *, holds: bool) -> None:
+    def __init__(self, connection: ClientConnection, *, holds: bool) -> None:
         self._connection = connection
-        self._segments: Sequence[Segment] | None = None
+        self._segments: Sequence[ResponsePart] | None = None
         self.holds = holds
         self.when_lost: Callable[[], object] | None = None
         """Called if the connection is gone before the answer: whoever works on it may stop."""
 
     @property
-    def segments(self) -> Sequence[Segment] | None:
+    def segments(self) -> Sequence[ResponsePart] | None:
         return self._segments
 
     def release(self) -> None:
@@ -87,14 +87,14 @@ class Reply:
             self.holds = False
             self._connection.released()
 
-    def send(self, segments: Sequence[Segment]) -> None:
+    def send(self, segments: Sequence[ResponsePart]) -> None:
         """Answer; the bytes leave when all earlier requests have been answered."""
         assert self._segments is None, "a request is answered once"
         self._segments = segments
         self._connection.reply_ready(self)
 
 
-class Connection(asyncio.BufferedProtocol):
+class ClientConnection(asyncio.BufferedProtocol):
     """The protocol of one accepted socket."""
 
     def __init__(
@@ -110,8 +110,8 @@ class Connection(asyncio.BufferedProtocol):
         self._limits = limits
         self._shared = shared
         self._frames = RequestBuffer(limits.max_frame, shared.memory, self)
-        self._waiting: deque[Reply] = deque()
-        self._ready: list[Segment] = []
+        self._waiting: deque[ResponseSlot] = deque()
+        self._ready: list[ResponsePart] = []
         self._ready_size = self._holds = 0
         self._reading = True
         self._must_not_read = self._turn_is_over = self._was_heartbeat = False
@@ -234,9 +234,9 @@ class Connection(asyncio.BufferedProtocol):
 
     # -- requests ---------------------------------------------------------------------------------
 
-    def defer(self, *, hold: bool) -> Reply:
+    def defer(self, *, hold: bool) -> ResponseSlot:
         """Called by a handler that answers later. With `hold` no further request is begun until it has."""
-        reply = Reply(self, holds=hold)
+        reply = ResponseSlot(self, holds=hold)
         self._waiting.append(reply)
         if hold:
             self._holds += 1
@@ -257,7 +257,7 @@ class Connection(asyncio.BufferedProtocol):
         self._must_not_read = False
 
     def released(self) -> None:
-        """A request that held back the others does not any more; see `Reply.release`."""
+        """A request that held back the others does not any more; see `ResponseSlot.release`."""
         self._holds -= 1
         self._process_later()
 
@@ -341,10 +341,10 @@ class Connection(asyncio.BufferedProtocol):
             or self._transport.is_closing()
         )
 
-    def _answer(self, segments: Sequence[Segment]) -> bool:
+    def _answer(self, segments: Sequence[ResponsePart]) -> bool:
         """Put an answer in its place; returns whether the next request has to wait (`_is_held`)."""
         if self._waiting:
-            reply = Reply(self, holds=False)
+            reply = ResponseSlot(self, holds=False)
             self._waiting.append(reply)
             reply.send(segments)
             return self._is_held()
@@ -357,7 +357,7 @@ class Connection(asyncio.BufferedProtocol):
             return self._is_held()
         return False
 
-    def reply_ready(self, reply: Reply) -> None:
+    def reply_ready(self, reply: ResponseSlot) -> None:
         """A deferred answer has come: send it and whatever it kept waiting."""
         if self.closed:
             return

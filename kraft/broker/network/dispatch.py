@@ -19,8 +19,8 @@ from kafkawire.messages import (
     encode_response_in_steps,
     response_class,
 )
-from kraft.broker.network.connection import Connection, Reply
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.connection import ClientConnection, ResponseSlot
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.turns import Turns
 from kraft.events import Events
 from logstore.disk.storage import StorageError
@@ -32,7 +32,7 @@ class Request(NamedTuple):
     """One request as a handler sees it. `body` is a view into the connection's buffer: it is gone when the
     handler returns or awaits."""
 
-    connection: Connection
+    connection: ClientConnection
     header: RequestHeader
     body: memoryview
 
@@ -45,7 +45,7 @@ MessageHandler = Callable[[Request, Any], Any]
 """Takes a decoded request; returns the response message, or an awaitable of it. A handler whose work grows
 with the request is a generator that returns the response, see `Turns`."""
 
-FrameHandler = Callable[[Request], Sequence[Segment] | None]
+FrameHandler = Callable[[Request], Sequence[ResponsePart] | None]
 """Takes the request as bytes; returns the response as bytes, or None if it answers later or never."""
 
 
@@ -67,7 +67,7 @@ class Dispatcher:
         self._on_storage_failure = on_storage_failure
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def __call__(self, connection: Connection, frame: memoryview) -> Sequence[Segment] | None:
+    def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """Answer one frame (see `Dispatch`). A frame that is no request closes its connection, as Kafka
         does."""
         try:
@@ -91,7 +91,7 @@ class Dispatcher:
             self._failed(connection, error)
         return None
 
-    def _failed(self, connection: Connection, error: BaseException) -> None:
+    def _failed(self, connection: ClientConnection, error: BaseException) -> None:
         """The disk's failure is the node's. A mistake of ours is this request's alone: a client that can
         provoke it must not be able to stop the broker with it."""
         if isinstance(error, StorageError):
@@ -101,8 +101,8 @@ class Dispatcher:
         connection.close()
 
     def _refuse_version(
-        self, connection: Connection, api: Api | None, header: RequestHeader
-    ) -> Sequence[Segment] | None:
+        self, connection: ClientConnection, api: Api | None, header: RequestHeader
+    ) -> Sequence[ResponsePart] | None:
         if api is not None and api.key is ApiKey.API_VERSIONS:
             return [_unsupported_api_versions(header.correlation_id)]
         name = f"API key {header.api_key}" if api is None else api.name
@@ -111,7 +111,7 @@ class Dispatcher:
         )
         return None
 
-    def _handle_message(self, api: Api, request: Request, message: Any) -> Sequence[Segment] | None:
+    def _handle_message(self, api: Api, request: Request, message: Any) -> Sequence[ResponsePart] | None:
         result = self._message_handlers[api.key](request, message)
         if type(result) is GeneratorType:
             result = self._turns.begin(result, request.connection)
@@ -135,7 +135,9 @@ class Dispatcher:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _answer(self, api: Api, request: Request, response: Awaitable[Any], reply: Reply) -> None:
+    async def _answer(
+        self, api: Api, request: Request, response: Awaitable[Any], reply: ResponseSlot
+    ) -> None:
         header = request.header
         try:
             steps = encode_response_in_steps(

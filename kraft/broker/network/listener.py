@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kraft.broker.network.connection import Connection, ConnectionLimits, Dispatch, SharedByConnections
+from kraft.broker.network.connection import ClientConnection, ConnectionLimits, Dispatch, SharedByConnections
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_memory import RequestMemory
 from kraft.broker.network.unread_answers import UnreadAnswers
@@ -82,7 +82,7 @@ class Listeners:
         self._is_short_of_files = False
 
     @property
-    def connections(self) -> dict[Connection, None]:
+    def connections(self) -> dict[ClientConnection, None]:
         """Those that are open, oldest first."""
         return self._shared.open
 
@@ -202,9 +202,9 @@ class Listeners:
             self._left(address)
             raise
 
-    def connection(self, listener: str) -> Connection:
+    def connection(self, listener: str) -> ClientConnection:
         """A protocol for one more client that came by this listener."""
-        return Connection(listener, self._dispatch, self._limits, self._shared)
+        return ClientConnection(listener, self._dispatch, self._limits, self._shared)
 
     def _left(self, address: str) -> None:
         self._open[address] -= 1

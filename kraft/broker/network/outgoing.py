@@ -19,7 +19,7 @@ from kraft.process.sending import MORE_FOLLOWS, send_file
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
 
-Segment = bytes | LogSlice
+ResponsePart = bytes | LogSlice
 
 SENDFILE_FROM: Final = 32 * 1024
 """Bytes. Below this one read and one write cost less than the extra system calls."""
@@ -42,7 +42,7 @@ class Outgoing:
         self._transport = transport
         self._drained = drained
         self._loop = asyncio.get_running_loop()
-        self._queue: deque[Segment] = deque()
+        self._queue: deque[ResponsePart] = deque()
         self._sent = 0
         """Bytes of the first segment in the queue that have left."""
         self._unsent_before = (0, 0, 0)
@@ -70,7 +70,7 @@ class Outgoing:
         self._unsent_before = (len(self._queue), self._sent, self._transport.get_write_buffer_size())
         return self._unsent_before != before
 
-    def write(self, segments: Sequence[Segment]) -> None:
+    def write(self, segments: Sequence[ResponsePart]) -> None:
         """Send a reply's segments after all earlier ones."""
         if self._closed:
             return
@@ -86,7 +86,7 @@ class Outgoing:
         if self._watched < 0 and self._next_pass is None and not self._paused:
             self._send_queue()
 
-    def _write_together(self, segments: Sequence[Segment], size: int) -> None:
+    def _write_together(self, segments: Sequence[ResponsePart], size: int) -> None:
         try:
             data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in segments])
         except StorageError:  # as in `_piece`
@@ -190,7 +190,7 @@ class Outgoing:
         self._sent = sent
         return ended
 
-    def _send_file(self, segment: Segment) -> int | None:
+    def _send_file(self, segment: ResponsePart) -> int | None:
         """As `_send_piece`, for the rest of a large slice."""
         assert self.socket is not None
         assert isinstance(segment, LogSlice)
@@ -260,11 +260,11 @@ class Outgoing:
             self.socket = None
 
 
-def _size(segment: Segment) -> int:
+def _size(segment: ResponsePart) -> int:
     return len(segment) if isinstance(segment, bytes) else segment.size
 
 
-def _is_for_sendfile(segment: Segment) -> bool:
+def _is_for_sendfile(segment: ResponsePart) -> bool:
     return not isinstance(segment, bytes) and segment.size >= SENDFILE_FROM and segment.file.fileno() >= 0
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from kafkawire.frames import FrameReader
-from kraft.broker.network.request_memory import Progress, RequestMemory
+from kraft.broker.network.request_memory import Arrival, RequestMemory
 
 
 class Owner(Protocol):
@@ -80,9 +80,9 @@ class RequestBuffer(FrameReader):
         """The request that was kept is answered."""
         self._kept = 0
 
-    def progress(self) -> Progress:
+    def progress(self) -> Arrival:
         """See `Receiver`."""
-        return Progress(0, 0) if self.lacks_memory else Progress(self.arriving, self.buffered)
+        return Arrival(0, 0) if self.lacks_memory else Arrival(self.arriving, self.buffered)
 
     def give_back(self) -> None:
         """See `Receiver`."""

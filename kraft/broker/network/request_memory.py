@@ -24,7 +24,7 @@ LEAST_PROGRESS: Final = 64 * 1024
 SHARE: Final = 60
 
 
-class Progress(NamedTuple):
+class Arrival(NamedTuple):
     """How far a request has arrived: `arrived` of `size` bytes. `size` is 0 between requests, and while
     nothing can arrive since the connection is not read."""
 
@@ -35,7 +35,7 @@ class Progress(NamedTuple):
 class Receiver(Protocol):
     """A connection, as far as its memory is concerned."""
 
-    def progress(self) -> Progress: ...
+    def progress(self) -> Arrival: ...
 
     def give_back(self) -> None:
         """Give back a buffer that is kept although nothing is in it."""
@@ -53,7 +53,7 @@ class RequestMemory:
         self._limit = limit
         self._taken: dict[Receiver, int] = {}
         self._waiting: dict[Receiver, None] = {}
-        self._progress: dict[Receiver, Progress] = {}
+        self._progress: dict[Receiver, Arrival] = {}
         self._next_look: asyncio.TimerHandle | None = None
         self.total = 0
         self.is_short = False

@@ -18,7 +18,7 @@ READ_AT_LEAST: Final = 64 * 1024
 """Bytes that a client has to read in an INTERVAL while memory is short."""
 
 
-class Reader(Protocol):
+class SlowClient(Protocol):
     """A client whose answers wait."""
 
     @property
@@ -33,17 +33,17 @@ class UnreadAnswers:
 
     def __init__(self, at_most: int = UNREAD_AT_MOST) -> None:
         self._at_most = at_most
-        self._unread: dict[Reader, int] = {}
+        self._unread: dict[SlowClient, int] = {}
         """Bytes that waited at the last look."""
         self._next_look: asyncio.TimerHandle | None = None
 
-    def begin(self, reader: Reader) -> None:
+    def begin(self, reader: SlowClient) -> None:
         """An answer does not leave at once."""
         self._unread[reader] = 2**63
         if self._next_look is None:
             self._look_later()
 
-    def end(self, reader: Reader) -> None:
+    def end(self, reader: SlowClient) -> None:
         """The client has read everything, or is gone."""
         self._unread.pop(reader, None)
 

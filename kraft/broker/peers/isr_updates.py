@@ -18,8 +18,8 @@ from metadata.controller.commands.all_commands import (
     IsrMember,
 )
 from replication.isr import IsrChange
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 
 TIMEOUT = 30.0
 MAX_CHANGES = 200
@@ -33,7 +33,7 @@ class IsrUpdates:
     def __init__(
         self,
         broker_id: int,
-        outbox: Outbox[Partition],
+        outbox: PendingWork[LocalReplica],
         controller: ControllerChannel,
         monotonic: Callable[[], float],
     ) -> None:
@@ -56,7 +56,7 @@ class IsrUpdates:
             while self._outbox.isr_changes:
                 await self._send(self._take())
 
-    def _take(self) -> list[tuple[Partition, IsrChange]]:
+    def _take(self) -> list[tuple[LocalReplica, IsrChange]]:
         taken = []
         for partition in tuple(islice(self._outbox.isr_changes, MAX_CHANGES)):
             del self._outbox.isr_changes[partition]
@@ -65,7 +65,7 @@ class IsrUpdates:
                 taken.append((partition, change))
         return taken
 
-    async def _send(self, changes: list[tuple[Partition, IsrChange]]) -> None:
+    async def _send(self, changes: list[tuple[LocalReplica, IsrChange]]) -> None:
         if not changes:
             return
         command = AlterPartition(
@@ -87,7 +87,7 @@ class IsrUpdates:
         for (partition, change), result in zip(changes, reply.partitions, strict=True):
             self._answered(partition, change, result)
 
-    def _answered(self, partition: Partition, change: IsrChange, result: AlterPartitionResult) -> None:
+    def _answered(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
         now = self._monotonic()
         if result.error_code is ErrorCode.NONE:
             self._events.info(

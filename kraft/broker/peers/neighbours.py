@@ -16,9 +16,9 @@ from functools import partial
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.transport.client.client import Peer
+from kraft.transport.client.client import MakePeer, Peer
 from kraft.transport.errors import PeerTimeout, PeerUnavailable
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import CallHandler
 from kraft.transport.server.link import Link
 from metadata.image import MetadataImage
@@ -26,9 +26,6 @@ from metadata.image import MetadataImage
 PING = "broker.ping"
 PING_TIMEOUT = 0.1
 """Seconds; who has a link but does not answer in this time is slow, or paused, and not suspected for it."""
-
-MakePeer = Callable[[int, tuple[str, int], Callable[[], None], Callable[[], None]], Peer]
-"""(node id, address, called when the link is up, called when it is down) -> a link, not started."""
 
 
 class Neighbours:
@@ -82,7 +79,7 @@ class Neighbours:
         known here. It tries again. Raises KafkaError STALE_BROKER_EPOCH.
         """
 
-        def answer(link: Link, value: Any) -> Awaitable[Reply] | Reply:
+        def answer(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
             known = self._registered.get(link.peer_id)
             if known is not None and link.peer_incarnation not in ("", known):
                 raise KafkaError(

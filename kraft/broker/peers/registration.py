@@ -9,8 +9,8 @@ import msgspec
 
 from kraft.broker.disks.log_directories import LogDirectories
 from metadata.controller.commands.all_commands import RegisterBroker
-from metadata.records import Endpoint, NodeEndpoint
-from replication.partition import Partition
+from metadata.records import Endpoint, PeerEndpoint
+from replication.partition import LocalReplica
 
 
 class BrokerIdentity(msgspec.Struct, frozen=True):
@@ -27,7 +27,7 @@ class BrokerAddresses(msgspec.Struct, frozen=True):
     """The addresses of a broker, once its ports are bound."""
 
     endpoints: tuple[Endpoint, ...]
-    node_endpoint: NodeEndpoint
+    node_endpoint: PeerEndpoint
 
 
 def registration(
@@ -49,6 +49,6 @@ def registration(
     )
 
 
-def highest_producer_id(partitions: Iterable[Partition]) -> int:
+def highest_producer_id(partitions: Iterable[LocalReplica]) -> int:
     """The highest id of a producer that any of these logs knows, -1 without one."""
     return max((state.producer_id for each in partitions for state in each.log.producers), default=-1)

@@ -19,7 +19,7 @@ from kraft.broker.disks.spread_steps import aside
 from kraft.broker.peers.visible_metadata import without_unopened
 from kraft.clock import Clock
 from kraft.events import Events
-from logstore.steps import Steps
+from logstore.steps import LogSteps
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.replicas import Replicas
 
@@ -108,7 +108,7 @@ class ReplicaChanges:
                 await self._take_steps(steps)
             self._show_visible()
 
-    async def _take_steps(self, steps: Steps[None]) -> None:
+    async def _take_steps(self, steps: LogSteps[None]) -> None:
         """New logs are created on the event loop as long as the disk is quick: a thread would give up the
         interpreter at each of many small system calls, and get it back only when the loop is idle."""
         now = self._clock.monotonic

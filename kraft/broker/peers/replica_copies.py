@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import read_header
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.segments.aborted import AbortedTransaction
-from replication.partition import Partition
+from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 COPY = "replica.copy"
@@ -64,7 +64,7 @@ class CopyServer:
         self._replicas = replicas
         self._on_storage_failure = on_storage_failure
 
-    def copy(self, _link: Link, value: Any) -> Reply:
+    def copy(self, _link: Link, value: Any) -> CallResult:
         """Handle `COPY`: up to a MiB, and the offset where to go on, which is `up_to` if that was all.
 
         Raises KafkaError: INVALID_REQUEST, UNKNOWN_TOPIC_OR_PARTITION, OFFSET_NOT_AVAILABLE (not known here
@@ -85,10 +85,10 @@ class CopyServer:
             raise
         end = found.next_offset if found.size else asked.up_to
         aborted = partition.log.integrity.aborted(asked.offset, end)
-        return Reply([end, [list(each) for each in aborted]], [found])
+        return CallResult([end, [list(each) for each in aborted]], [found])
 
 
-def _check_nothing_left(partition: Partition, asked: CopyRequest) -> None:
+def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:
     """The asker takes it for compacted: to be told so of a batch would make it drop that for good."""
     if asked.offset >= asked.up_to:
         return

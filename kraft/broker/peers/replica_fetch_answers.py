@@ -8,7 +8,7 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.clock import Clock
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
@@ -33,7 +33,7 @@ class FetchServer:
         self._on_storage_failure = on_storage_failure
         self._waits: dict[int, _Wait] = {}
 
-    def fetch(self, link: Link, value: Any) -> Reply | asyncio.Future[Reply]:
+    def fetch(self, link: Link, value: Any) -> CallResult | asyncio.Future[CallResult]:
         """Handle `FETCH`: answer at once if there is anything to send, else when there is or the wait is
         over. Raises KafkaError, and StorageError when our log can not be read: a leader that failed."""
         request = ReplicaFetch.from_wire(value)
@@ -82,7 +82,7 @@ class _Wait:
 
     def __init__(self, server: FetchServer, session: ReplicaSession, request: ReplicaFetch) -> None:
         self._loop = asyncio.get_running_loop()
-        self.future: asyncio.Future[Reply] = self._loop.create_future()
+        self.future: asyncio.Future[CallResult] = self._loop.create_future()
         self._server = server
         self._session = session
         self._max_bytes = request.max_bytes
@@ -118,15 +118,15 @@ class _Wait:
         elif not only_if_any:
             self.future.set_result(_nothing(self._session))
 
-    def _done(self, future: asyncio.Future[Reply]) -> None:  # noqa: ARG002 - it is `self.future`
+    def _done(self, future: asyncio.Future[CallResult]) -> None:  # noqa: ARG002 - it is `self.future`
         self._timer.cancel()
         if self._session.wake == self._wake:
             self._session.wake = None
 
 
-def _reply(reply: ReplicaFetchReply, slices: list[LogSlice]) -> Reply:
-    return Reply(reply.to_wire(), slices)
+def _reply(reply: ReplicaFetchReply, slices: list[LogSlice]) -> CallResult:
+    return CallResult(reply.to_wire(), slices)
 
 
-def _nothing(session: ReplicaSession) -> Reply:
-    return Reply(ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()).to_wire())
+def _nothing(session: ReplicaSession) -> CallResult:
+    return CallResult(ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()).to_wire())

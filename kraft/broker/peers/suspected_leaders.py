@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from kraft.broker.network.connection import Connection
+from kraft.broker.network.connection import ClientConnection
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import Neighbours
 
@@ -30,13 +30,13 @@ class SuspectedLeaders:
     def __init__(self, neighbours: Neighbours, metadata: MetadataCache) -> None:
         self._neighbours = neighbours
         self._metadata = metadata
-        self._told: WeakKeyDictionary[Connection, dict[int, float]] = WeakKeyDictionary()
+        self._told: WeakKeyDictionary[ClientConnection, dict[int, float]] = WeakKeyDictionary()
 
     def suspects(self, broker_id: int) -> bool:
         """See `Neighbours`."""
         return self._neighbours.lost_at(broker_id) is not None
 
-    async def replaced(self, leaders: Callable[[], set[int]], client: Connection | None = None) -> None:
+    async def replaced(self, leaders: Callable[[], set[int]], client: ClientConnection | None = None) -> None:
         """Ask other brokers that `leaders` names whether they are there; wait a moment for the metadata to
         name others in place of those that are not, unless that is what `client` has to hear."""
         await self._neighbours.look_at(leaders())
@@ -48,7 +48,7 @@ class SuspectedLeaders:
         """Those that are probably dead, and when they were lost."""
         return {each: at for each in leaders if (at := self._neighbours.lost_at(each)) is not None}
 
-    def _is_news(self, client: Connection, lost: dict[int, float]) -> bool:
+    def _is_news(self, client: ClientConnection, lost: dict[int, float]) -> bool:
         """Whether a client has to be told that these are lost, and was not."""
         if not is_librdkafka(client.client_software):
             return False

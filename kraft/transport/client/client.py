@@ -15,7 +15,7 @@ from yarl import URL
 
 from kraft.events import Events
 from kraft.transport import bulk, handshake
-from kraft.transport.client.connection import Connection
+from kraft.transport.client.connection import PeerConnection
 from kraft.transport.client.connector import CuttableConnector
 from kraft.transport.client.names import PatientResolver
 from kraft.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
@@ -54,7 +54,7 @@ _USUAL = PeerOptions()
 class Up(msgspec.Struct, frozen=True):
     """There is a link."""
 
-    connection: Connection
+    connection: PeerConnection
 
 
 class Down(msgspec.Struct, frozen=True):
@@ -88,7 +88,7 @@ class Peer:
         self._peer_id = peer_id
         self._address = address
         self._incarnation = ""
-        self._dialling: asyncio.Task[Connection] | None = None
+        self._dialling: asyncio.Task[PeerConnection] | None = None
         self._on_up = on_up
         self._on_down = on_down
         self._options = _USUAL
@@ -196,7 +196,7 @@ class Peer:
         """
         return isinstance(self._state, Up) and self._state.connection.notify(method, value)
 
-    def _connection(self) -> Connection:
+    def _connection(self) -> PeerConnection:
         match self._state:
             case Up(connection):
                 return connection
@@ -221,7 +221,7 @@ class Peer:
                 await self._use(connection)
                 await self._pause(delay)
 
-    async def _dial_until_moved(self) -> Connection | None:
+    async def _dial_until_moved(self) -> PeerConnection | None:
         """A link to where the peer is now; None if it has moved meanwhile. Raises PeerError."""
         sought = (self._address, self._incarnation)
         dialling = self._dialling = asyncio.get_running_loop().create_task(self._dial())
@@ -239,7 +239,7 @@ class Peer:
         await connection.discard()
         return None
 
-    async def _use(self, connection: Connection) -> None:
+    async def _use(self, connection: PeerConnection) -> None:
         self._events.debug("peer.up")
         self._logged = ""
         running = asyncio.get_running_loop().create_task(connection.run())
@@ -283,7 +283,7 @@ class Peer:
             async with asyncio.timeout(jittered):
                 await self._hurry.wait()
 
-    async def _dial(self) -> Connection:
+    async def _dial(self) -> PeerConnection:
         url = self._url()
         limits = self._options.limits
         connector = CuttableConnector(
@@ -331,7 +331,7 @@ class Peer:
 
     async def _introduce(
         self, http: aiohttp.ClientSession, connector: CuttableConnector, url: URL
-    ) -> Connection:
+    ) -> PeerConnection:
         """Go through the handshake; AuthenticationError names what does not match."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
@@ -347,7 +347,7 @@ class Peer:
             headers={"Authorization": authorization},
             max_msg_size=limits.frame_for(transcript.server.incarnation),
         )
-        return Connection(socket, http, connector, signer, url, limits, transcript.server)
+        return PeerConnection(socket, http, connector, signer, url, limits, transcript.server)
 
     async def _post(self, http: aiohttp.ClientSession, url: URL, body: bytes) -> bytes:
         async with http.post(url, data=body) as answer:
@@ -358,3 +358,7 @@ class Peer:
             if answer.status != 200:
                 raise ProtocolError(f"{url.authority}: status {answer.status} to the handshake")
             return await bulk.read_at_most(answer.content, self._options.limits.handshake_bytes)
+
+
+MakePeer = Callable[[int, tuple[str, int], Callable[[], None], Callable[[], None]], Peer]
+"""Makes an unstarted link from a node id, an address, and callbacks for link up and link down."""

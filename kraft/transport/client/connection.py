@@ -19,7 +19,7 @@ from kraft.transport.errors import PeerError, PeerTimeout, PeerUnavailable, Prot
 from kraft.transport.handshake import Identity, Signer
 from kraft.transport.limits import Limits
 from kraft.transport.messages import Kind, Message, Response
-from kraft.transport.outbox import Outbox
+from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
 from kraft.transport.pulse import Pulse
 
@@ -37,7 +37,7 @@ def kafka_error(code: Any, message: Any) -> KafkaError:
         return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, f"error {code}: {message}")
 
 
-class Connection:
+class PeerConnection:
     """One WebSocket with everything that is under way on it, and the HTTP connections of its bulk calls."""
 
     def __init__(
@@ -60,7 +60,7 @@ class Connection:
         self._whole = limits.whole_for(peer.incarnation)
         self._loop = asyncio.get_running_loop()
         self._lost: asyncio.Future[PeerError] = self._loop.create_future()
-        self._outbox = Outbox(socket.send_bytes, limits.outgoing_bytes, self._overflowed)
+        self._outbox = SendQueue(socket.send_bytes, limits.outgoing_bytes, self._overflowed)
         self._next_id = 0
         self._calls: dict[int, asyncio.Future[Response]] = {}
         self._streams: dict[int, IncomingStream] = {}

@@ -9,10 +9,10 @@ from typing import Any
 from kraft.events import Events
 from kraft.transport import messages
 from kraft.transport.errors import ProtocolError
-from kraft.transport.messages import Kind, Message, Reply
-from kraft.transport.outbox import Outbox
+from kraft.transport.messages import CallResult, Kind, Message
+from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
-from kraft.transport.server.handlers import Handlers, Outcome, StreamHandler, unknown_method
+from kraft.transport.server.handlers import CallOutcome, Handlers, StreamHandler, unknown_method
 from kraft.transport.server.link import Link
 
 _EVENTS = Events("transport")
@@ -58,7 +58,7 @@ class Conversation:
     and streams that take longer belong to the link and end with it.
     """
 
-    def __init__(self, link: Link, handlers: Handlers, outbox: Outbox) -> None:
+    def __init__(self, link: Link, handlers: Handlers, outbox: SendQueue) -> None:
         self._link = link
         self._handlers = handlers
         self._outbox = outbox
@@ -108,7 +108,7 @@ class Conversation:
         _EVENTS.warning("link.cut", peer=self._link.peer_id, reason=f"{type(error).__name__}: {error}")
         self._link.close()
 
-    def _answer(self, kind: int, id_: int, outcome: Outcome) -> None:
+    def _answer(self, kind: int, id_: int, outcome: CallOutcome) -> None:
         message = self._handlers.render(kind, id_, outcome, self._whole)
         if isinstance(message, Parts):
             self._parts.post(message)
@@ -163,7 +163,7 @@ class Conversation:
         self._link.own(task)
         task.add_done_callback(functools.partial(self._finished, Kind.END, message.id))
 
-    async def _push(self, message: Message, handler: StreamHandler, window: Window) -> Reply:
+    async def _push(self, message: Message, handler: StreamHandler, window: Window) -> CallResult:
         """Send items as far as the consumer keeps up; the next one is asked for when there is room for it."""
         items = handler(self._link, message.value)
         burst = 0
@@ -182,4 +182,4 @@ class Conversation:
             close = getattr(items, "aclose", None)
             if close is not None:
                 await close()
-        return Reply(None)
+        return CallResult(None)

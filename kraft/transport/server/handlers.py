@@ -18,15 +18,15 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport import messages
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Kind, Payload, Reply, payload_size
+from kraft.transport.messages import Attachment, CallResult, Kind, payload_size
 from kraft.transport.parts import Parts
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 
-CallHandler = Callable[[Link, Any], Awaitable[Reply] | Reply]
-StreamHandler = Callable[[Link, Any], AsyncIterator[Reply]]
+CallHandler = Callable[[Link, Any], Awaitable[CallResult] | CallResult]
+StreamHandler = Callable[[Link, Any], AsyncIterator[CallResult]]
 NotifyHandler = Callable[[Link, Any], None]
-Outcome = Reply | KafkaError
+CallOutcome = CallResult | KafkaError
 
 MAX_REFUSAL = 4096
 """Characters of an error's message that travel: some errors repeat what they were asked for."""
@@ -74,14 +74,14 @@ class Handlers(msgspec.Struct, frozen=True):
         self.check_name(method)
         self.notifications[method] = handler
 
-    def begin(self, link: Link, method: Any, value: Any) -> Outcome | asyncio.Future[Reply]:
+    def begin(self, link: Link, method: Any, value: Any) -> CallOutcome | asyncio.Future[CallResult]:
         """Call the handler of a call: what it answers at once, or the future that will have it."""
         handler = self.calls.get(method)
         if handler is None:
             return unknown_method(method)
         try:
             outcome = handler(link, value)
-            return outcome if isinstance(outcome, Reply) else asyncio.ensure_future(outcome)
+            return outcome if isinstance(outcome, CallResult) else asyncio.ensure_future(outcome)
         except Exception as error:  # noqa: BLE001 - the root of every handler; `refusal` tells whose failure it is
             return self.refusal(error)
 
@@ -103,7 +103,7 @@ class Handlers(msgspec.Struct, frozen=True):
                 self.on_mistake(error)
                 return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, type(error).__name__)
 
-    def encode_reply(self, kind: int, id_: int, reply: Reply) -> bytes:
+    def encode_reply(self, kind: int, id_: int, reply: CallResult) -> bytes:
         """The whole message that carries a reply, its payload read and joined.
 
         Raises what reading raises, and TooLargeError.
@@ -111,17 +111,17 @@ class Handlers(msgspec.Struct, frozen=True):
         payload = [part if isinstance(part, bytes) else part.bytes() for part in reply.payload]
         return messages.encode(kind, id_, 0, reply.value, limits=self.limits, payload=payload)
 
-    def render(self, kind: int, id_: int, outcome: Outcome, whole: int) -> bytes | Parts:
+    def render(self, kind: int, id_: int, outcome: CallOutcome, whole: int) -> bytes | Parts:
         """The message that carries an outcome, in parts if that has more than `whole` bytes. A reply that
         cannot be sent is the handler's failure."""
-        if isinstance(outcome, Reply):
+        if isinstance(outcome, CallResult):
             try:
                 return self._encode_answer(kind, id_, outcome, whole)
             except Exception as error:  # noqa: BLE001 - as in `begin`
                 outcome = self.refusal(error)
         return self._encode_refusal(kind, id_, outcome)
 
-    def _encode_answer(self, kind: int, id_: int, reply: Reply, whole: int) -> bytes | Parts:
+    def _encode_answer(self, kind: int, id_: int, reply: CallResult, whole: int) -> bytes | Parts:
         limits = self.limits
         if reply.payload:
             size = payload_size(reply.payload)
@@ -132,9 +132,9 @@ class Handlers(msgspec.Struct, frozen=True):
         data = self.encode_reply(kind, id_, reply)
         return data if len(data) <= whole else Parts(id_, data, (), limits)
 
-    def render_header(self, outcome: Outcome) -> tuple[bytes, tuple[Payload, ...]]:
+    def render_header(self, outcome: CallOutcome) -> tuple[bytes, tuple[Attachment, ...]]:
         """The message of a bulk reply up to its payload, and the payload, which is to follow unread."""
-        if isinstance(outcome, Reply):
+        if isinstance(outcome, CallResult):
             try:
                 messages.check_payload_size("reply", payload_size(outcome.payload), self.limits)
                 return messages.encode(Kind.REPLY, 0, 0, outcome.value, limits=self.limits), tuple(

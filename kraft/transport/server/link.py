@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kraft.events import Events
-from kraft.transport.handshake import Session
+from kraft.transport.handshake import PeerSession
 from kraft.transport.mistakes import MistakeLog
 
 _LOG = MistakeLog(Events("transport"))
@@ -21,7 +21,7 @@ class Link:
     protocol, it does not read what is written to it, or `close` is called.
     """
 
-    def __init__(self, session: Session, abort: Callable[[], None]) -> None:
+    def __init__(self, session: PeerSession, abort: Callable[[], None]) -> None:
         self._session = session
         self._abort = abort
         self._callbacks: list[Callable[[], None]] = []
@@ -49,7 +49,7 @@ class Link:
         return self._session.id.hex()
 
     @property
-    def session(self) -> Session:
+    def session(self) -> PeerSession:
         """What requests of this link are checked with."""
         return self._session
 

@@ -20,13 +20,13 @@ from kraft.transport import bulk, handshake
 from kraft.transport.errors import AuthenticationError, ProtocolError
 from kraft.transport.handshake import Gatekeeper, Identity
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
-from kraft.transport.messages import Reply, decode_value
+from kraft.transport.messages import CallResult, decode_value
 from kraft.transport.mistakes import MistakeLog
-from kraft.transport.outbox import Outbox
+from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import ShortFileError
 from kraft.transport.pulse import Pulse
 from kraft.transport.server.conversation import Conversation
-from kraft.transport.server.handlers import Handlers, Outcome
+from kraft.transport.server.handlers import CallOutcome, Handlers
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 
@@ -206,7 +206,7 @@ class NodeServer:
 
         await socket.prepare(request)
         link = Link(session, abort)
-        outbox = Outbox(socket.send_bytes, self._limits.outgoing_bytes, abort)
+        outbox = SendQueue(socket.send_bytes, self._limits.outgoing_bytes, abort)
         self._links[session.id] = link
         pulse = Pulse(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
@@ -287,11 +287,11 @@ class NodeServer:
         link.own(sending)
         return sending
 
-    async def _outcome(self, link: Link, method: str, value: object) -> Outcome:
+    async def _outcome(self, link: Link, method: str, value: object) -> CallOutcome:
         outcome = self.handlers.begin(link, method, value)
         if isinstance(outcome, asyncio.Future):
             link.own(outcome)
             await asyncio.wait((outcome,))
-            settled: Reply | KafkaError = self.handlers.settled(outcome)
+            settled: CallResult | KafkaError = self.handlers.settled(outcome)
             return settled
         return outcome

@@ -37,7 +37,7 @@ from metadata.controller.commands.partition_commands import (
     ElectLeaderResult,
     ElectLeaders,
     ElectLeadersReply,
-    TopicPartition,
+    RequestedPartition,
 )
 from metadata.controller.commands.topic_commands import (
     ConfigEntry,
@@ -58,13 +58,12 @@ from metadata.controller.commands.topic_commands import (
 from metadata.records import (
     Endpoint,
     LeaderRecoveryState,
-    NodeEndpoint,
+    PeerEndpoint,
     SupportedFeature,
 )
 
 __all__ = [
     "COMMANDS",
-    "Acknowledged",
     "AllocateProducerIds",
     "AllocateProducerIdsReply",
     "AlterConfigOp",
@@ -95,6 +94,7 @@ __all__ = [
     "ElectLeaders",
     "ElectLeadersReply",
     "ElectionType",
+    "EmptyReply",
     "IncrementalAlterConfigs",
     "IncrementalAlterConfigsReply",
     "IsrMember",
@@ -104,9 +104,9 @@ __all__ = [
     "RegisterBrokerReply",
     "ReplicaAssignment",
     "Reply",
+    "RequestedPartition",
     "Tick",
     "TopicConfigResult",
-    "TopicPartition",
     "UnregisterBroker",
 ]
 
@@ -129,7 +129,7 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     incarnation_id: UUID
     cluster_id: str
     endpoints: tuple[Endpoint, ...]
-    node_endpoint: NodeEndpoint
+    node_endpoint: PeerEndpoint
     rack: str | None = None
     previous_broker_epoch: int = -1
     features: tuple[SupportedFeature, ...] = ()
@@ -192,7 +192,7 @@ class UnregisterBroker(msgspec.Struct, frozen=True):
     broker_id: int
 
 
-class Acknowledged(msgspec.Struct, frozen=True):
+class EmptyReply(msgspec.Struct, frozen=True):
     """The reply to a command that has nothing to tell."""
 
 
@@ -301,7 +301,7 @@ Command: TypeAlias = (
 Reply: TypeAlias = (
     RegisterBrokerReply
     | BrokerHeartbeatReply
-    | Acknowledged
+    | EmptyReply
     | CreateTopicsReply
     | DeleteTopicsReply
     | CreatePartitionsReply
@@ -327,7 +327,7 @@ def _specs() -> dict[str, CommandSpec]:
     pairs: list[tuple[type[Command], type[Reply]]] = [
         (RegisterBroker, RegisterBrokerReply),
         (BrokerHeartbeat, BrokerHeartbeatReply),
-        (UnregisterBroker, Acknowledged),
+        (UnregisterBroker, EmptyReply),
         (CreateTopics, CreateTopicsReply),
         (DeleteTopics, DeleteTopicsReply),
         (CreatePartitions, CreatePartitionsReply),
@@ -336,7 +336,7 @@ def _specs() -> dict[str, CommandSpec]:
         (ElectLeaders, ElectLeadersReply),
         (AlterPartitionReassignments, AlterPartitionReassignmentsReply),
         (AllocateProducerIds, AllocateProducerIdsReply),
-        (UpdateFeatures, Acknowledged),
+        (UpdateFeatures, EmptyReply),
         (AlterClientQuotas, AlterClientQuotasReply),
         (AlterUserScramCredentials, AlterUserScramCredentialsReply),
     ]

@@ -22,7 +22,7 @@ class ElectionType(IntEnum):
     UNCLEAN = 1
 
 
-class TopicPartition(NamedTuple):
+class RequestedPartition(NamedTuple):
     """A partition by name."""
 
     topic: str
@@ -33,7 +33,7 @@ class ElectLeaders(msgspec.Struct, frozen=True):
     """Elect leaders for the partitions, or with None for all that need it."""
 
     election_type: ElectionType
-    partitions: tuple[TopicPartition, ...] | None = None
+    partitions: tuple[RequestedPartition, ...] | None = None
 
 
 class ElectLeaderResult(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ from metadata.controller.partitions.election import Change, change_partition
 from metadata.controller.partitions.former_isr import Brokers
 from metadata.image import PartitionImage, TopicImage
 from metadata.partition_records import NO_TOPIC, SameChange, SharedChanges
-from metadata.records import Record
+from metadata.records import MetadataRecord
 
 EFFORT_PER_STEP: Final = 2500
 """What one step may take: a partition that is like one before it counts 1, others UNLIKE. About 10 ms."""
@@ -87,12 +87,12 @@ class BulkChanges:
         """Whether a step is full."""
         return self.effort >= EFFORT_PER_STEP
 
-    def records(self) -> list[Record]:
+    def records(self) -> list[MetadataRecord]:
         """All changes."""
         return self._shared.records()
 
 
-Places = list[tuple[int, str]]
+PartitionPlaces = list[tuple[int, str]]
 """Partitions, each by its number and the name of its topic."""
 
 Pick = Callable[[Sequence[PartitionImage]], list[int]]
@@ -100,7 +100,7 @@ Pick = Callable[[Sequence[PartitionImage]], list[int]]
 should be one comprehension."""
 
 
-def find(view: View, pick: Pick) -> Places:
+def find(view: View, pick: Pick) -> PartitionPlaces:
     """The partitions that are picked. The first ones of all topics come before the last ones of a large
     topic, so that nobody waits for another's thousands."""
     found = [(number, topic.name) for topic in view.image.topics for number in pick(topic.partitions)]
@@ -110,10 +110,10 @@ def find(view: View, pick: Pick) -> Places:
 
 def change_in_steps(
     view: View,
-    places: Places,
+    places: PartitionPlaces,
     pick: Pick,
     begin: Callable[[View], BulkChanges],
-) -> Generator[Sequence[Record], View, View]:
+) -> Generator[Sequence[MetadataRecord], View, View]:
     """Change the partitions that would still be picked when their turn comes, and return the view after
     it."""
     if not places:

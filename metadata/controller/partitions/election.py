@@ -26,7 +26,7 @@ from msgspec.structs import replace
 
 from metadata.controller.decision import TopicRules
 from metadata.controller.partitions.former_isr import Brokers, former_isr, last_copy, with_copies
-from metadata.controller.partitions.replica_moves import Assignment, assignment_of, settled
+from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, settled
 from metadata.image import PartitionImage
 from metadata.records import NO_LEADER, FormerMember, LeaderRecoveryState, PartitionChangeRecord
 
@@ -53,7 +53,7 @@ class Change(msgspec.Struct, frozen=True):
     election: Election = Election.ONLINE
     lost: frozenset[int] = frozenset()
     recovery: LeaderRecoveryState | None = None
-    assignment: Assignment | None = None
+    assignment: ReplicaSets | None = None
 
 
 class _State(NamedTuple):
@@ -64,7 +64,7 @@ class _State(NamedTuple):
     last_known: tuple[int, ...]
     leader: int
     recovery: LeaderRecoveryState
-    assignment: Assignment
+    assignment: ReplicaSets
     former: tuple[FormerMember, ...]
 
 
@@ -96,7 +96,7 @@ def change_partition(
     return _record(topic_id, number, partition, state, brokers.epoch_floor)
 
 
-def _with_eligible(partition: PartitionImage, change: Change, assignment: Assignment, enough: int) -> _State:
+def _with_eligible(partition: PartitionImage, change: Change, assignment: ReplicaSets, enough: int) -> _State:
     """The partition with its new ISR, and with the replicas that thereby become or remain eligible."""
     isr = change.isr
     recovery = partition.leader_recovery_state if change.recovery is None else change.recovery

@@ -12,7 +12,7 @@ from metadata.controller.commands.all_commands import (
     AlterPartitionResult,
     IsrMember,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, Steps, View
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
 from metadata.image import PartitionImage
@@ -21,7 +21,7 @@ from metadata.records import LeaderRecoveryState, PartitionChangeRecord
 from metadata.replay import changed_partition
 
 
-def alter_partition(view: View, command: AlterPartition) -> Steps[AlterPartitionReply]:
+def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterPartitionReply]:
     """Judge each proposal on its own. The broker's epoch has been checked."""
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}

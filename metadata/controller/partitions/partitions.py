@@ -11,21 +11,21 @@ from metadata.controller.commands.all_commands import (
     ElectLeaderResult,
     ElectLeaders,
     ElectLeadersReply,
-    TopicPartition,
+    RequestedPartition,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, MANY_ITEMS, Decision, Steps, TopicRules, View
+from metadata.controller.decision import ITEMS_PER_STEP, MANY_ITEMS, Decision, DecisionSteps, TopicRules, View
 from metadata.controller.partitions.bulk_changes import AT_ONCE, BulkChanges, Pick, change_in_steps, find
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
 from metadata.image import PartitionImage
 from metadata.partition_records import gathered
-from metadata.records import NO_LEADER, PartitionChangeRecord, Record
+from metadata.records import NO_LEADER, MetadataRecord, PartitionChangeRecord
 
 MAX_ELECTIONS_PER_BALANCE: Final = 1000
 """Leaderships that one round of balancing moves (Kafka's MAX_ELECTIONS_PER_IMBALANCE)."""
 
 
-def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -> list[Record]:
+def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -> list[MetadataRecord]:
     """Take brokers out of every ISR and every leadership; those who are `lost` out of every ELR too."""
     changes = _removal(view, leaving, lost=lost)
     for number, name in find(view, _held_by(view, leaving, lost=lost)):
@@ -35,7 +35,7 @@ def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -
 
 def withdraw(
     view: View, leaving: frozenset[int], *, lost: bool = False
-) -> Generator[Sequence[Record], View, View]:
+) -> Generator[Sequence[MetadataRecord], View, View]:
     """Do beforehand and in steps what `remove_brokers` would do at once, where that is much. The view must
     say that the brokers are leaving, or a leader takes them back into its ISR meanwhile."""
     held = _held_by(view, leaving, lost=lost)
@@ -68,7 +68,7 @@ def _removal(view: View, leaving: frozenset[int], *, lost: bool) -> BulkChanges:
     return BulkChanges(view, make, lambda broker_id: broker_id not in leaving and view.is_active(broker_id))
 
 
-def welcome_broker(view: View, broker_id: int) -> list[Record]:
+def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
     """Elect leaders for partitions without one, now that a broker may lead again: for as many as one step
     takes; the others are left to `elect_for_leaderless`."""
     changes = _elections(view, lambda other: other == broker_id or view.is_active(other))
@@ -79,7 +79,7 @@ def welcome_broker(view: View, broker_id: int) -> list[Record]:
     return changes.records()
 
 
-def elect_for_leaderless(view: View) -> Generator[Sequence[Record], View, View]:
+def elect_for_leaderless(view: View) -> Generator[Sequence[MetadataRecord], View, View]:
     """Elect leaders for all partitions without one that can have one, in steps."""
     places = find(view, _leaderless)
     return (yield from change_in_steps(view, places, _leaderless, _elections))
@@ -94,7 +94,7 @@ def _leaderless(partitions: Sequence[PartitionImage]) -> list[int]:
     return [number for number, each in enumerate(partitions) if each.leader == NO_LEADER]
 
 
-def reconsider(view: View, topics: Iterable[str]) -> list[Record]:
+def reconsider(view: View, topics: Iterable[str]) -> list[MetadataRecord]:
     """Apply the rules of topics to their partitions anew: those with an ELR, and those without a leader."""
     changes = _elections(view)
     for name in topics:
@@ -123,7 +123,7 @@ def leads_anything(view: View, broker_id: int) -> bool:
     return any(partition.leader == broker_id for topic in view.image.topics for partition in topic.partitions)
 
 
-def balance_leaders(view: View) -> tuple[list[Record], bool]:
+def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
     """Move leaderships to their preferred leaders, MAX_ELECTIONS_PER_BALANCE of them at most, and tell
     whether there may be more."""
 
@@ -146,7 +146,7 @@ def balance_leaders(view: View) -> tuple[list[Record], bool]:
     return changes.records(), False
 
 
-def elect_leaders(view: View, command: ElectLeaders) -> Steps[ElectLeadersReply]:
+def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeadersReply]:
     """Hold the elections that are asked for."""
     records: list[PartitionChangeRecord] = []
     results = []
@@ -170,18 +170,18 @@ _ELECTION_MESSAGES: Final = {
 }
 
 
-def _candidates(view: View, command: ElectLeaders) -> Iterator[TopicPartition]:
+def _candidates(view: View, command: ElectLeaders) -> Iterator[RequestedPartition]:
     """The partitions asked for, each once."""
     if command.partitions is not None:
         yield from dict.fromkeys(command.partitions)
         return
     for topic in view.image.topics:
         for number in range(len(topic.partitions)):
-            yield TopicPartition(topic.name, number)
+            yield RequestedPartition(topic.name, number)
 
 
 def _elect(
-    view: View, kind: ElectionType, wanted: TopicPartition, records: list[PartitionChangeRecord]
+    view: View, kind: ElectionType, wanted: RequestedPartition, records: list[PartitionChangeRecord]
 ) -> ErrorCode:
     topic = view.image.topics.get(wanted.topic)
     partition = None if topic is None else topic.partition(wanted.partition)

@@ -11,10 +11,10 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
     ReassignmentResult,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, Steps, View, brief
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
-from metadata.controller.partitions.replica_moves import Assignment, assignment_of, towards
+from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
 from metadata.controller.topics.assignment import check_replica_list
 from metadata.image import PartitionEntry, PartitionImage
 from metadata.partition_records import gathered
@@ -24,7 +24,7 @@ from metadata.replay import changed_partition
 
 def alter_reassignments(
     view: View, command: AlterPartitionReassignments
-) -> Steps[AlterPartitionReassignmentsReply]:
+) -> DecisionSteps[AlterPartitionReassignmentsReply]:
     """Begin, replace and cancel reassignments."""
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}
@@ -83,7 +83,7 @@ def _alter(
     return _changed(view, entry, Change(entry.partition.isr, assignment=assignment))
 
 
-def _cancel(view: View, entry: PartitionEntry, present: Assignment) -> PartitionChangeRecord | None:
+def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> PartitionChangeRecord | None:
     """Go back to the replicas from before."""
     if not present.in_progress:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "No partition reassignment is in progress.")
@@ -99,7 +99,7 @@ def _cancel(view: View, entry: PartitionEntry, present: Assignment) -> Partition
     change = Change(
         tuple(replica for replica in partition.isr if replica in originals),
         Election.UNCLEAN if unclean else Election.ONLINE,
-        assignment=Assignment(originals),
+        assignment=ReplicaSets(originals),
     )
     return _changed(view, entry, change)
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from metadata.image import PartitionImage
 
 
-class Assignment(NamedTuple):
+class ReplicaSets(NamedTuple):
     """A partition's replicas, those of them that a reassignment adds, and those that it removes."""
 
     replicas: tuple[int, ...]
@@ -33,20 +33,22 @@ class Assignment(NamedTuple):
         return _without(self.replicas, self.adding)
 
 
-def assignment_of(partition: PartitionImage) -> Assignment:
+def assignment_of(partition: PartitionImage) -> ReplicaSets:
     """The present one."""
-    return Assignment(partition.replicas, partition.adding, partition.removing)
+    return ReplicaSets(partition.replicas, partition.adding, partition.removing)
 
 
-def towards(present: Assignment, target: tuple[int, ...]) -> Assignment:
+def towards(present: ReplicaSets, target: tuple[int, ...]) -> ReplicaSets:
     """The assignment on the way from `present` to `target`. Where another reassignment is under way, what it
     was adding is still being added if it is wanted, and removed if not."""
     removing = tuple(sorted(set(present.replicas).difference(target)))
     adding = tuple(sorted(set(target).difference(present.original)))
-    return Assignment((*target, *removing), adding, removing)
+    return ReplicaSets((*target, *removing), adding, removing)
 
 
-def settled(assignment: Assignment, isr: tuple[int, ...], min_isr: int) -> tuple[Assignment, tuple[int, ...]]:
+def settled(
+    assignment: ReplicaSets, isr: tuple[int, ...], min_isr: int
+) -> tuple[ReplicaSets, tuple[int, ...]]:
     """The assignment and the ISR, with the reassignment done if its new replicas are in sync.
 
     A replica that stays may be down meanwhile. Then those that are removed must be no more in-sync ones than
@@ -57,7 +59,7 @@ def settled(assignment: Assignment, isr: tuple[int, ...], min_isr: int) -> tuple
         return assignment, isr
     if len(in_sync) < len(target) and (len(in_sync) < min_isr or len(isr) - len(in_sync) > len(adding)):
         return assignment, isr
-    return Assignment(target), in_sync
+    return ReplicaSets(target), in_sync
 
 
 def _without(replicas: tuple[int, ...], others: tuple[int, ...]) -> tuple[int, ...]:

@@ -31,10 +31,10 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, Steps, View, brief
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
 from metadata.controller.partitions.partitions import reconsider
 from metadata.image import ConfigResource, MetadataImage
-from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, Record
+from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
 from metadata.replay import replay
 
 MIN_ISR: Final = "min.insync.replicas"
@@ -49,7 +49,7 @@ _KEYS: Final[Mapping[ConfigResourceType, Mapping[str, ConfigKey]]] = {
 }
 
 
-def min_isr_records(view: View) -> list[Record]:
+def min_isr_records(view: View) -> list[MetadataRecord]:
     """The records that give all nodes one `min.insync.replicas`, as eligible leader replicas need it.
 
     This node's own value becomes the cluster's if that has none, and those of single brokers go (KIP-966,
@@ -67,7 +67,9 @@ def min_isr_records(view: View) -> list[Record]:
     return _with_partitions(view, configs)
 
 
-def alter_configs(view: View, command: IncrementalAlterConfigs) -> Steps[IncrementalAlterConfigsReply]:
+def alter_configs(
+    view: View, command: IncrementalAlterConfigs
+) -> DecisionSteps[IncrementalAlterConfigsReply]:
     """Change each resource that can be, all of its keys or none."""
     counts = Counter((resource.type, resource.name) for resource in command.resources)
     configs: list[ConfigRecord] = []
@@ -218,9 +220,9 @@ def _altered_list(
     return format_value(tuple(items)) or ""
 
 
-def _with_partitions(view: View, configs: list[ConfigRecord]) -> list[Record]:
+def _with_partitions(view: View, configs: list[ConfigRecord]) -> list[MetadataRecord]:
     """The records, followed by what they mean for partitions."""
-    records: list[Record] = [*configs]
+    records: list[MetadataRecord] = [*configs]
     topics: set[str] = set()
     for record in configs:
         if record.name not in ELECTION_KEYS:

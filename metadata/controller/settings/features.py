@@ -8,7 +8,7 @@ from typing import Final
 from kafkawire.admin_messages import UpgradeType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.features import FEATURES
-from metadata.controller.commands.all_commands import Acknowledged
+from metadata.controller.commands.all_commands import EmptyReply
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.controller.decision import Decision, View
 from metadata.image import MetadataImage
@@ -18,7 +18,7 @@ _FIXED: Final = {feature.name: feature.finalized for feature in FEATURES}
 """Features whose level comes with the release."""
 
 
-def update_features(view: View, command: UpdateFeatures) -> Decision[Acknowledged]:
+def update_features(view: View, command: UpdateFeatures) -> Decision[EmptyReply]:
     """Finalize the levels. Raises KafkaError for the first that cannot be, and then none is changed."""
     counts = Counter(update.name for update in command.updates)
     records = []
@@ -34,7 +34,7 @@ def update_features(view: View, command: UpdateFeatures) -> Decision[Acknowledge
             )
         if update.level != _present(view.image, update.name):
             records.append(FeatureLevelRecord(update.name, update.level))
-    return Decision(() if command.validate_only else records, Acknowledged())
+    return Decision(() if command.validate_only else records, EmptyReply())
 
 
 def _problem(image: MetadataImage, update: FeatureUpdate) -> str | None:

@@ -7,10 +7,10 @@ from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.decision import View
-from metadata.controller.topics.placement import Replicas
+from metadata.controller.topics.placement import ReplicaIds
 from metadata.image import PartitionImage
 from metadata.partition_records import AddedPartitions, partitions_record
-from metadata.records import Record
+from metadata.records import MetadataRecord
 
 
 class Additions:
@@ -18,18 +18,20 @@ class Additions:
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self._images: dict[Replicas, PartitionImage] = {}
+        self._images: dict[ReplicaIds, PartitionImage] = {}
         self._partitions: list[AddedPartitions] = []
-        self._records: list[Record] = []
+        self._records: list[MetadataRecord] = []
 
-    def add(self, topic_id: UUID, first: int, partitions: Sequence[Replicas], *records: Record) -> None:
+    def add(
+        self, topic_id: UUID, first: int, partitions: Sequence[ReplicaIds], *records: MetadataRecord
+    ) -> None:
         """A topic gets partitions, the first of them with this number; `records` come before. Raises
         KafkaError if one of the partitions has no active replica, and then nothing is added."""
         added = [self._images.get(replicas) or self._image(replicas) for replicas in partitions]
         self._records += records
         self._partitions.append(AddedPartitions(topic_id, first, added))
 
-    def _image(self, replicas: Replicas) -> PartitionImage:
+    def _image(self, replicas: ReplicaIds) -> PartitionImage:
         """A new partition: every active replica is in sync, the first of them leads."""
         isr = tuple(broker_id for broker_id in replicas if self._view.is_active(broker_id))
         if not isr:
@@ -42,6 +44,6 @@ class Additions:
         image = self._images[replicas] = PartitionImage(replicas, isr, isr[0], epoch, 0)
         return image
 
-    def records(self) -> list[Record]:
+    def records(self) -> list[MetadataRecord]:
         """All that was added."""
         return [*self._records, partitions_record(self._partitions)] if self._partitions else []

@@ -16,7 +16,7 @@ from typing import Final, cast
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.image import BrokerImage
 
-Replicas = tuple[int, ...]
+ReplicaIds = tuple[int, ...]
 
 _ROUND: Final = 1000
 """Partitions that one round of placing has at most, unless there are more brokers."""
@@ -42,8 +42,8 @@ def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> Non
 
 
 def place(
-    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[Replicas] = ()
-) -> list[Replicas]:
+    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
+) -> list[ReplicaIds]:
     """Replicas for `count` partitions, the preferred leader first. `turn` says who comes first among equals;
     `existing` are the partitions that the topic has. Raises like `check_replication_factor`."""
     steps = place_in_steps(brokers, count, factor, turn, existing)
@@ -51,12 +51,12 @@ def place(
         try:
             next(steps)
         except StopIteration as placed:
-            return cast(list[Replicas], placed.value)
+            return cast(list[ReplicaIds], placed.value)
 
 
 def place_in_steps(
-    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[Replicas] = ()
-) -> Generator[int, None, list[Replicas]]:
+    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
+) -> Generator[int, None, list[ReplicaIds]]:
     """As `place`, which takes long with many brokers: yields again and again how many microseconds it worked,
     about."""
     check_replication_factor(brokers, factor)
@@ -64,7 +64,7 @@ def place_in_steps(
     for replicas, times in Counter(existing).items():
         placement.count(replicas, times)
         yield 5
-    placed: list[Replicas] = []
+    placed: list[ReplicaIds] = []
     while len(placed) < count:
         block = []
         for _ in range(min(placement.round, count - len(placed))):
@@ -82,7 +82,7 @@ def place_in_steps(
     return placed
 
 
-def _is_even(block: Sequence[Replicas], brokers: int) -> bool:
+def _is_even(block: Sequence[ReplicaIds], brokers: int) -> bool:
     """Whether all brokers got the same number of replicas and of leaderships."""
     held = Counter(broker for replicas in block for broker in replicas)
     led = Counter(replicas[0] for replicas in block)
@@ -110,7 +110,7 @@ class _Placement:
         """Partitions that are placed one by one. A whole number for each broker, and where that is not too
         many, each pair of leader and follower comes twice."""
 
-    def count(self, replicas: Replicas, times: int = 1) -> None:
+    def count(self, replicas: ReplicaIds, times: int = 1) -> None:
         """So many partitions have these replicas."""
         for one in replicas:
             self._held[one] += times
@@ -119,7 +119,7 @@ class _Placement:
         self._led[replicas[0]] += times
         self._next[replicas[:2]] += times
 
-    def next(self) -> Replicas:
+    def next(self) -> ReplicaIds:
         """The replicas of the next partition."""
         first = self._turn % len(self._order)
         self._turn += 1
@@ -131,7 +131,7 @@ class _Placement:
         self.count(replicas)
         return replicas
 
-    def even_out(self, placed: list[Replicas]) -> None:
+    def even_out(self, placed: list[ReplicaIds]) -> None:
         """Pass leaderships on inside partitions, where choosing one by one left a broker with two too
         many."""
         for _ in range(_ROUNDS):
@@ -145,7 +145,7 @@ class _Placement:
             if not changed:
                 return
 
-    def _in_order(self, chosen: Sequence[int]) -> Replicas:
+    def _in_order(self, chosen: Sequence[int]) -> ReplicaIds:
         """The brokers of a partition, those first that should lead first."""
         leader = min(chosen, key=lambda broker: (broker in self._resting, self._led[broker]))
         followers = sorted(

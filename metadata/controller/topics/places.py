@@ -7,8 +7,8 @@ from typing import Final
 
 from kafkawire.errors import KafkaError
 from metadata.controller.decision import View
-from metadata.controller.topics.placement import Replicas, place, place_in_steps
-from metadata.records import Record
+from metadata.controller.topics.placement import ReplicaIds, place, place_in_steps
+from metadata.records import MetadataRecord
 
 _MICROSECONDS: Final = 10_000
 """How long one step may take, about."""
@@ -21,19 +21,19 @@ class Places:
     def __init__(self, turn: int) -> None:
         self._turn = turn
 
-    def at_once(self, view: View, count: int, factor: int) -> list[Replicas]:
+    def at_once(self, view: View, count: int, factor: int) -> list[ReplicaIds]:
         """Places for so many partitions, however long that takes."""
         return place(view.brokers(), count, factor, self._turn)
 
     def find(
-        self, view: View, wanted: Sequence[tuple[int, int]], existing: Iterable[Replicas] = ()
-    ) -> Generator[Sequence[Record], View, tuple[View, list[list[Replicas]]]]:
+        self, view: View, wanted: Sequence[tuple[int, int]], existing: Iterable[ReplicaIds] = ()
+    ) -> Generator[Sequence[MetadataRecord], View, tuple[View, list[list[ReplicaIds]]]]:
         """The present view, and places for topics, each with so many partitions and replicas, among the
         brokers of `view`. Each topic has the `existing` partitions. A topic gets no places where its
         replication factor is refused: `at_once` tells why."""
         brokers = view.brokers()
         cycle = max(1, len(brokers)) * max(1, sum(broker.active for broker in brokers))
-        known: dict[tuple[int, int, int], list[Replicas]] = {}
+        known: dict[tuple[int, int, int], list[ReplicaIds]] = {}
         found = []
         worked = 0
         for count, factor in wanted:

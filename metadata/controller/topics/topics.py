@@ -25,17 +25,17 @@ from metadata.controller.commands.all_commands import (
     NewTopic,
     TopicConfigResult,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, RandomSource, Steps, View, brief
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, RandomSource, View, brief
 from metadata.controller.topics.additions import Additions
 from metadata.controller.topics.assignment import check_replicas, numbered
-from metadata.controller.topics.placement import Replicas
+from metadata.controller.topics.placement import ReplicaIds
 from metadata.controller.topics.places import Places
 from metadata.controller.topics.topic_names import TakenNames, check_name, check_not_internal
 from metadata.image import MetadataImage, TopicImage
 from metadata.records import (
     ConfigRecord,
     ConfigResourceType,
-    Record,
+    MetadataRecord,
     RemoveTopicRecord,
     TopicRecord,
 )
@@ -51,7 +51,7 @@ class Topics:
         self._random = random
         self._places = Places(random.getrandbits(16))
 
-    def create(self, view: View, command: CreateTopics) -> Steps[CreateTopicsReply]:
+    def create(self, view: View, command: CreateTopics) -> DecisionSteps[CreateTopicsReply]:
         """Create each topic that can be. Raises KafkaError(POLICY_VIOLATION) when there are too many
         partitions."""
         _check_batch(max(1, topic.num_partitions, len(topic.assignments)) for topic in command.topics)
@@ -83,12 +83,14 @@ class Topics:
             return Decision((), CreateTopicsReply(tuple(map(_without_id, results)), configs.defaults))
         return Decision(added.records(), CreateTopicsReply(tuple(results), configs.defaults))
 
-    def create_partitions(self, view: View, command: CreatePartitions) -> Steps[CreatePartitionsReply]:
+    def create_partitions(
+        self, view: View, command: CreatePartitions
+    ) -> DecisionSteps[CreatePartitionsReply]:
         """Grow each topic that can be. Raises KafkaError(POLICY_VIOLATION) when there are too many
         partitions."""
         _check_batch(topic.count - _partition_count(view.image, topic.name) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
-        placed: dict[str, list[Replicas]] = {}
+        placed: dict[str, list[ReplicaIds]] = {}
         for topic in command.topics:
             present = view.image.topics.get(topic.name)
             if present is not None and topic.assignments is None and topic.count > len(present.partitions):
@@ -112,7 +114,7 @@ class Topics:
         return Decision(decided, CreatePartitionsReply(tuple(results)))
 
     def _create(
-        self, topic: NewTopic, replicas: list[Replicas], added: Additions, configs: _ShownConfigs
+        self, topic: NewTopic, replicas: list[ReplicaIds], added: Additions, configs: _ShownConfigs
     ) -> CreateTopicResult:
         overrides = _overrides(topic)
         topic_id = UUID(int=self._random.getrandbits(128), version=4)
@@ -127,7 +129,7 @@ class Topics:
             configs=configs.of(overrides),
         )
 
-    def _replicas(self, view: View, topic: NewTopic, placed: list[Replicas]) -> list[Replicas]:
+    def _replicas(self, view: View, topic: NewTopic, placed: list[ReplicaIds]) -> list[ReplicaIds]:
         """The replicas of each partition: the client's choice, or ours."""
         if topic.assignments:
             for asked, what in (
@@ -154,7 +156,7 @@ class Topics:
             )
         return self._still_led(view, placed, *_size(view, topic))
 
-    def _still_led(self, view: View, placed: list[Replicas], count: int, factor: int) -> list[Replicas]:
+    def _still_led(self, view: View, placed: list[ReplicaIds], count: int, factor: int) -> list[ReplicaIds]:
         """The places, or others where a broker has left since that was to lead alone. Raises KafkaError if
         there are none."""
         active = {broker.broker_id for broker in view.brokers() if broker.active}
@@ -162,7 +164,7 @@ class Topics:
             return placed
         return self._places.at_once(view, count, factor)
 
-    def _grow(self, view: View, topic: NewPartitions, placed: list[Replicas], added: Additions) -> None:
+    def _grow(self, view: View, topic: NewPartitions, placed: list[ReplicaIds], added: Additions) -> None:
         present = _check_growth(view, topic)
         count, factor = len(present.partitions), present.replication_factor
         missing = topic.count - count
@@ -207,7 +209,7 @@ class _ShownConfigs:
         )
 
 
-def delete_topics(view: View, command: DeleteTopics) -> Steps[DeleteTopicsReply]:
+def delete_topics(view: View, command: DeleteTopics) -> DecisionSteps[DeleteTopicsReply]:
     """Delete each topic that can be. Raises KafkaError(TOPIC_DELETION_DISABLED)."""
     if not view.config.delete_topic_enable:
         raise KafkaError(ErrorCode.TOPIC_DELETION_DISABLED, "Topic deletion is disabled.")
@@ -217,7 +219,7 @@ def delete_topics(view: View, command: DeleteTopics) -> Steps[DeleteTopicsReply]
         *((None, topic_id, topics.by_id.get(topic_id)) for topic_id in command.topic_ids),
     ]
     repeated = _repeated(topic.name for _, _, topic in found if topic is not None)
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     results = []
     for number, (name, topic_id, topic) in enumerate(found):
         if number and number % ITEMS_PER_STEP == 0:

@@ -14,12 +14,12 @@ from kraft.broker.coordination.runtime import (
     FOREVER,
     Answer,
     CoordinatorRuntime,
-    Decision,
     LogRecord,
-    Producer,
     RuntimeWorld,
+    ShardDecision,
     Ticket,
     TransactionMarker,
+    TransactionOwner,
 )
 from logstore.config import LogConfig
 from logstore.log import Origin
@@ -59,7 +59,7 @@ class Counters:
     def loaded(self, now: float, now_ms: int) -> None:
         self.was_loaded = True
 
-    def tick(self, now: float, now_ms: int) -> Iterable[Decision[Any]]:
+    def tick(self, now: float, now_ms: int) -> Iterable[ShardDecision[Any]]:
         if now >= self.deadline:
             self.deadline = FOREVER
             yield self.count(b"ticks")
@@ -71,24 +71,24 @@ class Counters:
     def next_deadline(self) -> float:
         return self.deadline
 
-    def count(self, name: bytes) -> Decision[int]:
+    def count(self, name: bytes) -> ShardDecision[int]:
         value = self.values.get(name, 0) + 1
-        return Decision((LogRecord(name, b"%d" % value),), value)
+        return ShardDecision((LogRecord(name, b"%d" % value),), value)
 
-    def park(self) -> Decision[str]:
+    def park(self) -> ShardDecision[str]:
         ticket = Ticket()
         self.parked.append(ticket)
-        return Decision((), ticket)
+        return ShardDecision((), ticket)
 
-    def call(self, name: bytes) -> Decision[int]:
+    def call(self, name: bytes) -> ShardDecision[int]:
         """Count, and answer everybody who is parked."""
         decision = self.count(name)
         answers = tuple(Answer(ticket, f"called by {name.decode()}") for ticket in self.parked)
         self.parked = []
-        return Decision(decision.records, decision.reply, answers)
+        return ShardDecision(decision.records, decision.reply, answers)
 
 
-def count(name: bytes) -> Callable[[Counters, float, int], Decision[int]]:
+def count(name: bytes) -> Callable[[Counters, float, int], ShardDecision[int]]:
     return lambda shard, now, now_ms: shard.count(name)
 
 
@@ -234,7 +234,7 @@ async def test_a_decision_that_fits_into_no_batch_leaves_nobody_waiting(
 
 
 async def test_an_error_of_the_core_reaches_who_asked(scene: Scene) -> None:
-    def refuse(shard: Counters, now: float, now_ms: int) -> Decision[int]:
+    def refuse(shard: Counters, now: float, now_ms: int) -> ShardDecision[int]:
         raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 
     scene.lead()
@@ -411,8 +411,8 @@ async def test_a_shard_acts_on_time(scene: Scene, clock: Any) -> None:
 
 
 async def test_records_of_a_transaction_wait_for_its_marker(scene: Scene) -> None:
-    def in_transaction(shard: Counters, now: float, now_ms: int) -> Decision[int]:
-        return Decision((LogRecord(b"a", b"5"),), 5, producer=Producer(77, 3))
+    def in_transaction(shard: Counters, now: float, now_ms: int) -> ShardDecision[int]:
+        return ShardDecision((LogRecord(b"a", b"5"),), 5, producer=TransactionOwner(77, 3))
 
     scene.lead()
     outside = scene.runtime.submit(0, count(b"b"))
@@ -431,8 +431,8 @@ async def test_records_of_a_transaction_wait_for_its_marker(scene: Scene) -> Non
 
 
 async def test_a_marker_behind_a_batch_under_way_is_committed_by_itself(pair: Scene) -> None:
-    def in_transaction(shard: Counters, now: float, now_ms: int) -> Decision[int]:
-        return Decision((LogRecord(b"a", b"5"),), 5, producer=Producer(77, 3))
+    def in_transaction(shard: Counters, now: float, now_ms: int) -> ShardDecision[int]:
+        return ShardDecision((LogRecord(b"a", b"5"),), 5, producer=TransactionOwner(77, 3))
 
     pair.lead()
     pair.replica.follow()

@@ -17,10 +17,10 @@ from metadata.records import (
     BrokerRegistrationChangeRecord,
     ConfigRecord,
     ConfigResourceType,
-    NodeEndpoint,
+    MetadataRecord,
     PartitionChangeRecord,
     PartitionRecord,
-    Record,
+    PeerEndpoint,
     RegisterBrokerRecord,
     TopicRecord,
 )
@@ -34,9 +34,9 @@ def cluster(
     racks: dict[int, str | None], replicas: list[tuple[int, ...]], *, min_isr: int | None = None
 ) -> tuple[MetadataImage, TopicImage]:
     """Active brokers in these racks, and the topic with these replicas, all in sync."""
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     for broker_id, rack in racks.items():
-        place, incarnation = NodeEndpoint("h", 1), UUID(int=broker_id)
+        place, incarnation = PeerEndpoint("h", 1), UUID(int=broker_id)
         records.append(
             RegisterBrokerRecord(broker_id, incarnation, len(records), (), place, rack, fenced=False)
         )
@@ -109,7 +109,7 @@ def test_what_is_being_moved_and_who_is_fenced_are_left_alone() -> None:
         image,
         [
             BrokerRegistrationChangeRecord(2, image.brokers[2].epoch, fenced=True),
-            RegisterBrokerRecord(3, UUID(int=3), 7, (), NodeEndpoint("h", 1), fenced=False),
+            RegisterBrokerRecord(3, UUID(int=3), 7, (), PeerEndpoint("h", 1), fenced=False),
             PartitionChangeRecord(0, TOPIC_ID, replicas=(1, 3), adding_replicas=(3,)),
         ],
         image.next_offset,

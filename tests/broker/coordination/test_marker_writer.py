@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from coordinator.decision import Producer, TransactionMarker
+from coordinator.decision import TransactionMarker, TransactionOwner
 from coordinator.transaction.marker_queue import Marker
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
@@ -55,5 +55,5 @@ async def test_whoever_writes_markers_is_told_of_no_coordinator(code: ErrorCode,
         raise failure
 
     writer = MarkerWriter(cast("Replicas", Here()), Refusing(code), cast("Clock", None), fail)
-    marker = Marker(Producer(9, 0), ControlType.ABORT, 0, ((CONSUMER_OFFSETS, 3),))
+    marker = Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, ((CONSUMER_OFFSETS, 3),))
     assert await writer.write([marker]) == [[told]]

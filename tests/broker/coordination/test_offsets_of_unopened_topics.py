@@ -12,7 +12,7 @@ from uuid import UUID
 
 import pytest
 
-from coordinator.decision import Decision, LogRecord
+from coordinator.decision import LogRecord, ShardDecision
 from coordinator.group.commands import CommitOffsets, FetchOffsets, NewOffset
 from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, encode_offset, encode_offset_key
 from coordinator.group.shard import GroupShard
@@ -26,7 +26,7 @@ from kraft.clock import SystemClock
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from metadata.delta import MetadataDelta
 from metadata.image import CONSUMER_OFFSETS, MetadataImage, PartitionImage, TopicImage, TopicsImage
-from replication.outbox import Outbox
+from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
 ROOT = "data"
@@ -60,7 +60,7 @@ class Place:
         self.storage.make_directory(ROOT)
         clock = SystemClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = Outbox(lambda: None, directories.log_was_cut)
+        outbox = PendingWork(lambda: None, directories.log_was_cut)
         configuration = BrokerConfiguration(1, {})
         self.failures: list[BaseException] = []
         self.metadata = MetadataCache()
@@ -86,7 +86,7 @@ class Place:
 
     async def write(self, record: LogRecord) -> None:
         """Write what the coordinator before this one has written."""
-        await self.groups.runtime.submit(0, lambda *_: Decision((record,), None))
+        await self.groups.runtime.submit(0, lambda *_: ShardDecision((record,), None))
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

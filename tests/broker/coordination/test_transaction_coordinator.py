@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import (
     AddPartitions,
     EndTransaction,
@@ -66,19 +66,19 @@ class Node:
             self.replica.follow()
         return future.result()
 
-    async def begin(self) -> Producer:
+    async def begin(self) -> TransactionOwner:
         """A producer with an open transaction."""
         init = InitProducer("pay", 60_000)
         producer = await self.committed(asyncio.ensure_future(self.coordinator.init_producer(init)))
-        assert isinstance(producer, Producer)
+        assert isinstance(producer, TransactionOwner)
         await self.committed(self.add(producer))
         return producer
 
-    def add(self, producer: Producer) -> asyncio.Task[None]:
+    def add(self, producer: TransactionOwner) -> asyncio.Task[None]:
         command = AddPartitions("pay", producer, frozenset({PLACE}))
         return asyncio.ensure_future(self.coordinator.add_partitions(command))
 
-    def end(self, producer: Producer, kind: ControlType = ControlType.COMMIT) -> asyncio.Task[None]:
+    def end(self, producer: TransactionOwner, kind: ControlType = ControlType.COMMIT) -> asyncio.Task[None]:
         return asyncio.ensure_future(self.coordinator.end(EndTransaction("pay", producer, kind)))
 
     async def status(self) -> TransactionStatus:
@@ -173,12 +173,12 @@ async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) ->
     assert caught.value.code is ErrorCode.CONCURRENT_TRANSACTIONS
     marker, answer = await node.sent.get()
     assert marker.kind is ControlType.ABORT
-    assert marker.producer == Producer(producer.producer_id, producer.producer_epoch + 1)
+    assert marker.producer == TransactionOwner(producer.producer_id, producer.producer_epoch + 1)
     answer.set_result(ErrorCode.NONE)
     while await node.status() is not TransactionStatus.COMPLETE_ABORT:
         pass
     fresh = asyncio.ensure_future(node.coordinator.init_producer(InitProducer("pay", 60_000)))
-    assert await node.committed(fresh) == Producer(producer.producer_id, producer.producer_epoch + 2)
+    assert await node.committed(fresh) == TransactionOwner(producer.producer_id, producer.producer_epoch + 2)
 
 
 async def test_a_transaction_that_is_over_is_not_told_again(node: Node) -> None:

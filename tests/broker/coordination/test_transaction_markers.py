@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Sequence
 
 import pytest
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import Decided
 from coordinator.transaction.marker_queue import MAX_PARTITIONS, NO_LEADER, Marker, MarkerQueue
-from coordinator.transaction.states import TopicPartition
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from kraft.broker.coordination.marker_delivery import MAX_CALLS, MarkerSender
@@ -18,8 +18,8 @@ from kraft.broker.coordination.marker_delivery import MAX_CALLS, MarkerSender
 INDEX = 4
 
 
-def decided(*partitions: TopicPartition, producer: int = 9, epoch: int = 1) -> Decided:
-    return Decided("pay", Producer(producer, 0), ControlType.COMMIT, frozenset(partitions), epoch, 5)
+def decided(*partitions: PartitionName, producer: int = 9, epoch: int = 1) -> Decided:
+    return Decided("pay", TransactionOwner(producer, 0), ControlType.COMMIT, frozenset(partitions), epoch, 5)
 
 
 def always(_: int) -> bool:
@@ -29,10 +29,10 @@ def always(_: int) -> bool:
 class Map:
     """Who leads what, as the metadata say."""
 
-    def __init__(self, leaders: dict[TopicPartition, int]) -> None:
+    def __init__(self, leaders: dict[PartitionName, int]) -> None:
         self.leaders = leaders
 
-    def __call__(self, partition: TopicPartition) -> int | None:
+    def __call__(self, partition: PartitionName) -> int | None:
         return self.leaders.get(partition)
 
 
@@ -54,7 +54,9 @@ def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders
     queue.add(INDEX, decided(A, producer=10))
     calls = dict(queue.take(leaders, always))
     assert [parcel.marker.partitions for parcel in calls[1]] == [(A, C), (A,)]
-    assert [parcel.marker for parcel in calls[2]] == [Marker(Producer(9, 0), ControlType.COMMIT, 1, (B,))]
+    assert [parcel.marker for parcel in calls[2]] == [
+        Marker(TransactionOwner(9, 0), ControlType.COMMIT, 1, (B,))
+    ]
     assert queue.take(leaders, always) == []
 
 
@@ -258,7 +260,7 @@ async def test_a_partition_that_waits_does_not_hold_back_the_others(
     sender.deliver(INDEX, decided(C, producer=10))
     _, _, second = await brokers.calls.get()
     second.set_result(ErrorCode.NONE)
-    assert (await brokers.told.get()).producer == Producer(10, 0)
+    assert (await brokers.told.get()).producer == TransactionOwner(10, 0)
 
 
 async def test_what_is_decided_while_a_broker_is_busy_goes_together(

@@ -19,8 +19,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from metadata.image import MetadataImage
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.produce_requests import OwnHandler, led_partition
 
@@ -45,10 +45,10 @@ class Coordinator:
 class OnePartition:
     """The replicas of a broker that has one partition."""
 
-    def __init__(self, partition: Partition) -> None:
+    def __init__(self, partition: LocalReplica) -> None:
         self._partition = partition
 
-    def get(self, topic: str, index: int) -> Partition | None:
+    def get(self, topic: str, index: int) -> LocalReplica | None:
         return self._partition if (topic, index) == (self._partition.topic, 0) else None
 
 
@@ -64,7 +64,7 @@ def transactional_producer(
 ) -> Callable[[int], ErrorCode]:
     """Sends the batch of a sequence to a partition that does not know the producer."""
     log = Log.open(MemoryStorage(random.Random(1)), "/data/orders-0", LogConfig(), now_ms=NOW_MS)
-    partition = Partition("orders", (b"id", 0), log, 1, ReplicationSettings(), Outbox(lambda: None))
+    partition = LocalReplica("orders", (b"id", 0), log, 1, ReplicationSettings(), PendingWork(lambda: None))
     verification = TransactionVerification(
         1,
         cast(Any, coordinator),
@@ -144,9 +144,9 @@ class Opening:
     """The replicas of a broker that opens the partitions of a new topic one after the other."""
 
     def __init__(self) -> None:
-        self.opened: dict[str, Partition] = {}
+        self.opened: dict[str, LocalReplica] = {}
 
-    def get(self, topic: str, _: int) -> Partition | None:
+    def get(self, topic: str, _: int) -> LocalReplica | None:
         return self.opened.get(topic)
 
 

@@ -21,8 +21,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from replication.fetches.fetcher import LeaderFetcher
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 ROOT = "data"
@@ -36,24 +36,24 @@ class Hosted:
     between two turns of the loop."""
 
     def __init__(self, directories: LogDirectories) -> None:
-        self.partitions: dict[tuple[bytes, int], Partition] = {}
-        self.leaving: list[Partition] = []
+        self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
+        self.leaving: list[LocalReplica] = []
         self._directories = directories
 
-    def __iter__(self) -> Iterator[Partition]:
+    def __iter__(self) -> Iterator[LocalReplica]:
         for partition in tuple(self.partitions.values()):
             if partition in self.leaving:
                 self.leave(partition)
             yield partition
 
-    def by_key(self, key: tuple[bytes, int]) -> Partition | None:
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partitions.get(key)
 
-    def leave(self, partition: Partition) -> None:
+    def leave(self, partition: LocalReplica) -> None:
         del self.partitions[partition.key]
         self._directories.delete(partition.log)
 
-    def synced(self, ends: dict[Partition, int], now: float) -> list[LeaderFetcher]:
+    def synced(self, ends: dict[LocalReplica, int], now: float) -> list[LeaderFetcher]:
         for partition, end in ends.items():
             if self.by_key(partition.key) is partition:
                 partition.synced(end, now)
@@ -126,15 +126,15 @@ class Place:
         self.failures.append(failure)
         self.directories.removing.set()
 
-    def host(self, topic: str, number: int, *, awaited: bool = False) -> Partition:
+    def host(self, topic: str, number: int, *, awaited: bool = False) -> LocalReplica:
         """A partition of which everything is old enough to go. Its acknowledgements may wait for syncs."""
         topic_id = UUID(int=number)
         log, _ = self.directories.open(topic, topic_id, 0, CONFIG)
         for _ in range(9):
             log.append_as_leader(build_batch([(1_000, None, b"x" * 60)]), 0, 1_000)
-        outbox = Outbox(lambda: None, self.directories.log_was_cut)
+        outbox = PendingWork(lambda: None, self.directories.log_was_cut)
         settings = ReplicationSettings(sync_before_acknowledging=awaited)
-        partition = Partition(topic, (topic_id.bytes, 0), log, 1, settings, outbox, high_watermark=9)
+        partition = LocalReplica(topic, (topic_id.bytes, 0), log, 1, settings, outbox, high_watermark=9)
         self.hosted.partitions[partition.key] = partition
         return partition
 

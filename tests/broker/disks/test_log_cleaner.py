@@ -19,8 +19,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import repairing
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.background import running
 
@@ -49,19 +49,19 @@ class Hosted:
     """The partitions of a broker, as far as the cleaner asks."""
 
     def __init__(self) -> None:
-        self.partitions: dict[tuple[bytes, int], Partition] = {}
+        self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
 
-    def __iter__(self) -> Iterator[Partition]:
+    def __iter__(self) -> Iterator[LocalReplica]:
         return iter(tuple(self.partitions.values()))
 
-    def by_key(self, key: tuple[bytes, int]) -> Partition | None:
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partitions.get(key)
 
 
 class WatchedDirectories(LogDirectories):
     """Tells when offsets were checkpointed, which ends each cleaning."""
 
-    def checkpoint_cleaned(self, partitions: Iterable[Partition]) -> None:
+    def checkpoint_cleaned(self, partitions: Iterable[LocalReplica]) -> None:
         super().checkpoint_cleaned(partitions)
         self.cleaned.set()
 
@@ -87,22 +87,22 @@ class Place:
             self.failures.append,
         )
 
-    async def sync(self, partitions: Iterable[Partition]) -> None:
+    async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         for partition in partitions:
             for part in partition.log.files_to_sync():
                 part.sync()
             partition.synced(partition.log.end_offset, 0.0)
         self.synced()
 
-    def host(self, topic: str, count: int = 12, config: LogConfig = CONFIG) -> Partition:
+    def host(self, topic: str, count: int = 12, config: LogConfig = CONFIG) -> LocalReplica:
         """A partition with three keys in turn, all committed."""
         topic_id = UUID(int=len(self.hosted.partitions) + 1)
         log, _ = self.directories.open(topic, topic_id, 0, config)
         for number in range(count):
             batch = build_batch([(NOW_MS, b"k%d" % (number % 3), b"%d" % number)])
             log.append_as_leader(batch, 0, NOW_MS)
-        outbox = Outbox(lambda: None, self.directories.log_was_cut)
-        partition = Partition(
+        outbox = PendingWork(lambda: None, self.directories.log_was_cut)
+        partition = LocalReplica(
             topic, (topic_id.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=count
         )
         self.hosted.partitions[partition.key] = partition
@@ -173,7 +173,7 @@ async def test_a_topic_that_is_deleted_in_the_middle_is_given_up(after: int) -> 
     await place.sync([doomed])
     turns = 0
 
-    def by_key(key: tuple[bytes, int]) -> Partition | None:
+    def by_key(key: tuple[bytes, int]) -> LocalReplica | None:
         nonlocal turns
         turns += 1
         if turns == after + 1 and place.hosted.partitions.pop(doomed.key, None) is not None:

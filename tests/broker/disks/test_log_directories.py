@@ -16,8 +16,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 ROOT = "data"
@@ -188,8 +188,8 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
     storage = storage_with_root()
     place = directories(storage)
     log = opened(place)
-    outbox = Outbox(lambda: None, place.log_was_cut)
-    partition = Partition("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
+    outbox = PendingWork(lambda: None, place.log_was_cut)
+    partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 5)
     sync(log)
     place.checkpoint_recovery_points([partition])
@@ -203,9 +203,9 @@ def test_what_was_checkpointed_of_an_end_that_was_cut_says_nothing_of_what_takes
     """Of a log that restarts behind its leader everything would else be dropped, or never be compacted."""
     storage = storage_with_root()
     place = directories(storage)
-    outbox = Outbox(lambda: None, place.log_was_cut)
+    outbox = PendingWork(lambda: None, place.log_was_cut)
     log = opened(place)
-    partition = Partition("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
+    partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 9)
     sync(log)
     log.advance_start(8)
@@ -284,18 +284,18 @@ def test_a_log_lies_where_it_was_asked_for() -> None:
     assert place.open("orders", TOPIC_ID, 1, LogConfig())[0].directory == f"{ROOT}/orders-1"
 
 
-def hosted(log: Log, topic_id: UUID = TOPIC_ID) -> Partition:
-    outbox = Outbox(lambda: None)
-    return Partition("orders", (topic_id.bytes, 0), log, 1, ReplicationSettings(), outbox)
+def hosted(log: Log, topic_id: UUID = TOPIC_ID) -> LocalReplica:
+    outbox = PendingWork(lambda: None)
+    return LocalReplica("orders", (topic_id.bytes, 0), log, 1, ReplicationSettings(), outbox)
 
 
-def checkpoint_all(place: LogDirectories, partition: Partition) -> None:
+def checkpoint_all(place: LogDirectories, partition: LocalReplica) -> None:
     place.checkpoint_high_watermarks([partition])
     place.checkpoint_recovery_points([partition])
     place.checkpoint_cleaned([partition])
 
 
-def old_topic(place: LogDirectories) -> Partition:
+def old_topic(place: LogDirectories) -> LocalReplica:
     """A topic of which everything up to offset 5 is committed, synced, compacted and deleted."""
     partition = hosted(opened(place))
     append(partition.log, 5)

@@ -20,8 +20,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from metadata.image import PartitionImage, TopicImage
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 from tests.background import running
 
@@ -72,8 +72,8 @@ class Here:
             log.append_as_leader(build_batch([(NOW_MS, None, b"x" * 40)]), 0, NOW_MS)
         storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
         log.integrity.doubt_all()
-        self.partition = Partition(
-            "t", KEY, log, US, ReplicationSettings(), Outbox(lambda: None), high_watermark=4
+        self.partition = LocalReplica(
+            "t", KEY, log, US, ReplicationSettings(), PendingWork(lambda: None), high_watermark=4
         )
         replicas = (US, OTHER, THIRD)
         topic = TopicImage("t", UUID(bytes=KEY[0]), (PartitionImage(replicas, replicas, US, 0, 0),))
@@ -81,10 +81,10 @@ class Here:
         self.topics = self
         self._topics = {"t": topic}
 
-    def __iter__(self) -> Iterator[Partition]:
+    def __iter__(self) -> Iterator[LocalReplica]:
         return iter((self.partition,))
 
-    def by_key(self, key: tuple[bytes, int]) -> Partition | None:
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partition if key == KEY else None
 
     def find(self, name: str) -> TopicImage | None:

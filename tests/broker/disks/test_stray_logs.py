@@ -16,8 +16,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import CrossDeviceError, LocalStorage, Storage
 from logstore.log import Log
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 ORDERS, OTHER = UUID(int=7), UUID(int=8)
@@ -55,9 +55,9 @@ class Process:
         for name, topic_id in topics.items():
             log, high_watermark = self.place.open(name, topic_id, 0, LogConfig())
             self.logs[name] = log
-            outbox = Outbox(lambda: None)
+            outbox = PendingWork(lambda: None)
             self.partitions.append(
-                Partition(
+                LocalReplica(
                     name,
                     (topic_id.bytes, 0),
                     log,
@@ -139,13 +139,15 @@ def test_checkpoints_of_a_topic_that_was_made_anew_are_forgotten_at_once(tmp_pat
             self.synced += durable
             super().write_text_atomically(path, text, durable=durable)
 
-    def opened(storage: Storage, topic_id: UUID) -> tuple[LogDirectories, list[Partition]]:
+    def opened(storage: Storage, topic_id: UUID) -> tuple[LogDirectories, list[LocalReplica]]:
         place = LogDirectories(storage, [str(tmp_path)], SystemClock())
         partitions = []
         for index in range(9):
             log, _ = place.open("orders", topic_id, index, LogConfig())
             key = (topic_id.bytes, index)
-            partitions.append(Partition("orders", key, log, 1, ReplicationSettings(), Outbox(lambda: None)))
+            partitions.append(
+                LocalReplica("orders", key, log, 1, ReplicationSettings(), PendingWork(lambda: None))
+            )
         return place, partitions
 
     place, partitions = opened(LocalStorage(), ORDERS)

@@ -9,7 +9,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kraft.broker.handlers.records.fetched import Fetched
+from kraft.broker.handlers.records.fetched import FetchResults
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
 BATCH = 100
@@ -49,9 +49,9 @@ def logs() -> Logs:
     return Logs()
 
 
-def fetched(logs: Any, *, min_bytes: int = 20 * BATCH, max_bytes: int = 50 * BATCH) -> Fetched:
+def fetched(logs: Any, *, min_bytes: int = 20 * BATCH, max_bytes: int = 50 * BATCH) -> FetchResults:
     fetch = FetchRequest(-1, 500, min_bytes, max_bytes, 0, 0, -1, PARTS, [], "")
-    found = Fetched(logs, fetch, PARTS, {}, most=10**9)
+    found = FetchResults(logs, fetch, PARTS, {}, most=10**9)
     found.read()
     return found
 

@@ -16,9 +16,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 
 import pytest
 
-from kraft.broker.network.connection import POSITIONS_KEPT, Connection, ConnectionLimits, Reply
+from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection, ConnectionLimits, ResponseSlot
 from kraft.broker.network.listener import ConnectionQuota, Listeners
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.process import open_files
 
 LIMITS = ConnectionLimits(max_frame=1_000_000, max_unanswered=4, max_idle=0.2)
@@ -37,11 +37,11 @@ class Answers:
 
     def __init__(self) -> None:
         self.begun: list[bytes] = []
-        self.waiting: dict[bytes, Reply] = {}
+        self.waiting: dict[bytes, ResponseSlot] = {}
         self.padding = b""
         self.began = asyncio.Event()
 
-    def __call__(self, connection: Connection, frame: memoryview) -> Sequence[Segment] | None:
+    def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         request = bytes(frame)
         self.begun.append(request)
         self.began.set()

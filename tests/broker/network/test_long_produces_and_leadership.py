@@ -11,7 +11,7 @@ import pytest
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch, stamp
 from logstore.log import EpochEnd
-from replication.partition import Partition
+from replication.partition import LocalReplica
 from tests.produce_requests import CLOCK, OwnHandler, give_to, led_partition
 
 
@@ -19,7 +19,7 @@ def batch(size: int) -> bytes:
     return build_batch([(CLOCK.wall_ms(), b"key", random.Random(size).randbytes(size))])
 
 
-def lose_to_another_leader(partition: Partition) -> None:
+def lose_to_another_leader(partition: LocalReplica) -> None:
     """The next leader lacks the last batch, writes another in its place, and has it committed."""
     give_to(partition, 2, epoch=2)
     partition.truncate_to_agreement(EpochEnd(1, 0))
@@ -28,14 +28,14 @@ def lose_to_another_leader(partition: Partition) -> None:
     partition.replicate(memoryview(other), 1, 0)
 
 
-def lose_and_lead_again(partition: Partition) -> None:
+def lose_and_lead_again(partition: LocalReplica) -> None:
     lose_to_another_leader(partition)
     give_to(partition, 1, epoch=3)
 
 
 @pytest.mark.parametrize("change", [lose_to_another_leader, lose_and_lead_again])
 async def test_a_batch_that_the_next_leader_lacks_is_not_acknowledged(
-    change: Callable[[Partition], None],
+    change: Callable[[LocalReplica], None],
 ) -> None:
     quick, packed = led_partition("quick"), led_partition("packed", compression_type="gzip")
     answer = OwnHandler(quick, packed).send(("quick", batch(10)), ("packed", batch(500_000)))

@@ -13,9 +13,9 @@ from typing import TypeVar
 import pytest
 import uvloop
 
-from kraft.broker.network.connection import QUIET_AFTER, Connection, ConnectionLimits, Reply
+from kraft.broker.network.connection import QUIET_AFTER, ClientConnection, ConnectionLimits, ResponseSlot
 from kraft.broker.network.listener import Listeners
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
 
 WORTH_WHILE = 4
@@ -36,7 +36,7 @@ class Broker:
     def __init__(self) -> None:
         self.quiet = QuietConnections(WORTH_WHILE)
         self.listeners = Listeners(self._answer, LIMITS, quiet=self.quiet)
-        self.waiting: list[tuple[Reply, bytes]] = []
+        self.waiting: list[tuple[ResponseSlot, bytes]] = []
         self._clients: list[Client] = []
         self.port = 0
         self._accepting: asyncio.Task[None] | None = None
@@ -55,7 +55,7 @@ class Broker:
             client.writer.transport.abort()
         await until_open(self, 0)
 
-    def _answer(self, connection: Connection, frame: memoryview) -> Sequence[Segment] | None:
+    def _answer(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         request = bytes(frame)
         if request.startswith(LATER):
             self.waiting.append((connection.defer(hold=False), request))

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import pytest
 
-from kraft.broker.network.connection import Connection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection, ConnectionLimits
 from kraft.broker.network.listener import Listeners
-from kraft.broker.network.outgoing import Segment
-from kraft.broker.network.request_memory import LEAST_PROGRESS, Progress, RequestMemory
+from kraft.broker.network.outgoing import ResponsePart
+from kraft.broker.network.request_memory import LEAST_PROGRESS, Arrival, RequestMemory
 
 LARGE = 1_000_000
 LIMIT = 8 * LARGE
@@ -28,7 +28,7 @@ def framed(payload: bytes) -> bytes:
 
 @pytest.fixture
 async def listeners() -> AsyncIterator[Listeners]:
-    def dispatch(_connection: Connection, frame: memoryview) -> Sequence[Segment]:
+    def dispatch(_connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart]:
         return [framed(b"%d" % len(frame))]
 
     listeners = Listeners(dispatch, LIMITS)
@@ -130,8 +130,8 @@ class Slow:
         self.arrived = 0
         self.aborted = False
 
-    def progress(self) -> Progress:
-        return Progress(self.size, self.arrived)
+    def progress(self) -> Arrival:
+        return Arrival(self.size, self.arrived)
 
     def give_back(self) -> None:
         """It is in the middle of a request."""

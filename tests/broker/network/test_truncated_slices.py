@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kraft.broker.network.connection import Connection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection, ConnectionLimits
 from kraft.broker.network.listener import Listeners
-from kraft.broker.network.outgoing import SENDFILE_FROM, Segment
+from kraft.broker.network.outgoing import SENDFILE_FROM, ResponsePart
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import LogSlice
@@ -44,10 +44,10 @@ def slices(way_out: str, directory: Path, missing: int) -> list[LogSlice]:
 
 
 @contextlib.asynccontextmanager
-async def asked(answer: Sequence[Segment]) -> AsyncIterator[asyncio.StreamReader]:
+async def asked(answer: Sequence[ResponsePart]) -> AsyncIterator[asyncio.StreamReader]:
     """What a client reads after its request, which is answered with `answer`."""
 
-    def dispatch(_connection: Connection, _frame: memoryview) -> Sequence[Segment]:
+    def dispatch(_connection: ClientConnection, _frame: memoryview) -> Sequence[ResponsePart]:
         return answer
 
     listeners = Listeners(dispatch, ConnectionLimits())

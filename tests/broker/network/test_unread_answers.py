@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kraft.broker.network.connection import Connection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection, ConnectionLimits
 from kraft.broker.network.listener import Listeners
-from kraft.broker.network.outgoing import PIECE, Segment
+from kraft.broker.network.outgoing import PIECE, ResponsePart
 from kraft.broker.network.unread_answers import READ_AT_LEAST, UnreadAnswers
 from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import LogSlice
@@ -33,7 +33,7 @@ def file(tmp_path: Path) -> Iterator[File]:
 
 
 @pytest.fixture
-def pieces(file: File) -> list[Segment]:
+def pieces(file: File) -> list[ResponsePart]:
     """20 MB of small slices, each behind a few bytes, as in a fetch of many partitions."""
     size = COUNT * (SMALL + 1)
     slices = [LogSlice(file, number * SMALL, SMALL, number + 1) for number in range(COUNT)]
@@ -41,8 +41,8 @@ def pieces(file: File) -> list[Segment]:
 
 
 @pytest.fixture
-async def listeners(pieces: Sequence[Segment]) -> AsyncIterator[Listeners]:
-    def dispatch(_connection: Connection, _frame: memoryview) -> Sequence[Segment]:
+async def listeners(pieces: Sequence[ResponsePart]) -> AsyncIterator[Listeners]:
+    def dispatch(_connection: ClientConnection, _frame: memoryview) -> Sequence[ResponsePart]:
         return pieces
 
     listeners = Listeners(dispatch, ConnectionLimits())

@@ -11,18 +11,18 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.peers.neighbours import Neighbours
 from kraft.transport.client.client import Peer
-from kraft.transport.handshake import Identity, Session
-from kraft.transport.messages import Reply
+from kraft.transport.handshake import Identity, PeerSession
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from metadata.records import Endpoint, NodeEndpoint, RegisterBrokerRecord, UnregisterBrokerRecord
+from metadata.records import Endpoint, PeerEndpoint, RegisterBrokerRecord, UnregisterBrokerRecord
 from metadata.replay import replay
 
 
 def registered(image: MetadataImage, broker_id: int, port: int) -> MetadataImage:
     epoch = image.offset + 1
     endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 9092),)
-    node = NodeEndpoint("127.0.0.1", port)
+    node = PeerEndpoint("127.0.0.1", port)
     record = RegisterBrokerRecord(broker_id, UUID(int=epoch + 1), epoch, endpoints, node, fenced=False)
     return replay(image, [record], epoch)
 
@@ -75,13 +75,13 @@ def test_only_the_registered_process_of_a_broker_is_answered() -> None:
         1, lambda *_: Peer(1, "cluster", b"secret", 2, ("127.0.0.1", 1)), 0.5, lambda: 0.0
     )
     neighbours._registered = {2: "original"}
-    handler = neighbours.registered_only(lambda link, value: Reply(value))
+    handler = neighbours.registered_only(lambda link, value: CallResult(value))
 
     def ask(node_id: int, incarnation: str) -> object:
         identity = Identity(node_id, "cluster", "broker", incarnation)
-        return handler(Link(Session(b"", b"", identity), lambda: None), 5)
+        return handler(Link(PeerSession(b"", b"", identity), lambda: None), 5)
 
-    assert ask(2, "original") == ask(2, "") == ask(3, "new") == Reply(5)
+    assert ask(2, "original") == ask(2, "") == ask(3, "new") == CallResult(5)
     with pytest.raises(KafkaError) as refused:
         ask(2, "copy")
     assert refused.value.code is ErrorCode.STALE_BROKER_EPOCH

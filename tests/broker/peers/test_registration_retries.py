@@ -8,20 +8,20 @@ from uuid import UUID
 
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings
-from kraft.transport import NodeServer, Peer, Reply
+from kraft.transport import CallResult, NodeServer, Peer
 from metadata.calls import COMMAND_PREFIX
 from metadata.controller.commands.all_commands import RegisterBroker, RegisterBrokerReply
-from metadata.records import Endpoint, NodeEndpoint
+from metadata.records import Endpoint, PeerEndpoint
 from metadata.serde import to_wire
 
 
 async def test_a_registration_is_sent_again_after_a_controllers_mistake() -> None:
     mistakes: list[BaseException] = []
 
-    def register(link: object, value: Any) -> Reply:
+    def register(link: object, value: Any) -> CallResult:
         if not mistakes:
             raise ZeroDivisionError
-        return Reply(to_wire(RegisterBrokerReply(5)))
+        return CallResult(to_wire(RegisterBrokerReply(5)))
 
     server = NodeServer(2, "cluster", b"secret", on_mistake=mistakes.append)
     server.handlers.handle(COMMAND_PREFIX + "RegisterBroker", register)
@@ -34,7 +34,7 @@ async def test_a_registration_is_sent_again_after_a_controllers_mistake() -> Non
         channel = ControllerChannel({2: peer}, asyncio.get_running_loop().time)
         lifecycle = BrokerLifecycle(1, channel, HeartbeatSettings(1.0, 10.0), lambda: 0, lambda: False)
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 1),)
-        registration = RegisterBroker(1, UUID(int=1), "cluster", endpoints, NodeEndpoint("127.0.0.1", 2))
+        registration = RegisterBroker(1, UUID(int=1), "cluster", endpoints, PeerEndpoint("127.0.0.1", 2))
         assert await lifecycle.register(registration) == 5
         await peer.close()
         await server.close()

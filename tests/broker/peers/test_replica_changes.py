@@ -16,8 +16,8 @@ from kraft.broker.peers.replica_changes import ReplicaChanges
 from kraft.clock import SystemClock
 from logstore.disk.memory import MemoryFile, MemoryStorage
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
-from replication.leader import Leader
-from replication.outbox import Outbox
+from replication.leader import LeaderRole
+from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
 ROOT = "data"
@@ -65,7 +65,7 @@ class Place:
         self.storage.make_directory(ROOT)
         clock = SteppingClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = Outbox(lambda: None, directories.log_was_cut)
+        outbox = PendingWork(lambda: None, directories.log_was_cut)
         self.replicas = Replicas(1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None)
         self.shown: list[MetadataImage] = []
         self.changes = ReplicaChanges(self.replicas, clock, self._show, lambda: None)
@@ -121,7 +121,7 @@ async def test_a_topic_whose_logs_are_opened_holds_up_no_other() -> None:
         place.storage.slow = f"{ROOT}/many"
         place.take(topic("t", 1, 1, leader=2), topic("many", 2, MANY))
         place.take(topic("t", 1, 1, leader=1, epoch=1), topic("many", 2, MANY))
-        assert isinstance(place.replicas.find("t", 0).role, Leader)
+        assert isinstance(place.replicas.find("t", 0).role, LeaderRole)
         assert [(each.name, each.partitions[0].leader) for each in place.shown[-1].topics] == [("t", 1)]
         place.storage.may_open.set()
         await place.until_all_is_shown()

@@ -14,8 +14,8 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 NOW_MS = 1_700_000_000_000
@@ -31,15 +31,15 @@ class Fixture:
         self.log = Log.open(self.storage, "data/t-0", LogConfig(segment_bytes=300), now_ms=NOW_MS)
         for _ in range(10):
             self.log.append_as_leader(build_batch([(NOW_MS, None, b"x" * 40)]), 0, NOW_MS)
-        partition = Partition(
-            "t", KEY, self.log, 1, ReplicationSettings(), Outbox(lambda: None), high_watermark=COMMITTED
+        partition = LocalReplica(
+            "t", KEY, self.log, 1, ReplicationSettings(), PendingWork(lambda: None), high_watermark=COMMITTED
         )
         self.failures: list[BaseException] = []
         replicas: Any = self
         self._partitions = {KEY: partition}
         self.server = CopyServer(replicas, self.failures.append)
 
-    def by_key(self, key: tuple[bytes, int]) -> Partition | None:
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self._partitions.get(key)
 
     def ask(self, *asked: Any) -> Any:

@@ -10,8 +10,8 @@ import pytest
 from kafkawire.records import build_batch
 from kraft.broker.peers.replica_fetch_answers import FetchServer
 from kraft.clock import SystemClock
-from kraft.transport.handshake import Identity, Session
-from kraft.transport.messages import Reply
+from kraft.transport.handshake import Identity, PeerSession
+from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
@@ -19,8 +19,8 @@ from logstore.disk.storage import StorageError
 from logstore.log import Log, LogSlice
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch
-from replication.outbox import Outbox
-from replication.partition import Partition
+from replication.outbox import PendingWork
+from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 LEADER, FOLLOWER = 1, 2
@@ -37,26 +37,26 @@ class Leading:
         self.storage = MemoryStorage(random.Random(1))
         self.storage.make_directory("t-0")
         log = Log.open(self.storage, "t-0", LogConfig(segment_bytes=SEGMENT_BYTES), now_ms=NOW_MS)
-        outbox = Outbox(lambda: None)
-        self.partition = Partition("t", KEY, log, LEADER, ReplicationSettings(), outbox)
+        outbox = PendingWork(lambda: None)
+        self.partition = LocalReplica("t", KEY, log, LEADER, ReplicationSettings(), outbox)
         image = PartitionImage((LEADER, FOLLOWER), (LEADER, FOLLOWER), LEADER, 0, 0)
         self.partition.update(image, lambda broker_id: 0, 0.0)
         self.append(RECORDS)
         self.failures: list[BaseException] = []
         self.server = FetchServer(self, SystemClock(), 1, self.failures.append)  # type: ignore[arg-type]
-        self.link = Link(Session(bytes(16), b"", Identity(FOLLOWER, "a-cluster", "broker")), lambda: None)
+        self.link = Link(PeerSession(bytes(16), b"", Identity(FOLLOWER, "a-cluster", "broker")), lambda: None)
 
     def append(self, count: int) -> None:
         for number in range(count):
             batch = build_batch([(NOW_MS, None, b"%d" % number)])
             self.partition.append(memoryview(bytearray(batch)), 1, 0.0, NOW_MS)
 
-    def by_key(self, key: tuple[bytes, int]) -> Partition | None:
+    def by_key(self, key: tuple[bytes, int]) -> LocalReplica | None:
         return self.partition if key == KEY else None
 
     up_to_date = by_key
 
-    def fetch(self, offset: int) -> Reply | asyncio.Future[Reply]:
+    def fetch(self, offset: int) -> CallResult | asyncio.Future[CallResult]:
         asked = FetchFrom(*KEY, 0, offset, 0, 0)
         request = ReplicaFetch(FOLLOWER, 0, 0, 1, 60_000, 1 << 20, [asked], [])
         return self.server.fetch(self.link, request.to_wire())
@@ -85,7 +85,7 @@ async def test_so_does_one_whose_disk_fails_while_a_follower_waits() -> None:
 async def test_what_can_be_read_is_sent_at_once_or_when_it_comes() -> None:
     leading = Leading()
     answer = leading.fetch(0)
-    assert isinstance(answer, Reply)
+    assert isinstance(answer, CallResult)
     waiting = leading.fetch(RECORDS)
     assert isinstance(waiting, asyncio.Future)
     leading.append(1)

@@ -8,15 +8,15 @@ from uuid import UUID
 
 import pytest
 
-from kraft.broker.network.connection import Connection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection, ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import PING, Neighbours
 from kraft.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.transport import NodeServer, Peer
-from kraft.transport.messages import Reply
+from kraft.transport.messages import CallResult
 from metadata.image import EMPTY_IMAGE, MetadataImage
-from metadata.records import Endpoint, NodeEndpoint, RegisterBrokerRecord
+from metadata.records import Endpoint, PeerEndpoint, RegisterBrokerRecord
 from metadata.replay import replay
 
 CLUSTER, SECRET = "cluster", b"a secret of thirty-two bytes ...."
@@ -25,7 +25,7 @@ JAVA = ("apache-kafka-java", "4.2.0")
 PATIENCE = 10.0
 
 
-def known_as(software: tuple[str, str]) -> Connection:
+def known_as(software: tuple[str, str]) -> ClientConnection:
     """A client's connection, which need not be open to be told apart."""
     connection = Listeners(lambda _c, _f: None, ConnectionLimits()).connection("PLAINTEXT")
     connection.client_software = software
@@ -64,9 +64,9 @@ class Cluster:
 
     async def start(self) -> None:
         self._server = NodeServer(2, CLUSTER, SECRET, on_mistake=pytest.fail)
-        self._server.handlers.handle(PING, lambda _link, _value: Reply(None))
+        self._server.handlers.handle(PING, lambda _link, _value: CallResult(None))
         self._port = await self._server.start("127.0.0.1", self._port)
-        node = NodeEndpoint("127.0.0.1", self._port)
+        node = PeerEndpoint("127.0.0.1", self._port)
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 9092),)
         epoch = EMPTY_IMAGE.next_offset
         record = RegisterBrokerRecord(2, UUID(int=1), epoch, endpoints, node, fenced=False)
@@ -82,7 +82,7 @@ class Cluster:
         self._leader = leader
         self.metadata.publish(MetadataImage())
 
-    def asks(self, client: Connection | None) -> asyncio.Task[None]:
+    def asks(self, client: ClientConnection | None) -> asyncio.Task[None]:
         return asyncio.ensure_future(self.suspected.replaced(lambda: {self._leader}, client))
 
     async def close(self) -> None:

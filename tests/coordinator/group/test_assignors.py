@@ -7,20 +7,20 @@ from collections import Counter
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.group.consumer.assignors import Subscriber, assign_range, assign_uniform
-from coordinator.group.consumer.members import Assignment
+from coordinator.group.consumer.assignors import Assignee, assign_range, assign_uniform
+from coordinator.group.consumer.members import PartitionSet
 
 T, U, V = (bytes([letter]) * 16 for letter in b"tuv")
 TOPICS = {T: 4, U: 3, V: 7}
 
 
-def members_of(subscriptions: dict[str, frozenset[bytes]], had: dict[str, Assignment]) -> list[Subscriber]:
+def members_of(subscriptions: dict[str, frozenset[bytes]], had: dict[str, PartitionSet]) -> list[Assignee]:
     return [
-        Subscriber(name, None, topics, had.get(name, frozenset())) for name, topics in subscriptions.items()
+        Assignee(name, None, topics, had.get(name, frozenset())) for name, topics in subscriptions.items()
     ]
 
 
-def moves(before: dict[str, Assignment], after: dict[str, Assignment]) -> int:
+def moves(before: dict[str, PartitionSet], after: dict[str, PartitionSet]) -> int:
     """Partitions that a member of both has no more."""
     return sum(len(before[name] - after[name]) for name in before.keys() & after.keys())
 
@@ -36,7 +36,7 @@ HAD = st.dictionaries(
 )
 
 
-def check_whole(subscriptions: dict[str, frozenset[bytes]], found: dict[str, Assignment]) -> None:
+def check_whole(subscriptions: dict[str, frozenset[bytes]], found: dict[str, PartitionSet]) -> None:
     assert found.keys() == subscriptions.keys()
     given_out = Counter(each for assignment in found.values() for each in assignment)
     wanted = {topic for topics in subscriptions.values() for topic in topics}
@@ -52,7 +52,7 @@ def counts_of(subscriptions: dict[str, frozenset[bytes]]) -> dict[bytes, int]:
 
 @settings(max_examples=200)
 @given(SUBSCRIPTIONS, HAD)
-def test_uniform(subscriptions: dict[str, frozenset[bytes]], had: dict[str, Assignment]) -> None:
+def test_uniform(subscriptions: dict[str, frozenset[bytes]], had: dict[str, PartitionSet]) -> None:
     counts = counts_of(subscriptions)
     found = assign_uniform(members_of(subscriptions, had), counts)
     check_whole(subscriptions, found)
@@ -78,7 +78,7 @@ def test_uniform_moves_no_more_than_it_has_to(before: set[str], after: set[str])
 
 
 @given(SUBSCRIPTIONS, HAD)
-def test_range(subscriptions: dict[str, frozenset[bytes]], had: dict[str, Assignment]) -> None:
+def test_range(subscriptions: dict[str, frozenset[bytes]], had: dict[str, PartitionSet]) -> None:
     found = assign_range(members_of(subscriptions, had), counts_of(subscriptions))
     check_whole(subscriptions, found)
     for assignment in found.values():
@@ -89,9 +89,9 @@ def test_range(subscriptions: dict[str, frozenset[bytes]], had: dict[str, Assign
 
 def test_range_cuts_topics_at_the_same_places_and_goes_by_instance() -> None:
     members = [
-        Subscriber("x", "two", frozenset({T, U})),
-        Subscriber("y", "one", frozenset({T, U})),
-        Subscriber("a", None, frozenset({T, U})),
+        Assignee("x", "two", frozenset({T, U})),
+        Assignee("y", "one", frozenset({T, U})),
+        Assignee("a", None, frozenset({T, U})),
     ]
     found = assign_range(members, {T: 5, U: 5})
     assert found["y"] == {(T, 0), (T, 1), (U, 0), (U, 1)}

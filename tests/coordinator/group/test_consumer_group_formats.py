@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from coordinator.group.commands import Protocol
 from coordinator.group.consumer.formats import decode, encode
-from coordinator.group.consumer.members import ClassicMember, Member, MemberState, Progress
+from coordinator.group.consumer.members import ClassicMember, ConsumerMember, MemberState, Progress
 from coordinator.group.consumer.records import (
     EpochChange,
     GroupEpoch,
@@ -26,7 +26,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 A = bytes(range(16))
 B = bytes(range(16, 32))
-MEMBER = Member("m", "i", None, "c", "/h", ("t", "u"), None, 5, "uniform")
+MEMBER = ConsumerMember("m", "i", None, "c", "/h", ("t", "u"), None, 5, "uniform")
 
 BYTES = [
     (EpochChange("g", GroupEpoch(7)), b"\0\x03\0\x01g", b"\0\0\0\0\0\x07\0"),
@@ -42,7 +42,9 @@ BYTES = [
         b"\0\0\x02i\0\x02c\x03/h\x03\x02t\x02u\0\0\0\0\x05\x08uniform\0",
     ),
     (
-        MemberChange("g", "m", Member("m", regex="x", classic=ClassicMember(9, (Protocol("r", b"\x01"),)))),
+        MemberChange(
+            "g", "m", ConsumerMember("m", regex="x", classic=ClassicMember(9, (Protocol("r", b"\x01"),)))
+        ),
         b"\0\x05\0\x01g\0\x01m",
         b"\0\0\0\0\x01\x01\x01\x02x\xff\xff\xff\xff\0\x01\0\x0c\x01\0\0\0\x09\x02\x02r\x02\x01\0\0",
     ),
@@ -89,7 +91,7 @@ CLASSIC = st.builds(
     ClassicMember, INT32, st.lists(st.builds(Protocol, TEXT, st.binary(max_size=200))).map(tuple)
 )
 MEMBERS = st.builds(
-    Member,
+    ConsumerMember,
     st.just("m"),
     st.none() | TEXT,
     st.none() | TEXT,

@@ -22,7 +22,7 @@ from hypothesis.stateful import (
 )
 
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, Assignment, MemberState
+from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, MemberState, PartitionSet
 from kafkawire.errors import ErrorCode
 
 SUBSCRIPTIONS = st.sampled_from(
@@ -47,8 +47,8 @@ class Client:
     subscription: dict[str, Any]
     instance_id: str | None
     epoch: int = 0
-    given: Assignment = NOTHING
-    owned: Assignment = NOTHING
+    given: PartitionSet = NOTHING
+    owned: PartitionSet = NOTHING
     history: list[int] = field(default_factory=list)
 
     def drop_all(self, epoch: int) -> None:
@@ -97,7 +97,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         if reply.assignment is not None:
             client.given = reply.assignment
 
-    def beat(self, client: Client, fields: dict[str, Any], owned: Assignment | None) -> Any:
+    def beat(self, client: Client, fields: dict[str, Any], owned: PartitionSet | None) -> Any:
         if owned is not None:
             names = {self.world.shard.consumer.topics.name_of(each): each for each, _ in owned}
             fields["owned"] = [

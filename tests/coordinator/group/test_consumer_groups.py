@@ -8,15 +8,15 @@ from uuid import UUID
 
 import pytest
 
-from coordinator.decision import LogRecord, Producer, size_of
+from coordinator.decision import LogRecord, TransactionOwner, size_of
 from coordinator.group.commands import DeleteOffsets, FetchOffsets
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import Timing
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import Member
+from coordinator.group.consumer.members import ConsumerMember
 from coordinator.group.consumer.records import MemberChange
-from coordinator.group.consumer.topics import Topics
+from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import encode_group_key
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.delta import MetadataDelta
@@ -162,7 +162,7 @@ def test_an_expression_that_would_backtrack_costs_nothing(world: Any) -> None:
 
 def test_an_expression_that_only_another_coordinator_understood_harms_nobody(world: Any) -> None:
     world.come("a")
-    foreign = MemberChange("g", "b", Member("b", regex="(?=t)", rebalance_timeout_ms=1000))
+    foreign = MemberChange("g", "b", ConsumerMember("b", regex="(?=t)", rebalance_timeout_ms=1000))
     world.log.append(LogRecord(*encode(foreign), world.clock.now_ms, len(world.log)))
     world.reload()
     world.pass_time(44)
@@ -414,7 +414,7 @@ def test_commits_need_the_members_epoch(world: Any) -> None:
 
 def test_a_transaction_needs_the_members_epoch_too(world: Any) -> None:
     world.come("a")
-    fields = {"member_id": "a", "producer": Producer(7, 0), "tells_missing_group": False}
+    fields = {"member_id": "a", "producer": TransactionOwner(7, 0), "tells_missing_group": False}
     assert world.commit(generation=2, **fields) is ErrorCode.ILLEGAL_GENERATION
     assert world.commit(generation=1, **fields) is ErrorCode.NONE
 
@@ -422,7 +422,7 @@ def test_a_transaction_needs_the_members_epoch_too(world: Any) -> None:
 def test_a_transaction_that_names_no_member_is_not_asked_for_its_epoch(world: Any) -> None:
     """Producers may know the group alone: `TxnOffsetCommit` names members from version 3 on, if at all."""
     world.come("a")
-    fields = {"producer": Producer(7, 0), "tells_missing_group": False}
+    fields = {"producer": TransactionOwner(7, 0), "tells_missing_group": False}
     assert world.commit(**fields) is ErrorCode.NONE
     assert world.commit(member_id="b", **fields) is ErrorCode.UNKNOWN_MEMBER_ID
     assert world.commit(generation=1, **fields) is ErrorCode.UNKNOWN_MEMBER_ID
@@ -549,7 +549,7 @@ def test_topics_come_grow_and_go_with_the_metadata() -> None:
     def partition(number: int) -> PartitionRecord:
         return PartitionRecord(number, T_ID, (1,), (1,), 1, 0, 0)
 
-    topics, images = Topics(), [MetadataImage()]
+    topics, images = KnownTopics(), [MetadataImage()]
     for records in (
         [TopicRecord(name="t", topic_id=T_ID), partition(0)],
         [partition(1)],

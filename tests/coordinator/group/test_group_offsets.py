@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.group.commands import DeleteOffsets
-from coordinator.group.consumer.topics import Topic
+from coordinator.group.consumer.topics import KnownTopic
 from coordinator.group.formats import encode_offset_key
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
@@ -91,7 +91,7 @@ def test_all_offsets_of_a_group_can_be_asked_for(groups: Any) -> None:
 @pytest.mark.parametrize(("kind", "expected"), [(ControlType.COMMIT, 9), (ControlType.ABORT, 5)])
 def test_a_transactions_offsets_count_when_it_commits(groups: Any, kind: ControlType, expected: int) -> None:
     groups.commit(offset=5)
-    assert groups.commit(offset=9, producer=Producer(77, 0)) is ErrorCode.NONE
+    assert groups.commit(offset=9, producer=TransactionOwner(77, 0)) is ErrorCode.NONE
     assert groups.committed() == 5
     assert groups.committed(require_stable=True) == -1
     groups.end_transaction(kind, 77)
@@ -101,14 +101,14 @@ def test_a_transactions_offsets_count_when_it_commits(groups: Any, kind: Control
 
 
 def test_what_was_committed_outside_later_is_newer_than_the_transaction(groups: Any) -> None:
-    groups.commit(offset=9, producer=Producer(77, 0))
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
     groups.commit(offset=12)
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.committed() == 12
 
 
 def test_a_group_that_only_transactions_know_appears_with_the_commit(groups: Any) -> None:
-    groups.commit(offset=9, producer=Producer(77, 0))
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.describe().state == "Empty"
 
@@ -188,7 +188,7 @@ def test_a_commit_may_bring_its_own_retention(groups: Any) -> None:
 
 def test_an_open_transaction_keeps_what_it_is_about_to_change(groups: Any) -> None:
     groups.commit()
-    groups.commit(offset=9, producer=Producer(77, 0))
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
     groups.clock.advance(RETENTION + 601)
     groups.tick()
     assert groups.committed() == 1
@@ -196,7 +196,7 @@ def test_an_open_transaction_keeps_what_it_is_about_to_change(groups: Any) -> No
 
 def make_again(groups: Any, name: str, number: int = 2) -> None:
     """The topic was deleted, and another one has its name."""
-    groups.topics.put(Topic(name, bytes([number]) * 16, 1))
+    groups.topics.put(KnownTopic(name, bytes([number]) * 16, 1))
     groups.topics.version += 1
 
 
@@ -246,7 +246,7 @@ def test_a_transaction_commits_for_the_next_topic_of_a_name(groups: Any) -> None
     groups.commit("t", offset=5)
     make_again(groups, "t")
     groups.shard.topics_deleted({"t"})
-    groups.commit("t", offset=1, producer=Producer(77, 0))
+    groups.commit("t", offset=1, producer=TransactionOwner(77, 0))
     groups.tick()
     assert groups.committed("t") == -1
     groups.end_transaction(ControlType.COMMIT, 77)
@@ -287,7 +287,7 @@ def test_offsets_go_with_their_topic_each_time_that_it_is_deleted(groups: Any) -
 
 def test_a_deleted_offset_does_not_come_back_with_a_transaction(groups: Any) -> None:
     groups.commit(topic="t", offset=5)
-    groups.commit(topic="t", offset=9, producer=Producer(77, 0))
+    groups.commit(topic="t", offset=9, producer=TransactionOwner(77, 0))
     assert delete(groups, ("t", 0)) == (ErrorCode.NONE,)
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.committed("t") == -1
@@ -312,8 +312,8 @@ def test_offsets_of_members_that_are_no_consumers_stay(groups: Any) -> None:
 
 
 def test_a_deleted_topic_takes_the_offsets_of_open_transactions_with_it(groups: Any) -> None:
-    groups.commit(topic="gone", offset=9, producer=Producer(77, 0))
-    groups.commit(topic="kept", offset=9, producer=Producer(77, 0))
+    groups.commit(topic="gone", offset=9, producer=TransactionOwner(77, 0))
+    groups.commit(topic="kept", offset=9, producer=TransactionOwner(77, 0))
     groups.shard.topics_deleted({"gone"})
     groups.tick()
     groups.end_transaction(ControlType.COMMIT, 77)
@@ -325,7 +325,7 @@ def test_a_deleted_topic_takes_the_offsets_of_open_transactions_with_it(groups: 
 
 def test_a_pending_offset_that_is_deleted_does_not_come_with_the_commit(groups: Any) -> None:
     groups.commit(partition=1)
-    groups.commit(offset=9, producer=Producer(77, 0))
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
     assert delete(groups, ("t", 0)) == (ErrorCode.NONE,)
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.committed() == -1
@@ -333,7 +333,7 @@ def test_a_pending_offset_that_is_deleted_does_not_come_with_the_commit(groups: 
 
 def test_a_deleted_group_does_not_come_back_with_a_transaction(groups: Any) -> None:
     groups.commit(partition=1)
-    groups.commit(offset=9, producer=Producer(77, 0))
+    groups.commit(offset=9, producer=TransactionOwner(77, 0))
     assert groups.do(groups.shard.delete, "g").reply is True
     groups.end_transaction(ControlType.COMMIT, 77)
     assert groups.describe().state == "Dead"

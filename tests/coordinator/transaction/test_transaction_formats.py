@@ -12,7 +12,7 @@ from coordinator.transaction.formats import decode_key, decode_value, encode_key
 from coordinator.transaction.states import (
     CompleteAbort,
     CompleteCommit,
-    Empty,
+    NotBegun,
     Ongoing,
     PrepareAbort,
     PrepareCommit,
@@ -21,7 +21,7 @@ from coordinator.transaction.states import (
 )
 from kafkawire.errors import ErrorCode, KafkaError
 
-SIMPLE = Transaction("pay", 4001, 7, 60_000, Empty(), 0x0123456789)
+SIMPLE = Transaction("pay", 4001, 7, 60_000, NotBegun(), 0x0123456789)
 OPEN = Transaction(
     "pay",
     4001,
@@ -106,7 +106,9 @@ partitions = st.frozensets(st.tuples(topics, st.integers(0, 2**31 - 1)), max_siz
 open_states = st.one_of(
     *(st.builds(each, partitions, int64) for each in (Ongoing, PrepareCommit, PrepareAbort))
 )
-closed_states = st.one_of(st.builds(Empty), st.builds(CompleteCommit, int64), st.builds(CompleteAbort, int64))
+closed_states = st.one_of(
+    st.builds(NotBegun), st.builds(CompleteCommit, int64), st.builds(CompleteAbort, int64)
+)
 transactions = st.builds(
     Transaction,
     st.just("pay"),

@@ -16,7 +16,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, initialize, invariant, multiple, rule
 
-from coordinator.decision import Decision, LogRecord, Producer
+from coordinator.decision import LogRecord, ShardDecision, TransactionOwner
 from coordinator.transaction.commands import (
     AddPartitions,
     Decided,
@@ -29,13 +29,8 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.formats import encode_key, encode_value
 from coordinator.transaction.shard import TransactionShard
-from coordinator.transaction.states import (
-    TRANSACTION_V2,
-    Empty,
-    TopicPartition,
-    Transaction,
-    TransactionStatus,
-)
+from coordinator.transaction.states import TRANSACTION_V2, NotBegun, Transaction, TransactionStatus
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 
@@ -53,10 +48,10 @@ some_partitions = st.frozensets(st.sampled_from(PARTITIONS), min_size=1)
 class OpenTransaction:
     """What a producer was promised is in its transaction; `fate` once it was told one."""
 
-    producer: Producer
-    partitions: frozenset[TopicPartition]
+    producer: TransactionOwner
+    partitions: frozenset[PartitionName]
     fate: ControlType | None = None
-    marked: dict[TopicPartition, set[ControlType]] = field(default_factory=lambda: defaultdict(set))
+    marked: dict[PartitionName, set[ControlType]] = field(default_factory=lambda: defaultdict(set))
 
 
 class Transactions(RuleBasedStateMachine):
@@ -74,20 +69,20 @@ class Transactions(RuleBasedStateMachine):
         if epoch is not None:
             # Nearly all epochs of these producers are used up.
             for number, transactional_id in enumerate(IDS):
-                used = Transaction(transactional_id, number, epoch, TIMEOUT_MS, Empty(), self.now_ms)
+                used = Transaction(transactional_id, number, epoch, TIMEOUT_MS, NotBegun(), self.now_ms)
                 self.log.append(LogRecord(encode_key(transactional_id), encode_value(used)))
                 self.shard.replay(self.log[-1])
         self.shard.loaded(self.now, self.now_ms)
-        self.present: dict[str, Producer] = {}
-        self.given: set[tuple[str, Producer]] = set()
-        self.answers: dict[tuple[str, Producer], Any] = {}
+        self.present: dict[str, TransactionOwner] = {}
+        self.given: set[tuple[str, TransactionOwner]] = set()
+        self.answers: dict[tuple[str, TransactionOwner], Any] = {}
         self.open: dict[str, OpenTransaction] = {}
         self.pending: list[Decided] = []
-        self.ends: dict[tuple[str, Producer], tuple[ControlType, Producer]] = {}
+        self.ends: dict[tuple[str, TransactionOwner], tuple[ControlType, TransactionOwner]] = {}
 
     # -- what happens -----------------------------------------------------------------------------
 
-    def _take(self, decision: Decision[Any]) -> Any:
+    def _take(self, decision: ShardDecision[Any]) -> Any:
         for record in decision.records:
             self.log.append(record)
             self.shard.replay(record)
@@ -112,11 +107,11 @@ class Transactions(RuleBasedStateMachine):
         if decided not in self.pending:
             self.pending.append(decided)
 
-    def _init(self, transactional_id: str, expected: Producer | None) -> Any:
+    def _init(self, transactional_id: str, expected: TransactionOwner | None) -> Any:
         self.spare += 1
         command = InitProducer(transactional_id, TIMEOUT_MS, expected, self.spare)
         reply = self._take(self.shard.init_producer(command, self.now_ms))
-        if isinstance(reply, Producer):
+        if isinstance(reply, TransactionOwner):
             transaction = self.open.get(transactional_id)
             assert transaction is None or self._is_over(transaction), "an open transaction was forgotten"
             repeated = reply == self.present.get(transactional_id)
@@ -140,10 +135,10 @@ class Transactions(RuleBasedStateMachine):
             reply = self._init(transactional_id, None)
         except KafkaError as error:
             return self._not_now(error, ErrorCode.CONCURRENT_TRANSACTIONS)
-        return (transactional_id, reply) if isinstance(reply, Producer) else multiple()
+        return (transactional_id, reply) if isinstance(reply, TransactionOwner) else multiple()
 
     @rule(target=producers, who=producers)
-    def bump(self, who: tuple[str, Producer]) -> Any:
+    def bump(self, who: tuple[str, TransactionOwner]) -> Any:
         transactional_id, producer = who
         before = len(self.log)
         present = self.present.get(transactional_id)
@@ -156,10 +151,12 @@ class Transactions(RuleBasedStateMachine):
         repeated = reply == present == self.answers.get(who)
         assert producer == present or repeated, "an epoch that was fenced succeeded"
         self.answers[who] = reply
-        return (transactional_id, reply) if isinstance(reply, Producer) else multiple()
+        return (transactional_id, reply) if isinstance(reply, TransactionOwner) else multiple()
 
     @rule(who=producers, partitions=some_partitions, version=st.sampled_from([0, TRANSACTION_V2]))
-    def add(self, who: tuple[str, Producer], partitions: frozenset[TopicPartition], version: int) -> None:
+    def add(
+        self, who: tuple[str, TransactionOwner], partitions: frozenset[PartitionName], version: int
+    ) -> None:
         transactional_id, producer = who
         before = len(self.log)
         try:
@@ -180,7 +177,7 @@ class Transactions(RuleBasedStateMachine):
             transaction.partitions |= partitions
 
     @rule(who=producers, kind=kinds)
-    def end(self, who: tuple[str, Producer], kind: ControlType) -> None:
+    def end(self, who: tuple[str, TransactionOwner], kind: ControlType) -> None:
         transactional_id, producer = who
         before = len(self.log)
         try:
@@ -197,7 +194,7 @@ class Transactions(RuleBasedStateMachine):
         assert isinstance(reply, Decided) or self._is_over(transaction)
 
     @rule(target=producers, who=producers, kind=kinds)
-    def end_and_go_on(self, who: tuple[str, Producer], kind: ControlType) -> Any:
+    def end_and_go_on(self, who: tuple[str, TransactionOwner], kind: ControlType) -> Any:
         """The end that gives its producer the next epoch; asked again, it gives the same one."""
         transactional_id, producer = who
         before = len(self.log)
@@ -211,7 +208,7 @@ class Transactions(RuleBasedStateMachine):
                 return multiple()
             self._refused(who, error, before)
             return multiple()
-        if isinstance(reply, Producer):
+        if isinstance(reply, TransactionOwner):
             assert self.ends[who] == (kind, reply), "another answer than the first"
             assert self.present.get(transactional_id) == reply
             return transactional_id, reply
@@ -224,7 +221,7 @@ class Transactions(RuleBasedStateMachine):
         return transactional_id, following
 
     @rule(who=producers)
-    def verify(self, who: tuple[str, Producer]) -> None:
+    def verify(self, who: tuple[str, TransactionOwner]) -> None:
         transactional_id, producer = who
         try:
             codes = self.shard.verify(VerifyPartitions(transactional_id, producer, PARTITIONS))
@@ -243,7 +240,7 @@ class Transactions(RuleBasedStateMachine):
         assert error.code in expected
         return multiple()
 
-    def _refused(self, who: tuple[str, Producer], error: KafkaError, before: int) -> None:
+    def _refused(self, who: tuple[str, TransactionOwner], error: KafkaError, before: int) -> None:
         transactional_id, producer = who
         assert len(self.log) == before
         if self.present.get(transactional_id) == producer:
@@ -261,7 +258,7 @@ class Transactions(RuleBasedStateMachine):
         for decided in self.pending:
             self._tell(decided, [each for each in decided.partitions if chance.random() < 0.6])
 
-    def _tell(self, decided: Decided, partitions: list[TopicPartition]) -> None:
+    def _tell(self, decided: Decided, partitions: list[PartitionName]) -> None:
         transaction = self.open.get(decided.transactional_id)
         for partition in partitions:
             assert transaction is not None
@@ -314,7 +311,7 @@ class Transactions(RuleBasedStateMachine):
         self._advance(0)
 
     @rule(who=consumes(producers))
-    def a_producer_is_gone(self, who: tuple[str, Producer]) -> None:
+    def a_producer_is_gone(self, who: tuple[str, TransactionOwner]) -> None:
         """It never comes back."""
 
     # -- what always holds ------------------------------------------------------------------------

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.decision import FOREVER, Decision, LogRecord, Producer, size_of
+from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionOwner, size_of
 from coordinator.transaction.commands import (
     AddPartitions,
     Decided,
@@ -25,7 +25,7 @@ from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import (
     MAX_EPOCH,
     TRANSACTION_V2,
-    Empty,
+    NotBegun,
     Transaction,
     TransactionStatus,
 )
@@ -59,7 +59,7 @@ class Desk:
         self.shard.loaded(self.now, self.now_ms)
         return self.advance(0)
 
-    def take(self, decision: Decision[Any]) -> Any:
+    def take(self, decision: ShardDecision[Any]) -> Any:
         for record in decision.records:
             self.log.append(record)
             self.shard.replay(record)
@@ -73,23 +73,25 @@ class Desk:
         steps = itertools.islice(self.shard.tick(self.now, self.now_ms), self.steps_at_once)
         return [self.take(each) for each in steps if each is not None]
 
-    def init(self, expected: Producer | None = None, *, spare: int = -1, timeout_ms: int = 60_000) -> Any:
+    def init(
+        self, expected: TransactionOwner | None = None, *, spare: int = -1, timeout_ms: int = 60_000
+    ) -> Any:
         command = InitProducer("pay", timeout_ms, expected, spare)
         return self.take(self.shard.init_producer(command, self.now_ms))
 
-    def add(self, producer: Producer, *partitions: tuple[str, int]) -> None:
+    def add(self, producer: TransactionOwner, *partitions: tuple[str, int]) -> None:
         command = AddPartitions("pay", producer, frozenset(partitions))
         self.take(self.shard.add_partitions(command, self.now, self.now_ms))
 
-    def end(self, producer: Producer, kind: ControlType) -> Decided | None:
+    def end(self, producer: TransactionOwner, kind: ControlType) -> Decided | None:
         reply = self.take(self.shard.end(EndTransaction("pay", producer, kind), self.now_ms))
-        assert isinstance(reply, Decided | Producer)
+        assert isinstance(reply, Decided | TransactionOwner)
         return reply if isinstance(reply, Decided) else None
 
     def complete(self, decided: Decided) -> None:
         self.take(self.shard.complete(decided, self.now_ms))
 
-    def verify(self, producer: Producer, *partitions: tuple[str, int]) -> tuple[ErrorCode, ...]:
+    def verify(self, producer: TransactionOwner, *partitions: tuple[str, int]) -> tuple[ErrorCode, ...]:
         return self.shard.verify(VerifyPartitions("pay", producer, partitions))
 
     def status(self) -> TransactionStatus:
@@ -111,14 +113,14 @@ def refusal(code: ErrorCode) -> Any:
 def test_the_first_epoch_needs_a_producer_id(desk: Desk) -> None:
     assert desk.init() == SpareWanted()
     assert not desk.log
-    assert desk.init(spare=9) == Producer(9, 0)
+    assert desk.init(spare=9) == TransactionOwner(9, 0)
     assert desk.status() is TransactionStatus.EMPTY
 
 
 def test_every_start_bumps_the_epoch_and_fences_the_one_before(desk: Desk) -> None:
     first = desk.init(spare=9)
     second = desk.init()
-    assert second == Producer(9, 1)
+    assert second == TransactionOwner(9, 1)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.add(first, P0)
     with refusal(ErrorCode.PRODUCER_FENCED):
@@ -133,9 +135,9 @@ def test_every_start_bumps_the_epoch_and_fences_the_one_before(desk: Desk) -> No
 def test_a_producer_may_ask_for_its_next_epoch_again(desk: Desk) -> None:
     producer = desk.init(spare=9)
     bumped = desk.init(producer)
-    assert bumped == Producer(9, 1)
+    assert bumped == TransactionOwner(9, 1)
     assert desk.init(producer) == bumped, "the answer was lost"
-    assert desk.init(bumped) == Producer(9, 2)
+    assert desk.init(bumped) == TransactionOwner(9, 2)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.init(producer)
 
@@ -163,7 +165,7 @@ def test_epochs_used_up_lead_to_another_producer_id(desk: Desk) -> None:
         producer = desk.init()
     assert desk.init(producer) == SpareWanted()
     rotated = desk.init(producer, spare=10)
-    assert rotated == Producer(10, 0)
+    assert rotated == TransactionOwner(10, 0)
     assert desk.init(producer, spare=11) == rotated, "the answer was lost"
     with refusal(ErrorCode.INVALID_PRODUCER_ID_MAPPING):
         desk.add(producer, P0)
@@ -177,18 +179,18 @@ def test_the_last_epoch_can_still_be_fenced(desk: Desk) -> None:
         producer = desk.init()
     desk.add(producer, P0)
     fencing = desk.init()
-    assert fencing.producer == Producer(9, 32_767)
+    assert fencing.producer == TransactionOwner(9, 32_767)
     desk.complete(fencing)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.init(producer)
-    assert desk.init(spare=10) == Producer(10, 0)
+    assert desk.init(spare=10) == TransactionOwner(10, 0)
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -1, 900_001])
 def test_timeouts_have_bounds(desk: Desk, timeout_ms: int) -> None:
     with refusal(ErrorCode.INVALID_TRANSACTION_TIMEOUT):
         desk.init(spare=9, timeout_ms=timeout_ms)
-    assert desk.init(spare=9, timeout_ms=900_000) == Producer(9, 0)
+    assert desk.init(spare=9, timeout_ms=900_000) == TransactionOwner(9, 0)
 
 
 @pytest.mark.parametrize("bad", ["", "x" * 32_768, "ü" * 16_384])
@@ -196,7 +198,7 @@ def test_an_id_is_neither_empty_nor_longer_than_its_record(desk: Desk, bad: str)
     with refusal(ErrorCode.INVALID_REQUEST):
         desk.shard.init_producer(InitProducer(bad, 1000, None, 9), desk.now_ms)
     with refusal(ErrorCode.INVALID_REQUEST):
-        desk.shard.end(EndTransaction(bad, Producer(9, 0), COMMIT), desk.now_ms)
+        desk.shard.end(EndTransaction(bad, TransactionOwner(9, 0), COMMIT), desk.now_ms)
     with refusal(ErrorCode.INVALID_REQUEST):
         desk.shard.describe(bad)
 
@@ -282,10 +284,10 @@ def test_without_a_transaction_there_is_nothing_to_end(desk: Desk) -> None:
 
 def test_an_id_or_producer_that_is_not_known(desk: Desk) -> None:
     with refusal(ErrorCode.INVALID_PRODUCER_ID_MAPPING):
-        desk.add(Producer(9, 0), P0)
+        desk.add(TransactionOwner(9, 0), P0)
     desk.init(spare=9)
     with refusal(ErrorCode.INVALID_PRODUCER_ID_MAPPING):
-        desk.end(Producer(8, 0), COMMIT)
+        desk.end(TransactionOwner(8, 0), COMMIT)
 
 
 def test_verification_tells_the_partitions_of_the_transaction(desk: Desk) -> None:
@@ -299,11 +301,11 @@ def test_starting_anew_aborts_what_the_predecessor_left_open(desk: Desk) -> None
     producer = desk.init(spare=9)
     desk.add(producer, P0)
     decided = desk.init()
-    assert decided == Decided("pay", Producer(9, 1), ABORT, frozenset({P0}), desk.epoch, NOW_MS + 1)
+    assert decided == Decided("pay", TransactionOwner(9, 1), ABORT, frozenset({P0}), desk.epoch, NOW_MS + 1)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.end(producer, COMMIT)
     desk.complete(decided)
-    assert desk.init() == Producer(9, 2), "the epoch that fenced goes to nobody"
+    assert desk.init() == TransactionOwner(9, 2), "the epoch that fenced goes to nobody"
 
 
 def test_the_completion_of_one_transaction_is_not_that_of_the_next(desk: Desk) -> None:
@@ -327,7 +329,7 @@ def test_a_transaction_that_takes_too_long_is_aborted_under_another_epoch(desk: 
     desk.add(producer, P0)
     assert desk.advance(4.9) == []
     assert desk.advance(0.2) == [
-        Decided("pay", Producer(9, 1), ABORT, frozenset({P0}), desk.epoch, NOW_MS + 5_100)
+        Decided("pay", TransactionOwner(9, 1), ABORT, frozenset({P0}), desk.epoch, NOW_MS + 5_100)
     ]
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.end(producer, COMMIT)
@@ -338,7 +340,7 @@ def test_a_transaction_that_takes_too_long_is_aborted_under_another_epoch(desk: 
 def test_a_producer_of_version_2_that_took_too_long_can_abort_and_go_on(desk: Desk) -> None:
     producer = desk.init(spare=9, timeout_ms=5_000)
 
-    def add(who: Producer) -> None:
+    def add(who: TransactionOwner) -> None:
         command = AddPartitions("pay", who, frozenset({P0}), TRANSACTION_V2)
         desk.take(desk.shard.add_partitions(command, desk.now, desk.now_ms))
 
@@ -347,7 +349,7 @@ def test_a_producer_of_version_2_that_took_too_long_can_abort_and_go_on(desk: De
 
     add(producer)
     (decided,) = desk.advance(5.1)
-    assert (decided.kind, decided.producer, decided.bumped) == (ABORT, Producer(9, 1), True)
+    assert (decided.kind, decided.producer, decided.bumped) == (ABORT, TransactionOwner(9, 1), True)
     with refusal(ErrorCode.CONCURRENT_TRANSACTIONS):
         end(ABORT)
     with refusal(ErrorCode.PRODUCER_FENCED):
@@ -355,24 +357,24 @@ def test_a_producer_of_version_2_that_took_too_long_can_abort_and_go_on(desk: De
     desk.complete(decided)
     with refusal(ErrorCode.PRODUCER_FENCED):
         end(COMMIT)
-    assert end(ABORT) == Producer(9, 1)
-    add(Producer(9, 1))
+    assert end(ABORT) == TransactionOwner(9, 1)
+    add(TransactionOwner(9, 1))
     with refusal(ErrorCode.PRODUCER_FENCED):
         end(ABORT)
 
 
 def test_the_last_epoch_of_version_2_is_fenced_when_it_takes_too_long(desk: Desk) -> None:
-    used = Transaction("pay", 9, MAX_EPOCH - 1, 5_000, Empty(), desk.now_ms)
+    used = Transaction("pay", 9, MAX_EPOCH - 1, 5_000, NotBegun(), desk.now_ms)
     desk.shard.replay(LogRecord(encode_key("pay"), encode_value(used)))
-    last = Producer(9, MAX_EPOCH - 1)
+    last = TransactionOwner(9, MAX_EPOCH - 1)
     command = AddPartitions("pay", last, frozenset({P0}), TRANSACTION_V2)
     desk.take(desk.shard.add_partitions(command, desk.now, desk.now_ms))
     (decided,) = desk.advance(5.1)
-    assert (decided.producer, decided.bumped) == (Producer(9, MAX_EPOCH), False)
+    assert (decided.producer, decided.bumped) == (TransactionOwner(9, MAX_EPOCH), False)
     desk.complete(decided)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.shard.end(EndTransaction("pay", last, ABORT, True), desk.now_ms)
-    assert desk.init(spare=10) == Producer(10, 0)
+    assert desk.init(spare=10) == TransactionOwner(10, 0)
 
 
 def test_the_timeout_counts_from_the_first_partition(desk: Desk) -> None:
@@ -430,7 +432,7 @@ def test_ids_that_are_not_used_are_forgotten(desk: Desk) -> None:
     assert desk.log[-1] == LogRecord(encode_key("pay"), None)
     with refusal(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND):
         desk.status()
-    assert desk.init(producer, spare=12) == Producer(12, 0), "who comes back begins anew"
+    assert desk.init(producer, spare=12) == TransactionOwner(12, 0), "who comes back begins anew"
 
 
 def test_a_transaction_has_room_for_its_end(desk: Desk) -> None:

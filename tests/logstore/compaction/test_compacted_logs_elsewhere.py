@@ -10,10 +10,10 @@ from kafkawire.records import BatchHeader, ControlType, build_batch, build_contr
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
-from logstore.steps import Step
+from logstore.steps import LogStep
 
 OpenLog = Callable[..., Log]
-DoAll = Callable[[Iterable[Step]], int]
+DoAll = Callable[[Iterable[LogStep]], int]
 NOW_MS = 1_700_000_000_000
 CONFIG = LogConfig(cleanup_policy="compact", segment_bytes=220, index_interval_bytes=100)
 

@@ -35,11 +35,11 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
-from logstore.steps import Step, Steps
+from logstore.steps import LogStep, LogSteps
 from tests.long_appends import append_prepared
 
 OpenLog = Callable[..., Log]
-DoAll = Callable[[Iterable[Step]], int]
+DoAll = Callable[[Iterable[LogStep]], int]
 NOW_MS = 1_700_000_000_000
 DIRECTORY = "/data/t-0"
 DAY = 86_400_000
@@ -73,7 +73,7 @@ def sync(log: Log) -> None:
     log.synced_to(log.end_offset)
 
 
-def cleaning(log: Log, now: int = NOW_MS, **options: Any) -> Steps[None]:
+def cleaning(log: Log, now: int = NOW_MS, **options: Any) -> LogSteps[None]:
     """All closed segments are synced and committed."""
     sync(log)
     stable = log.last_stable_offset(log.end_offset)

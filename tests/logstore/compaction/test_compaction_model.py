@@ -27,7 +27,7 @@ from logstore.compaction.compaction import CleaningAborted
 from logstore.compaction.key_offsets import ENTRY_BYTES
 from logstore.config import LogConfig
 from logstore.log import Log, Origin
-from logstore.steps import Steps
+from logstore.steps import LogSteps
 
 DIRECTORY = "/data/topic-0"
 START_MS = 1_700_000_000_000
@@ -225,7 +225,7 @@ class CompactionModel(RuleBasedStateMachine):
             assert (self.log.compaction.cleaned_to, self.log.size) == (before, size)
         self.no_leftovers()
 
-    def begin_cleaning(self, *, memory: int = MANY_KEYS, chunk: int = 300) -> Steps[None]:
+    def begin_cleaning(self, *, memory: int = MANY_KEYS, chunk: int = 300) -> LogSteps[None]:
         end = self.log.compaction.dirt(min(self.stable, self.durable), self.now).end
         self.touched = max(self.touched, end)
         return self.log.compaction.clean(self.stable, self.now, memory=memory, chunk=chunk)

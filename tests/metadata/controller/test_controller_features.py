@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from kafkawire.admin_messages import UpgradeType
 from kafkawire.errors import ErrorCode
 from kafkawire.features import FEATURES
-from metadata.controller.commands.all_commands import Acknowledged
+from metadata.controller.commands.all_commands import EmptyReply
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.records import SupportedFeature
 
@@ -34,7 +34,7 @@ def update(*updates: tuple[str, int, int], validate_only: bool = False) -> Updat
 
 def test_a_level_goes_up_and_down_and_away(featured: Any) -> None:
     for level, kind in ((1, UP), (2, UP), (2, UP), (1, SAFE), (0, UNSAFE)):
-        assert featured.ask(update(("x", level, kind))) == Acknowledged()
+        assert featured.ask(update(("x", level, kind))) == EmptyReply()
         assert featured.image.features.get("x", 0) == level
 
 
@@ -65,14 +65,14 @@ def test_each_feature_once(featured: Any) -> None:
 
 def test_validation_changes_nothing(featured: Any) -> None:
     before = featured.image
-    assert featured.ask(update(("x", 1, UP), validate_only=True)) == Acknowledged()
+    assert featured.ask(update(("x", 1, UP), validate_only=True)) == EmptyReply()
     assert featured.image is before
 
 
 def test_what_comes_with_the_release_stays(featured: Any) -> None:
     (name, level), *_ = [(feature.name, feature.finalized) for feature in FEATURES]
     before = featured.image
-    assert featured.ask(update((name, level, UP))) == Acknowledged()
+    assert featured.ask(update((name, level, UP))) == EmptyReply()
     for other in (0, level - 1, level + 1):
         for kind in UpgradeType:
             error = featured.refused(update((name, other, kind)))

@@ -52,7 +52,7 @@ from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage
 from metadata.invariants import image_violations, step_violations
-from metadata.records import Endpoint, NodeEndpoint
+from metadata.records import Endpoint, PeerEndpoint
 from metadata.replay import replay
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
@@ -181,7 +181,7 @@ class Cluster(RuleBasedStateMachine):
                 UUID(int=self.ids),
                 "cluster",
                 (Endpoint("PLAINTEXT", f"host{broker}", 9092),),
-                NodeEndpoint(f"host{broker}", 9093),
+                PeerEndpoint(f"host{broker}", 9093),
                 rack=f"rack{broker % 2}",
                 previous_broker_epoch=process.clean_epoch,
             )

@@ -19,7 +19,7 @@ from metadata.controller.commands.all_commands import (
     ElectLeadersReply,
     IncrementalAlterConfigs,
     IsrMember,
-    TopicPartition,
+    RequestedPartition,
 )
 from metadata.records import NO_LEADER, ConfigResourceType, LeaderRecoveryState
 
@@ -301,7 +301,7 @@ def test_elections_on_request(cluster, kind, topic, number, code):
     cluster.fence(3)
     assert [cluster.partition("t", each).leader for each in range(5)] == [1, 1, 1, -1, -1]
     cluster.alter_isr(cluster.proposal((1, 2), 2))
-    reply = cluster.ask(ElectLeaders(kind, (TopicPartition(topic, number),)))
+    reply = cluster.ask(ElectLeaders(kind, (RequestedPartition(topic, number),)))
     assert isinstance(reply, ElectLeadersReply)
     assert [(each.topic, each.partition, each.error_code) for each in reply.partitions] == [
         (topic, number, code)

@@ -7,7 +7,7 @@ import pytest
 from metadata.controller.commands.all_commands import (
     ElectionType,
     ElectLeaders,
-    TopicPartition,
+    RequestedPartition,
     UnregisterBroker,
 )
 from metadata.records import NO_LEADER, PartitionChangeRecord
@@ -124,7 +124,7 @@ def test_an_unclean_election_prefers_a_full_copy_and_a_person_may_insist(cluster
     come_back(cluster, 1)
     come_back(cluster, 3)
     assert cluster.partition().leader == NO_LEADER, "2 may come back"
-    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (TopicPartition("t", 0),)))
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition("t", 0),)))
     assert cluster.partition().leader in (1, 3)
 
 

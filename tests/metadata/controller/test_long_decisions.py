@@ -22,8 +22,8 @@ from metadata.controller.commands.all_commands import (
     ElectLeaders,
     NewTopic,
     RegisterBroker,
+    RequestedPartition,
     Tick,
-    TopicPartition,
     UnregisterBroker,
 )
 from metadata.controller.controller import Controller, Deciding
@@ -32,7 +32,7 @@ from metadata.controller.instant import InstantController
 from metadata.controller.partitions import bulk_changes
 from metadata.image import MetadataImage
 from metadata.invariants import image_violations, step_violations
-from metadata.records import Endpoint, NodeEndpoint, PartitionsChangeRecord, Record
+from metadata.records import Endpoint, MetadataRecord, PartitionsChangeRecord, PeerEndpoint
 from metadata.serde import encode_record, to_wire
 from tests.metadata.conftest import Cluster
 
@@ -60,16 +60,16 @@ def successor(cluster: Cluster) -> Controller:
     return controller
 
 
-def commit(cluster: Cluster, deciding: Deciding) -> list[Record]:
+def commit(cluster: Cluster, deciding: Deciding) -> list[MetadataRecord]:
     """The next step that decides something, carried out. Every image is checked, each time."""
-    records: list[Record] = []
+    records: list[MetadataRecord] = []
     while not records and deciding.reply is None:
         records = list(deciding.step(cluster.image))
     cluster.controller.commit(records)
     return records
 
 
-def partitions_in(records: list[Record]) -> int:
+def partitions_in(records: list[MetadataRecord]) -> int:
     return sum(
         len(record.partitions) if isinstance(record, PartitionsChangeRecord) else 1 for record in records
     )
@@ -180,7 +180,7 @@ def test_the_largest_topic_is_created_at_once_by_little(cluster: Cluster) -> Non
         CreateTopics(tuple(NewTopic(str(number), 1, 1) for number in range(MAX_ITEMS + 1))),
         DeleteTopics(tuple(map(str, range(MAX_ITEMS + 1)))),
         ElectLeaders(
-            ElectionType.PREFERRED, tuple(TopicPartition("t", number) for number in range(MAX_ITEMS + 1))
+            ElectionType.PREFERRED, tuple(RequestedPartition("t", number) for number in range(MAX_ITEMS + 1))
         ),
     ],
     ids=lambda command: type(command).__name__,
@@ -213,7 +213,7 @@ def test_a_registration_that_is_refused_in_the_end_leaves_no_partition_without_a
 
     def registration(incarnation: int) -> RegisterBroker:
         endpoints = (Endpoint("PLAINTEXT", "localhost", 9092),)
-        return RegisterBroker(1, UUID(int=incarnation), "c", endpoints, NodeEndpoint("localhost", 9093))
+        return RegisterBroker(1, UUID(int=incarnation), "c", endpoints, PeerEndpoint("localhost", 9093))
 
     def heartbeat() -> BrokerHeartbeat:
         return BrokerHeartbeat(1, cluster.image.brokers[1].epoch, cluster.image.offset)

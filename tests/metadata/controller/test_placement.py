@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.topics.placement import place
 from metadata.image import BrokerImage, BrokerState
-from metadata.records import NodeEndpoint
+from metadata.records import PeerEndpoint
 
 
 def broker(broker_id: int, rack: str | None = None, state: BrokerState = BrokerState.ACTIVE) -> BrokerImage:
-    return BrokerImage(broker_id, 0, UUID(int=0), (), NodeEndpoint("h", 1), rack, state)
+    return BrokerImage(broker_id, 0, UUID(int=0), (), PeerEndpoint("h", 1), rack, state)
 
 
 def spread(counter: Counter[int], brokers: list[BrokerImage]) -> int:

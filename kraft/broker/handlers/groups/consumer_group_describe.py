@@ -7,7 +7,7 @@ import uuid
 from typing import Any
 
 from coordinator.group.consumer.commands import DescribedConsumer, DescribedConsumerGroup
-from coordinator.group.consumer.members import Assignment, by_topic
+from coordinator.group.consumer.members import PartitionSet, by_topic
 from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import ON_GROUP, bits
 from kafkawire.errors import KafkaError
@@ -79,7 +79,7 @@ class ConsumerGroupDescribeHandler:
             member_type=_CONSUMER if member.classic is None else _CLASSIC,
         )
 
-    def _assignment(self, assignment: Assignment) -> Any:
+    def _assignment(self, assignment: PartitionSet) -> Any:
         make = self._response.DescribedGroup.Member.Assignment
         named = [
             (self._groups.topics.name_of(topic_id), topic_id, partitions)

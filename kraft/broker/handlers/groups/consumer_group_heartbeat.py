@@ -9,7 +9,7 @@ from collections.abc import Awaitable
 from typing import Any
 
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
-from coordinator.group.consumer.members import Assignment, by_topic
+from coordinator.group.consumer.members import PartitionSet, by_topic
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.group_messages import names_itself
@@ -77,7 +77,7 @@ class ConsumerGroupHeartbeatHandler:
         )
 
 
-def _owned(topics: Any) -> Assignment | None:
+def _owned(topics: Any) -> PartitionSet | None:
     if topics is None:
         return None
     return frozenset(

@@ -15,9 +15,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.group_traffic import decode_heartbeat_request, encode_heartbeat_response
 from kafkawire.headers import RequestHeader
 from kraft.broker.context import BrokerContext
-from kraft.broker.network.connection import Reply
+from kraft.broker.network.connection import ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 
 _KEPT: Final = 16_384
 _LONGEST_KEPT: Final = 512
@@ -30,7 +30,7 @@ class HeartbeatHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
 
-    def __call__(self, request: Request) -> Sequence[Segment] | None:
+    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         header, body = request.header, request.body
         request.connection.heartbeat()
         read = _read_before if len(body) <= _LONGEST_KEPT else _read
@@ -56,7 +56,7 @@ _read_before = lru_cache(_KEPT)(_read)
 """A member says the same again and again, until a generation ends."""
 
 
-def _send(header: RequestHeader, reply: Reply, beat: asyncio.Future[ErrorCode]) -> None:
+def _send(header: RequestHeader, reply: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:
     try:
         code = beat.result()
     except KafkaError as error:

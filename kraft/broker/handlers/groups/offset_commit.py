@@ -25,9 +25,9 @@ from kafkawire.group_traffic import (
 from kafkawire.headers import RequestHeader
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
-from kraft.broker.network.connection import Connection, Reply
+from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.events import Events
 from metadata.image import MetadataImage, TopicsImage
 
@@ -53,7 +53,7 @@ class OffsetCommitHandler:
         self._context = context
         self._later: set[asyncio.Task[None]] = set()
 
-    def __call__(self, request: Request) -> Sequence[Segment] | None:
+    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         asked = decode_offset_commit_request(request.version, request.body)
         topics = self._find(asked, request.version)
         count = sum(len(topic.partitions) for topic in asked.topics)
@@ -81,7 +81,9 @@ class OffsetCommitHandler:
     def _submit(self, command: CommitOffsets) -> asyncio.Future[tuple[ErrorCode, ...]]:
         return self._context.groups.submit(command.group_id, lambda shard, *now: shard.commit(command, *now))
 
-    async def _commit_later(self, header: RequestHeader, asked: OffsetCommitRequest, reply: Reply) -> None:
+    async def _commit_later(
+        self, header: RequestHeader, asked: OffsetCommitRequest, reply: ResponseSlot
+    ) -> None:
         """Commit offsets of partitions that this broker does not know yet, or very many: others are served
         between the parts, each of which fits into a batch."""
         metadata, replicas, version = self._context.metadata, self._context.replicas, header.api_version
@@ -111,7 +113,7 @@ class OffsetCommitHandler:
                 codes += [error.code] * size
         reply.send([_answer(header, topics, codes)])
 
-    def _ended(self, connection: Connection, task: asyncio.Task[None]) -> None:
+    def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
         self._later.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _EVENTS.error("request.failed", failure=error)
@@ -148,7 +150,7 @@ def _send(
     header: RequestHeader,
     topics: Sequence[_Asked],
     count: int,
-    reply: Reply,
+    reply: ResponseSlot,
     done: asyncio.Future[tuple[ErrorCode, ...]],
 ) -> None:
     try:

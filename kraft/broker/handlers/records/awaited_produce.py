@@ -8,11 +8,11 @@ from typing import Protocol
 from kafkawire.errors import ErrorCode
 from kafkawire.primitives import TopicRef
 from kafkawire.produce import ProduceResult
-from kraft.broker.network.connection import Reply
+from kraft.broker.network.connection import ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import Segment
-from replication.leader import Role
-from replication.partition import Partition
+from kraft.broker.network.outgoing import ResponsePart
+from replication.leader import ReplicaRole
+from replication.partition import LocalReplica
 
 
 class ProduceResponses(Protocol):
@@ -24,7 +24,7 @@ class ProduceResponses(Protocol):
 
     def encode(
         self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
-    ) -> Sequence[Segment]: ...
+    ) -> Sequence[ResponsePart]: ...
 
 
 class AwaitedProduce:
@@ -50,10 +50,10 @@ class AwaitedProduce:
         self._correlation_id = request.header.correlation_id
         self._deadline = deadline
         self._left = 0
-        self._reply: Reply | None = None
+        self._reply: ResponseSlot | None = None
         self._results = results
 
-    def on(self, partition: Partition, next_offset: int, role: Role) -> None:
+    def on(self, partition: LocalReplica, next_offset: int, role: ReplicaRole) -> None:
         """Wait for everything below `next_offset`, unless it is committed already. `role` is that in which
         the partition took the batch. Since then another leader may have put other records in its place."""
         if partition.role is not role:
@@ -61,14 +61,14 @@ class AwaitedProduce:
         elif not partition.await_commit(next_offset, self._deadline, self):
             self._left += 1
 
-    def begin(self, reply: Reply | None) -> bool:
+    def begin(self, reply: ResponseSlot | None) -> bool:
         """True if the answer comes later, to `reply` if there is one."""
         if not self._left:
             return False
         self._reply = reply or self._connection.defer(hold=False)
         return True
 
-    def acknowledged(self, partition: Partition, error: ErrorCode) -> None:
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         self._left -= 1
         if error:
             self._refuse(partition, error)
@@ -78,7 +78,7 @@ class AwaitedProduce:
                 self._responses.encode(listener, self._version, self._correlation_id, self._results)
             )
 
-    def _refuse(self, partition: Partition, error: ErrorCode) -> None:
+    def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
         refs = (partition.topic, partition.key[0])
         for position, (topic, index, *_) in enumerate(self._results):
             if index == partition.index and topic in refs:

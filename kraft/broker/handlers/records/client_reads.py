@@ -8,7 +8,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.leader_hints import leader_hint
 from logstore.disk.storage import StorageError
 from logstore.log import EMPTY_SLICE
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 
 class ClientReads:
@@ -78,6 +78,6 @@ class ClientReads:
         hint = leader_hint(self._context.metadata.image, part.topic, part.partition, code)
         return FetchResult(part.topic, part.partition, code, -1, -1, -1, None, -1, EMPTY_SLICE, hint)
 
-    def partition(self, part: FetchPartition) -> Partition | None:
+    def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica, if there is one, to watch."""
         return self._context.replicas.get(part.topic, part.partition)

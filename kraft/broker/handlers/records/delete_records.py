@@ -20,7 +20,7 @@ from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
 from metadata.controller.topics.topic_names import check_not_internal
 from replication.log_starts import delete_records, low_watermark
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 LOOK_INTERVAL = 0.5
 """Seconds between two looks, since nobody tells that a replica is not to be waited for any more."""
@@ -37,7 +37,7 @@ class _Deletion(msgspec.Struct):
     error: ErrorCode = ErrorCode.NONE
     low_watermark: int = _UNKNOWN
     wanted: int = _UNKNOWN
-    partition: Partition | None = None
+    partition: LocalReplica | None = None
 
     def look(self) -> bool:
         """See how far the replicas are; True when there is nothing left to wait for."""
@@ -58,7 +58,7 @@ class _Waiting:
         self._deletions = deletions
         self._news = asyncio.Event()
 
-    def notify(self, partition: Partition) -> None:
+    def notify(self, partition: LocalReplica) -> None:
         """See `Watcher`."""
         self._news.set()
 

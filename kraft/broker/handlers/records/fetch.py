@@ -23,14 +23,14 @@ from kafkawire.fetch import (
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.client_reads import ClientReads
 from kraft.broker.handlers.records.fetch_sessions import ClientSession, ClientSessions
-from kraft.broker.handlers.records.fetched import PARTITIONS_A_STEP, Fetched
+from kraft.broker.handlers.records.fetched import PARTITIONS_A_STEP, FetchResults
 from kraft.broker.handlers.records.leader_hints import endpoints_of_hints
 from kraft.broker.handlers.request_timeouts import LONGEST
-from kraft.broker.network.connection import Connection, Reply
+from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.turns import Steps
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 MANY = 100
 """Partitions from which on a request is worked on in steps."""
@@ -56,7 +56,7 @@ class FetchHandler:
         self._reads = ClientReads(context)
         self._max_bytes = max_bytes
 
-    def __call__(self, request: Request) -> Sequence[Segment] | None:
+    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         fetch = decode_fetch_request(request.version, request.body)
         if fetch.replica_id >= 0:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "replicas of this cluster fetch from node to node")
@@ -77,30 +77,30 @@ class FetchHandler:
         _Attempt(self, request, fetch, session, fetched).wait()
         return None
 
-    def fetched(self, fetch: FetchRequest, session: ClientSession) -> Fetched:
+    def fetched(self, fetch: FetchRequest, session: ClientSession) -> FetchResults:
         """What the request asks for, not read yet."""
-        return Fetched(self._reads, fetch, session.wanted(), session.names, self._max_bytes)
+        return FetchResults(self._reads, fetch, session.wanted(), session.names, self._max_bytes)
 
-    def partition(self, part: FetchPartition) -> Partition | None:
+    def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica, if there is one, to watch."""
         return self._reads.partition(part)
 
-    def in_turns(self, steps: Steps[None], client: Connection) -> asyncio.Future[None] | None:
+    def in_turns(self, steps: Steps[None], client: ClientConnection) -> asyncio.Future[None] | None:
         """Take steps in turns with other long requests. Returns None if that is done at once."""
         return self._context.turns.begin(steps, client)
 
     def encode(
         self,
-        connection: Connection,
+        connection: ClientConnection,
         place: _Place,
         results: Sequence[FetchResult],
         error: int,
         session_id: int,
-    ) -> list[Segment]:
+    ) -> list[ResponsePart]:
         hints = [result.leader for result in results if result.leader is not None]
         image, listener = self._context.metadata.image, connection.listener
         return cast(
-            "list[Segment]",  # the payloads among them are the slices that we put in
+            "list[ResponsePart]",  # the payloads among them are the slices that we put in
             encode_fetch_response(
                 *place,
                 results,
@@ -120,18 +120,18 @@ class _Attempt:
         request: Request,
         fetch: FetchRequest,
         session: ClientSession,
-        fetched: Fetched,
+        fetched: FetchResults,
     ) -> None:
         self._handler = handler
-        self._connection: Connection = request.connection
+        self._connection: ClientConnection = request.connection
         self._place = _place(request)
         self._fetch = fetch
         self._session = session
         self.fetched = fetched
-        self._watched: dict[Partition, int] = {}
+        self._watched: dict[LocalReplica, int] = {}
         """Each with its index among the results."""
-        self._changed: dict[Partition, None] = {}
-        self._reply: Reply | None = None
+        self._changed: dict[LocalReplica, None] = {}
+        self._reply: ResponseSlot | None = None
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._began = 0.0
@@ -139,7 +139,7 @@ class _Attempt:
         self._is_reading = False
         self._is_over = False
 
-    def encode(self) -> list[Segment]:
+    def encode(self) -> list[ResponsePart]:
         """The answer from what was read last."""
         results = self._session.answer(self.fetched.results)
         return self._handler.encode(self._connection, self._place, results, 0, self._session.session_id)
@@ -213,7 +213,7 @@ class _Attempt:
             told.clear()
         return wait
 
-    def notify(self, partition: Partition) -> None:
+    def notify(self, partition: LocalReplica) -> None:
         """See `Watcher`. Several appends in one turn of the loop are read together."""
         self._changed[partition] = None
         if not self._scheduled and not self._is_reading:
@@ -246,7 +246,7 @@ class _Attempt:
         assert reply is not None
         reply.send(self.encode())
 
-    def _stop(self) -> Reply | None:
+    def _stop(self) -> ResponseSlot | None:
         """Wait no longer: an answer is due, or nobody is left to take one."""
         reply, self._reply = self._reply, None
         if self._timer is not None:

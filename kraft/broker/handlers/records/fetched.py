@@ -19,7 +19,7 @@ READ_COMMITTED: Final = 1
 PARTITIONS_A_STEP: Final = 16
 
 
-class Fetched:
+class FetchResults:
     """The results of one fetch, in the order of `wanted`. `most` is the broker's bound in bytes, `names` are
     those of the client's session."""
 

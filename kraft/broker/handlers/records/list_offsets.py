@@ -27,7 +27,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.fetched import READ_COMMITTED
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 _UNKNOWN = -1
 
@@ -95,7 +95,7 @@ def _check(version: int, timestamp: int) -> None:
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
 
 
-def _find(partition: Partition, timestamp: int, claimed_epoch: int, read_committed: bool) -> _Found:
+def _find(partition: LocalReplica, timestamp: int, claimed_epoch: int, read_committed: bool) -> _Found:
     partition.check_epoch(claimed_epoch)
     leader = partition.leads()
     log = partition.log

@@ -22,7 +22,7 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
 
-from coordinator.transaction.states import TopicPartition
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.primitives import TopicRef
 from kafkawire.produce import (
@@ -41,16 +41,16 @@ from kraft.broker.handlers.records.awaited_produce import AwaitedProduce
 from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, leader_hint
 from kraft.broker.handlers.records.record_work import RecordWork
 from kraft.broker.handlers.records.refused_batches import RefusedBatches
-from kraft.broker.network.connection import Connection, Reply
+from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import Segment
+from kraft.broker.network.outgoing import ResponsePart
 from kraft.events import Events
 from logstore.disk.storage import StorageError
 from logstore.log import Origin
 from logstore.preparation import LongPreparation
 from metadata.image import INTERNAL_TOPICS
-from replication.leader import Role
-from replication.partition import Partition
+from replication.leader import ReplicaRole
+from replication.partition import LocalReplica
 
 MOST_AT_ONCE: Final = 200
 """Partitions of a request that are appended to in the same turn of the event loop."""
@@ -71,11 +71,11 @@ _COORDINATOR_AWAY: Final = frozenset(
 """The transaction could not be verified now. Not every producer knows these: NOT_ENOUGH_REPLICAS makes each
 of them repeat the request."""
 
-Uncommitted = list[tuple[Partition, int, Role]]
+Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
 """Partitions that do not have every replica of a batch yet, the offsets at which the batches end, and the
 roles in which the partitions took them."""
-Refused = Mapping[TopicPartition, ErrorCode]
-_NONE_REFUSED: Final[Refused] = MappingProxyType({})
+PartitionErrors = Mapping[PartitionName, ErrorCode]
+_NONE_REFUSED: Final[PartitionErrors] = MappingProxyType({})
 
 
 class ProduceHandler:
@@ -90,7 +90,7 @@ class ProduceHandler:
         self._one_at_a_time = asyncio.Lock()
         self._under_way: set[asyncio.Task[None]] = set()
 
-    def __call__(self, request: Request) -> Sequence[Segment] | None:
+    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         _, header, body = request
         produce = decode_produce_request(header.api_version, body)
         if produce.acks not in (-1, 0, 1):
@@ -111,9 +111,9 @@ class ProduceHandler:
         self,
         request: Request,
         produce: ProduceRequest,
-        reply: Reply | None = None,
-        refused: Refused = _NONE_REFUSED,
-    ) -> Sequence[Segment] | None:
+        reply: ResponseSlot | None = None,
+        refused: PartitionErrors = _NONE_REFUSED,
+    ) -> Sequence[ResponsePart] | None:
         """Append what is not refused. The answer; None if there is none, or it comes later, to `reply` if
         that is given. Raises _Unfinished if the rest takes longer."""
         if len(produce.partitions) > MOST_AT_ONCE:
@@ -145,8 +145,8 @@ class ProduceHandler:
         results: list[ProduceResult],
         uncommitted: Uncommitted,
         now: float,
-        reply: Reply | None,
-    ) -> Sequence[Segment] | None:
+        reply: ResponseSlot | None,
+    ) -> Sequence[ResponsePart] | None:
         """Everything was appended or refused. See `_produce`."""
         if uncommitted:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
@@ -170,7 +170,7 @@ class ProduceHandler:
         self._begin(connection, self._produce_later(request, produce, begun, reply))
 
     async def _produce_later(
-        self, request: Request, produce: ProduceRequest, begun: _Unfinished, reply: Reply
+        self, request: Request, produce: ProduceRequest, begun: _Unfinished, reply: ResponseSlot
     ) -> None:
         try:
             answer = await self._produce_rest(request, produce, begun, reply)
@@ -183,9 +183,9 @@ class ProduceHandler:
         request: Request,
         produce: ProduceRequest,
         begun: _Unfinished,
-        reply: Reply,
-        refused: Refused = _NONE_REFUSED,
-    ) -> Sequence[Segment] | None:
+        reply: ResponseSlot,
+        refused: PartitionErrors = _NONE_REFUSED,
+    ) -> Sequence[ResponsePart] | None:
         """Go on behind the partitions that have a result. See `_produce`."""
         clock = self._context.clock
         results = begun.results
@@ -210,7 +210,7 @@ class ProduceHandler:
         produce: ProduceRequest,
         part: ProducePartition,
         begun: _Unfinished,
-        refused: Refused,
+        refused: PartitionErrors,
     ) -> ProduceResult:
         code = self._refusal(part, refused)
         if code is not None:
@@ -257,13 +257,13 @@ class ProduceHandler:
         kept = Request(request.connection, request.header, memoryview(bytearray(request.body)))
         self._begin(request.connection, self._produce_verified(kept, transactional_id, questions, reply))
 
-    def _begin(self, connection: Connection, work: Coroutine[Any, Any, None]) -> None:
+    def _begin(self, connection: ClientConnection, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.ensure_future(work)
         self._under_way.add(task)
         task.add_done_callback(partial(self._ended, connection))
 
     async def _produce_verified(
-        self, request: Request, transactional_id: str, questions: list[Question], reply: Reply
+        self, request: Request, transactional_id: str, questions: list[Question], reply: ResponseSlot
     ) -> None:
         try:
             if produce_adds_partitions(request.version):
@@ -283,7 +283,7 @@ class ProduceHandler:
             self._verification.settle(questions)
         _send(answer, reply)
 
-    def _ended(self, connection: Connection, task: asyncio.Task[None]) -> None:
+    def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
         self._under_way.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _EVENTS.error("request.failed", failure=error)
@@ -297,7 +297,7 @@ class ProduceHandler:
         self._refused.note(part, code, self._context.clock.monotonic())
         return self.failed(part.topic, part.partition, code, "the transaction was not verified")
 
-    def _refusal(self, part: ProducePartition, refused: Refused) -> ErrorCode | None:
+    def _refusal(self, part: ProducePartition, refused: PartitionErrors) -> ErrorCode | None:
         """Why this partition, which may be asked for by its topic's id, is refused; None if it is not."""
         partition = self._replicas.get(part.topic, part.partition)
         return None if partition is None else refused.get((partition.topic, partition.index))
@@ -339,7 +339,7 @@ class ProduceHandler:
             return self.failed(part.topic, part.partition, code, "there is no zstd in this version")
         return self._append(part, acks, now, now_ms, uncommitted)
 
-    def _partition(self, part: ProducePartition) -> Partition:
+    def _partition(self, part: ProducePartition) -> LocalReplica:
         if part.topic in INTERNAL_TOPICS:
             # They are their coordinators' state; nobody else writes there.
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
@@ -355,13 +355,13 @@ class ProduceHandler:
             topic, partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, message or None, hint
         )
 
-    def _answer(self, request: Request, results: Sequence[ProduceResult]) -> list[Segment]:
+    def _answer(self, request: Request, results: Sequence[ProduceResult]) -> list[ResponsePart]:
         header = request.header
         return self.encode(request.connection.listener, header.api_version, header.correlation_id, results)
 
     def encode(
         self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
-    ) -> list[Segment]:
+    ) -> list[ResponsePart]:
         """The response frame, for a client of this listener."""
         hints: list[LeaderHint] = []
         for result in results:
@@ -380,7 +380,7 @@ class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
         self.uncommitted = uncommitted
 
 
-def _send(answer: Sequence[Segment] | None, reply: Reply) -> None:
+def _send(answer: Sequence[ResponsePart] | None, reply: ResponseSlot) -> None:
     """Send an answer, or let the next request begin where the answer comes later still."""
     if answer is None:
         reply.release()

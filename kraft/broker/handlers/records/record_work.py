@@ -12,10 +12,10 @@ from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
+from kafkawire.aliases import Buffer
 from kraft.broker.network.turns import Turns
-from logstore.disk.storage import Buffer
 from logstore.preparation import MOST, LongPreparation, MoreRoomNeededError
-from logstore.steps import Aside, Steps
+from logstore.steps import Aside, LogSteps
 
 USUAL: Final = 8 * 1024 * 1024
 """Bytes that the records of most batches unpack to at most."""
@@ -60,7 +60,7 @@ class RecordWork:
                 await asyncio.get_running_loop().run_in_executor(_THREADS, step)
 
 
-def _until_aside(steps: Steps[Buffer]) -> Generator[None, None, Aside[object] | _Outcome]:
+def _until_aside(steps: LogSteps[Buffer]) -> Generator[None, None, Aside[object] | _Outcome]:
     """Take the steps up to the next one for a thread, or to the end."""
     while True:
         try:

@@ -9,7 +9,7 @@ from kafkawire.messages import response_class
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 
 class DescribeLogDirsHandler:
@@ -35,16 +35,16 @@ class DescribeLogDirsHandler:
             )
         return self._response(throttle_time_ms=0, error_code=0, results=results)
 
-    def _hosted(self, topics: Any) -> Steps[dict[str, list[Partition]]]:
+    def _hosted(self, topics: Any) -> Steps[dict[str, list[LocalReplica]]]:
         wanted = None if topics is None else {(t.topic, index) for t in topics for index in t.partitions}
-        hosted: dict[str, list[Partition]] = {}
+        hosted: dict[str, list[LocalReplica]] = {}
         for partition in tuple(self._context.replicas):
             yield
             if wanted is None or (partition.topic, partition.index) in wanted:
                 hosted.setdefault(partition.topic, []).append(partition)
         return hosted
 
-    def _topics(self, directory: str, hosted: dict[str, list[Partition]]) -> Steps[list[Any]]:
+    def _topics(self, directory: str, hosted: dict[str, list[LocalReplica]]) -> Steps[list[Any]]:
         make = self._response.DescribeLogDirsResult.DescribeLogDirsTopic
         topics = []
         for name, all_partitions in sorted(hosted.items()):

@@ -19,7 +19,7 @@ from metadata.controller.commands.partition_commands import (
     ElectLeaderResult,
     ElectLeaders,
     ElectLeadersReply,
-    TopicPartition,
+    RequestedPartition,
 )
 
 
@@ -34,7 +34,7 @@ class ElectLeadersHandler:
         partitions = None
         if message.topic_partitions is not None:
             partitions = tuple(
-                TopicPartition(topic.topic, index)
+                RequestedPartition(topic.topic, index)
                 for topic in message.topic_partitions
                 for index in topic.partitions
             )
@@ -51,7 +51,7 @@ class ElectLeadersHandler:
         return self._answer(code, results)
 
     async def _elect(
-        self, kind: int, partitions: tuple[TopicPartition, ...] | None, timeout: float
+        self, kind: int, partitions: tuple[RequestedPartition, ...] | None, timeout: float
     ) -> tuple[ElectLeaderResult, ...]:
         if kind not in set(ElectionType):
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown election type {kind}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -40,7 +40,7 @@ class AddOffsetsToTxnHandler:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         command = AddPartitions(
             message.transactional_id,
-            Producer(message.producer_id, message.producer_epoch),
+            TransactionOwner(message.producer_id, message.producer_epoch),
             frozenset({(CONSUMER_OFFSETS, index)}),
         )
         await self._context.transactions.coordinator.add_partitions(command)

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions
-from coordinator.transaction.states import TopicPartition
+from kafkawire.aliases import PartitionName
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.messages import response_class
@@ -36,8 +36,8 @@ class AddPartitionsToTxnHandler:
         return self._answer(message, await self._codes(request, message, partitions))
 
     async def _codes(
-        self, request: Request, message: Any, partitions: list[TopicPartition]
-    ) -> dict[TopicPartition, ErrorCode]:
+        self, request: Request, message: Any, partitions: list[PartitionName]
+    ) -> dict[PartitionName, ErrorCode]:
         def knows_all(_: MetadataImage) -> bool:
             topics = self._context.replicas.topics
             return all(topics.partition(*each) is not None for each in partitions)
@@ -51,7 +51,7 @@ class AddPartitionsToTxnHandler:
             return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
         command = AddPartitions(
             message.v3_and_below_transactional_id,
-            Producer(message.v3_and_below_producer_id, message.v3_and_below_producer_epoch),
+            TransactionOwner(message.v3_and_below_producer_id, message.v3_and_below_producer_epoch),
             frozenset(partitions),
         )
         try:
@@ -61,7 +61,7 @@ class AddPartitionsToTxnHandler:
             return dict.fromkeys(partitions, code)
         return dict.fromkeys(partitions, ErrorCode.NONE)
 
-    def _reason_against(self, partition: TopicPartition) -> ErrorCode:
+    def _reason_against(self, partition: PartitionName) -> ErrorCode:
         """NONE for a partition that a client may write to. A marker in an internal topic would be written
         behind its coordinator's back."""
         name, index = partition
@@ -71,7 +71,7 @@ class AddPartitionsToTxnHandler:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _answer(self, message: Any, codes: dict[TopicPartition, ErrorCode]) -> Any:
+    def _answer(self, message: Any, codes: dict[PartitionName, ErrorCode]) -> Any:
         make = self._response.AddPartitionsToTxnTopicResult
         topics = [
             make(

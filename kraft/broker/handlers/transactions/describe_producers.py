@@ -14,7 +14,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from metadata.controller.topics.topic_names import check_name
-from replication.partition import Partition
+from replication.partition import LocalReplica
 
 
 class DescribeProducersHandler:
@@ -48,7 +48,7 @@ class DescribeProducersHandler:
             partition_index=index, error_code=code, error_message=text, active_producers=producers
         )
 
-    def _producers(self, make: Any, partition: Partition) -> Steps[list[Any]]:
+    def _producers(self, make: Any, partition: LocalReplica) -> Steps[list[Any]]:
         told = []
         for producer in tuple(partition.log.producers):
             start = producer.transaction_start

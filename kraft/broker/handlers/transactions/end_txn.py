@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coordinator.decision import NO_PRODUCER_ID, Producer
+from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
 from coordinator.transaction.commands import EndTransaction
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -18,7 +18,7 @@ from kafkawire.transaction_messages import end_bumps_epoch, known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
-_NOBODY: Final = Producer(NO_PRODUCER_ID, -1)
+_NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, -1)
 
 
 class EndTxnHandler:
@@ -35,7 +35,7 @@ class EndTxnHandler:
             producer = await self._context.transactions.coordinator.end(
                 EndTransaction(
                     message.transactional_id,
-                    Producer(message.producer_id, message.producer_epoch),
+                    TransactionOwner(message.producer_id, message.producer_epoch),
                     ControlType.COMMIT if message.committed else ControlType.ABORT,
                     end_bumps_epoch(request.version),
                 )

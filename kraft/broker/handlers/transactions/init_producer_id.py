@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Any, Final
 
-from coordinator.decision import NO_PRODUCER_ID, Producer
+from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
 from coordinator.transaction.commands import InitProducer
 from coordinator.transaction.states import NO_EPOCH
 from kafkawire.apis import ApiKey
@@ -20,7 +20,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.producer_ids import ProducerIds
 from kraft.broker.network.dispatch import Request
 
-_NOBODY: Final = Producer(NO_PRODUCER_ID, NO_EPOCH)
+_NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, NO_EPOCH)
 
 
 class InitProducerIdHandler:
@@ -32,23 +32,23 @@ class InitProducerIdHandler:
         self._response = response_class(ApiKey.INIT_PRODUCER_ID)
 
     def __call__(self, request: Request, message: Any) -> Any | Awaitable[Any]:
-        expected = Producer(message.producer_id, message.producer_epoch)
+        expected = TransactionOwner(message.producer_id, message.producer_epoch)
         if expected != _NOBODY and NO_PRODUCER_ID in (expected.producer_id, expected.producer_epoch):
             return self._answer(_NOBODY, ErrorCode.INVALID_REQUEST)
         if message.transactional_id is not None:
             return self._transactional(request, message, expected)
         producer_id = self._producer_ids.take()
         if producer_id is not None:
-            return self._answer(Producer(producer_id, 0), ErrorCode.NONE)
+            return self._answer(TransactionOwner(producer_id, 0), ErrorCode.NONE)
         return self._answer_later()
 
     async def _answer_later(self) -> Any:
         try:
-            return self._answer(Producer(await self._producer_ids.next(), 0), ErrorCode.NONE)
+            return self._answer(TransactionOwner(await self._producer_ids.next(), 0), ErrorCode.NONE)
         except KafkaError as error:
             return self._answer(_NOBODY, _retriable(error.code))
 
-    async def _transactional(self, request: Request, message: Any, expected: Producer) -> Any:
+    async def _transactional(self, request: Request, message: Any, expected: TransactionOwner) -> Any:
         command = InitProducer(
             message.transactional_id,
             message.transaction_timeout_ms,
@@ -61,7 +61,7 @@ class InitProducerIdHandler:
             return self._answer(_NOBODY, code)
         return self._answer(producer, ErrorCode.NONE)
 
-    def _answer(self, producer: Producer, code: ErrorCode) -> Any:
+    def _answer(self, producer: TransactionOwner, code: ErrorCode) -> Any:
         return self._response(
             throttle_time_ms=0,
             error_code=code,

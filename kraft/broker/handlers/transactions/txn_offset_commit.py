@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.group.commands import CommitOffsets, NewOffset
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -78,7 +78,7 @@ class TxnOffsetCommitHandler:
             raise KafkaError(ErrorCode.INVALID_REQUEST)
         if not message.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
-        producer = Producer(message.producer_id, message.producer_epoch)
+        producer = TransactionOwner(message.producer_id, message.producer_epoch)
         command = CommitOffsets(
             message.group_id,
             offsets,
@@ -98,7 +98,7 @@ class TxnOffsetCommitHandler:
         )
         return codes
 
-    async def _verify(self, request: Request, message: Any, producer: Producer) -> None:
+    async def _verify(self, request: Request, message: Any, producer: TransactionOwner) -> None:
         index = self._context.groups.partition_of(message.group_id)
         partition = self._context.replicas.get(CONSUMER_OFFSETS, index)
         if partition is None:

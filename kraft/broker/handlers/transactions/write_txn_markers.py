@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.decision import Producer
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.marker_queue import Marker
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
@@ -67,7 +67,7 @@ def _marker(asked: Any) -> Marker:
     """The marker that is asked for; a partition that is named twice gets it once."""
     named = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
     return Marker(
-        Producer(asked.producer_id, asked.producer_epoch),
+        TransactionOwner(asked.producer_id, asked.producer_epoch),
         ControlType.COMMIT if asked.transaction_result else ControlType.ABORT,
         asked.coordinator_epoch,
         tuple(dict.fromkeys(named)),
