@@ -1,4 +1,4 @@
-"""The SDK: producer, consumer and admin client over `kafkawire`; it needs nothing of the server."""
+"""The SDK: producers, consumers and an admin client, built on `kafkawire` alone."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _MODULES: Final = {
         "offset_lookup",
     ),
 }
-"""Modules that were directly in this package, and can still be imported from here."""
+"""Modules by folder. Each can also be imported directly from this package."""
 
 keep_importable(
     {

@@ -1,4 +1,4 @@
-"""Topics and the state of a cluster, by Kafka's admin requests."""
+"""The admin client: manages topics and describes a cluster through Kafka's admin requests."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ from kraft.client.connections import CONNECTION_FAILURES
 
 METADATA_TOPIC = "__cluster_metadata"
 ANSWER_GRACE = 1.0
-"""Seconds that a broker's word may take on its way that the time it was given is over."""
+"""Seconds to wait beyond the request's timeout for the broker's own timeout error."""
 
 
 class Voter(msgspec.Struct, frozen=True):
-    """A node as the active controller sees it. `last_caught_up_ms` is when it had everything (wall clock).
-    -1 is unknown, of both."""
+    """A node as the active controller sees it.
+
+    `last_caught_up_ms` is the wall-clock time at which the node last had the whole log. In both fields, -1
+    means unknown.
+    """
 
     node_id: int
     log_end_offset: int
@@ -29,7 +32,7 @@ class Voter(msgspec.Struct, frozen=True):
 
 
 class Quorum(msgspec.Struct, frozen=True):
-    """The controllers' quorum: who leads it, in which term, and how far its log is committed."""
+    """The controller quorum: its leader, its term, and the committed offset of its log."""
 
     leader_id: int
     epoch: int
@@ -48,8 +51,11 @@ class ClusterState(msgspec.Struct, frozen=True):
 
 
 class Admin:
-    """Administers through any broker. What may heal is tried again for `timeout` seconds, then its KafkaError
-    is raised; a cluster that nobody answers for raises one of CONNECTION_FAILURES."""
+    """Sends admin requests through any broker.
+
+    Retriable errors are retried for `timeout` seconds, then raised as KafkaError. An unreachable cluster
+    raises one of CONNECTION_FAILURES.
+    """
 
     def __init__(self, cluster: Cluster, timeout: float = 15.0) -> None:
         self.cluster = cluster
@@ -63,7 +69,10 @@ class Admin:
         replication_factor: int = -1,
         configs: Mapping[str, str] | None = None,
     ) -> None:
-        """Create a topic; -1 is the cluster's default. Raises KafkaError, TOPIC_ALREADY_EXISTS among them."""
+        """Create a topic; -1 selects the cluster's default.
+
+        Raises KafkaError, such as TOPIC_ALREADY_EXISTS.
+        """
         request_class = messages.request_class(ApiKey.CREATE_TOPICS)
         topic_class = request_class.CreatableTopic
         topic = topic_class(
@@ -90,7 +99,7 @@ class Admin:
         await self._change(ApiKey.DELETE_TOPICS, request)
 
     async def topics(self) -> list[Topic]:
-        """All topics, by name."""
+        """All topics, sorted by name."""
         return describe_topics(await self.cluster.metadata(None))
 
     async def topic(self, name: str) -> Topic:
@@ -102,7 +111,7 @@ class Admin:
         raise KafkaError(ErrorCode(code), name)
 
     async def topic_configs(self, name: str) -> dict[str, str]:
-        """What a topic's own configuration sets; raises KafkaError."""
+        """The configuration overrides of a topic; raises KafkaError."""
         request_class = messages.request_class(ApiKey.DESCRIBE_CONFIGS)
         resource = request_class.DescribeConfigsResource(
             resource_type=2, resource_name=name, configuration_keys=None
@@ -119,7 +128,7 @@ class Admin:
         }
 
     async def quorum(self) -> Quorum:
-        """The controllers; raises KafkaError if the active one is not found in time."""
+        """Describe the quorum; raises KafkaError if no active controller is found in time."""
         request_class = messages.request_class(ApiKey.DESCRIBE_QUORUM)
         topic_class = request_class.TopicData
         request = request_class(
@@ -140,7 +149,7 @@ class Admin:
         )
 
     async def state(self) -> ClusterState:
-        """Everything at once."""
+        """Describe brokers, topics and the quorum."""
         topics = await self.topics()
         try:
             quorum = await self.quorum()
@@ -160,8 +169,10 @@ class Admin:
         await self._retried(key, request, check)
 
     async def _retried(self, key: ApiKey, request: Any, check: Any) -> Any:
-        """Ask until `check` accepts the reply, raises what no retry heals, or time is over. What was answered
-        last says more than that a last try had no time left."""
+        """Retry until `check` accepts the response or raises a fatal error, or the timeout expires.
+
+        If the last attempt merely ran out of time, the broker's previous error is raised: it is more useful.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self.timeout
         backoff = Backoff()
@@ -190,7 +201,7 @@ class Admin:
 
 
 def _is_final(key: ApiKey, code: ErrorCode) -> bool:
-    """Retriable by its kind, but not in this reply: a topic to delete is not there."""
+    """Whether a normally retriable error is final here: the topic to delete does not exist."""
     return key is ApiKey.DELETE_TOPICS and code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 

@@ -1,4 +1,4 @@
-"""One waiter, many who may wake it: what an event and a timeout come to, for a fraction of their price."""
+"""Wakes a single waiting task, at a fraction of the cost of an event with a timeout."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 
 
 class Bell:
-    """`ring` ends the wait that is under way, or else the next one. One task waits at a time."""
+    """`ring` ends the current wait, or else the next wait. Only one task may wait at a time."""
 
     __slots__ = ("_rung", "_waiter")
 
@@ -15,13 +15,13 @@ class Bell:
         self._waiter: asyncio.Future[None] | None = None
 
     def ring(self) -> None:
-        """Wake whoever waits."""
+        """Wake the waiting task."""
         self._rung = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
     async def wait(self, until: float) -> bool:
-        """Wait for a ring, until the loop's time is `until` at most; False if there was none."""
+        """Wait for a ring until loop time `until`; return False on timeout."""
         loop = asyncio.get_running_loop()
         if not self._rung and loop.time() < until:
             self._waiter = waiter = loop.create_future()

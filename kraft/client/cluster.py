@@ -1,4 +1,4 @@
-"""What a client knows of a cluster: its brokers, who leads which partition, and connections to them."""
+"""A client's view of a cluster: brokers, partition leaders and connections."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Broker(NamedTuple):
 
 
 class Leader(NamedTuple):
-    """Who leads a partition, since which epoch."""
+    """The leader of a partition and its leader epoch."""
 
     node_id: int
     epoch: int
@@ -54,7 +54,7 @@ class Partition(msgspec.Struct, frozen=True):
 
 
 class Topic(msgspec.Struct, frozen=True):
-    """A topic and its partitions by index. `topic_id` tells it from another one that has its name later."""
+    """A topic and its partitions by index. `topic_id` changes when the topic is recreated."""
 
     name: str
     internal: bool
@@ -63,8 +63,11 @@ class Topic(msgspec.Struct, frozen=True):
 
 
 class ClusterOptions(msgspec.Struct, frozen=True):
-    """How patient a client is. Times are seconds. `stall_check` is how long a coordinator's reply may be due
-    before it is looked whether there is another one."""
+    """A client's id and timeouts, in seconds.
+
+    After `stall_check` without a response from a coordinator, the client checks whether the coordinator has
+    moved.
+    """
 
     client_id: str = "kraft"
     connect_timeout: float = 3.0
@@ -74,7 +77,7 @@ class ClusterOptions(msgspec.Struct, frozen=True):
 
 
 def parse_bootstrap(text: str) -> tuple[tuple[str, int], ...]:
-    """The addresses in `host:port,host:port`; ValueError says which one is none."""
+    """Parse `host:port,host:port`; ValueError names the invalid address."""
     addresses = []
     for item in text.split(","):
         host, colon, port = item.strip().rpartition(":")
@@ -91,7 +94,7 @@ class Backoff:
         self._next = FIRST_BACKOFF
 
     async def pause(self) -> None:
-        """Wait a little, and a little longer the next time."""
+        """Sleep, and lengthen the next pause."""
         await asyncio.sleep(self._next)
         self._next = min(LAST_BACKOFF, self._next * 1.5)
 
@@ -128,7 +131,7 @@ class Cluster:
         await self.close()
 
     async def close(self) -> None:
-        """Close all connections and stop what is under way."""
+        """Close all connections and cancel pending work."""
         tasks = [*self._opening.values(), *([self._refreshing] if self._refreshing else [])]
         for task in tasks:
             task.cancel()
@@ -138,14 +141,14 @@ class Cluster:
         self._connections.clear()
 
     async def call(self, node_id: int, key: ApiKey, request: Any, timeout: float | None = None) -> Any:
-        """Ask one broker; raises one of CONNECTION_FAILURES."""
+        """Send a request to one broker; raises one of CONNECTION_FAILURES."""
         connection = self.connected(node_id) or await self.connection(node_id)
         return await connection.call(
             key, request, self.options.request_timeout if timeout is None else timeout
         )
 
     def new_purpose(self, name: str) -> str:
-        """A purpose for connections of one's own (see `connection`), on which nobody else waits."""
+        """Make a unique purpose, which gives its caller dedicated connections (see `connection`)."""
         self._purposes += 1
         return f"{name}-{self._purposes}"
 
@@ -157,7 +160,7 @@ class Cluster:
             self._opening[place].cancel()
 
     async def call_any(self, key: ApiKey, request: Any, timeout: float | None = None) -> Any:
-        """Ask brokers one after the other until one answers; raises the last one's failure."""
+        """Try the brokers in turn until one responds; raises DisconnectedError with the last failure."""
         patience = self.options.metadata_timeout if timeout is None else timeout
         failure: BaseException = DisconnectedError("no broker is known")
         for host, port in self._addresses():
@@ -174,19 +177,19 @@ class Cluster:
         raise DisconnectedError(f"no broker answers at {seeds} ({failure or 'time is out'})") from failure
 
     def _addresses(self) -> list[tuple[str, int]]:
-        """All known addresses, those that failed last at the end."""
+        """All known addresses, recently unreachable addresses last."""
         known = dict.fromkeys([*((b.host, b.port) for b in self.brokers.values()), *self._seeds])
         return sorted(known, key=lambda address: address in self._unreachable)
 
     async def connection(self, node_id: int, purpose: str = "") -> Connection:
-        """The open connection to a broker; each `purpose` has one of its own."""
+        """Connect to a broker, or reuse the open connection. Each `purpose` has its own connection."""
         broker = self.brokers.get(node_id)
         if broker is None:
             raise DisconnectedError(f"broker {node_id} is not known")
         return await self._connect(broker.host, broker.port, purpose)
 
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
-        """The same if it is open already."""
+        """The open connection to a broker for a purpose, or None."""
         broker = self.brokers.get(node_id)
         if broker is None:
             return None
@@ -214,7 +217,10 @@ class Cluster:
             self._connections[place] = task.result()
 
     async def refresh(self, topics: Iterable[str] = ()) -> None:
-        """Fetch metadata of `topics` and all asked for before; callers at one time share a request."""
+        """Fetch metadata of `topics` and of all topics requested earlier.
+
+        Concurrent callers share a request.
+        """
         missing = set(topics) - self._wanted
         self._wanted |= missing
         if self._refreshing is not None and missing:
@@ -242,7 +248,7 @@ class Cluster:
                 self.topics.pop(topic.name, None)
 
     async def metadata(self, topics: Sequence[str] | None) -> MetadataResponse:
-        """The Metadata response for `topics`, or for all with None; its brokers are taken over."""
+        """Request metadata of `topics` (None: all topics) and update the list of brokers."""
         request = MetadataRequest(None if topics is None else tuple(topics))
         response: MetadataResponse = await self.call_any(ApiKey.METADATA, request)
         self.brokers = {b.node_id: Broker(b.node_id, b.host, b.port, b.rack) for b in response.brokers}
@@ -251,7 +257,7 @@ class Cluster:
         return response
 
     def known_leader(self, topic: str, partition: int) -> Leader | None:
-        """The leader by what is known, without asking."""
+        """The partition's leader according to the cached metadata."""
         known = self.topics.get(topic)
         if known is None or partition >= len(known.partitions):
             return None
@@ -261,9 +267,10 @@ class Cluster:
         return Leader(described.leader, described.leader_epoch)
 
     async def leader(self, topic: str, partition: int, *, not_before: Leader | None = None) -> Leader:
-        """The leader of a partition; waits for as long as there is none.
+        """Wait until the partition has a leader, and return the leader.
 
-        With `not_before`, a leader that has failed, it asks anew at least once.
+        `not_before` is a leader that has failed: if the cache still names it, the metadata are refreshed
+        first.
         """
         leader = self.known_leader(topic, partition)
         backoff = Backoff()
@@ -280,7 +287,7 @@ class Cluster:
         return leader
 
     async def partition_count(self, topic: str, timeout: float = 30.0) -> int:
-        """How many partitions a topic has; KafkaError(UNKNOWN_TOPIC_OR_PARTITION) if it stays unknown."""
+        """The number of a topic's partitions; KafkaError(UNKNOWN_TOPIC_OR_PARTITION) after `timeout`."""
         backoff = Backoff()
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout
@@ -308,8 +315,10 @@ def describe_topics(response: MetadataResponse) -> list[Topic]:
 
 
 def _newer(known: Topic | None, described: Topic) -> Topic:
-    """What was just described, but of no partition an older epoch: brokers lag behind one another. A
-    topic that was made again begins anew."""
+    """Merge new metadata of a topic, keeping each partition's highest leader epoch.
+
+    The responding broker may lag behind others. A recreated topic replaces the old topic entirely.
+    """
     if known is None or known.topic_id != described.topic_id:
         return described
     before = {partition.index: partition for partition in known.partitions}

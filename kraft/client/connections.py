@@ -1,8 +1,7 @@
-"""One connection to a broker: requests out, replies matched by correlation id.
+"""A connection to a broker, which matches responses to requests by correlation id.
 
-Requests on a connection are answered in their order, so a long poll holds up what is sent after it: a
-consumer fetches on a connection of its own. The network is passed in as a `Dial`, so that a simulated one
-can be used.
+A broker responds in request order, so a long poll delays later requests. Consumers therefore fetch on
+dedicated connections. The network is passed in as a `Dial`, which the simulation replaces.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ Dial = Callable[[Callable[[], "Connection"], str, int], Awaitable[None]]
 """Connect a new protocol, made by the first argument, to (host, port); raises OSError."""
 
 CONNECTION_FAILURES = (OSError, TimeoutError)
-"""What a call raises when the broker is out of reach; the request may have been carried out or not."""
+"""Exceptions of a call to an unreachable broker. The request may or may not have been executed."""
 
 
 _BY_NAME = {ApiKey.PRODUCE: 12, ApiKey.FETCH: 12, ApiKey.OFFSET_COMMIT: 9, ApiKey.OFFSET_FETCH: 9}
@@ -35,7 +34,7 @@ _SOFTWARE = ApiVersionsRequest("kraft-client", "1")
 
 
 class DisconnectedError(ConnectionError):
-    """The connection ended before the reply came."""
+    """The connection closed before the response arrived."""
 
 
 async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None:
@@ -72,11 +71,11 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def arrived(self) -> int:
-        """Bytes of the next reply that are here already."""
+        """Bytes of the next response that have been received."""
         return self._frames.buffered
 
     def close(self) -> None:
-        """Close it; whoever waits for a reply gets DisconnectedError."""
+        """Close the connection; pending requests fail with DisconnectedError."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -110,7 +109,7 @@ class Connection(asyncio.BufferedProtocol):
         return await in_time(self.send(key, request, newest), timeout)
 
     async def negotiate(self) -> None:
-        """Learn which versions the broker speaks; for each API the newest that both know is used."""
+        """Ask for the broker's API versions, and select the newest common version of each API."""
         version = APIS[ApiKey.API_VERSIONS].max_version
         response: ApiVersionsResponse = await self._send(ApiKey.API_VERSIONS, version, _SOFTWARE)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
@@ -122,7 +121,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Called by the event loop."""
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclasses
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's transports are not subclasses
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """Called by the event loop."""
@@ -162,7 +161,7 @@ class Connection(asyncio.BufferedProtocol):
                 each.reply.set_exception(
                     DisconnectedError(str(exc) if exc else "the broker closed the connection")
                 )
-                each.reply.exception()  # whoever has stopped waiting is not to be told by a warning
+                each.reply.exception()  # avoids asyncio's warning if the caller has stopped waiting
 
 
 class StallTimer:
@@ -179,7 +178,7 @@ class StallTimer:
         self._timer = asyncio.get_running_loop().call_later(patience, self._look, 0)
 
     def cancel(self) -> None:
-        """The reply has come, or nobody waits for it any more."""
+        """Stop the timer: the response has arrived or was abandoned."""
         self._timer.cancel()
 
     def _look(self, before: int) -> None:
@@ -191,7 +190,7 @@ class StallTimer:
 
 
 async def in_time(reply: asyncio.Future[Any], timeout: float) -> Any:
-    """The result of a reply; TimeoutError if it has none after `timeout` seconds."""
+    """Await a response; raises TimeoutError after `timeout` seconds."""
     timer = asyncio.get_running_loop().call_later(timeout, _give_up, reply)
     try:
         return await reply
@@ -202,8 +201,11 @@ async def in_time(reply: asyncio.Future[Any], timeout: float) -> Any:
 async def watched(
     reply: asyncio.Future[Any], pause: float, look: Callable[[], Awaitable[BaseException | None]]
 ) -> Any:
-    """The result of a reply. As often as `pause` seconds have passed without it, `look` says what to raise,
-    or None to go on waiting: a paused peer keeps its connections, and answers late or never."""
+    """Await a response, and call `look` every `pause` seconds meanwhile.
+
+    `look` returns an exception to raise, or None to keep waiting. This detects a paused broker, whose
+    connections stay open.
+    """
     if reply.done():
         return reply.result()
     watching: list[asyncio.Task[None]] = []

@@ -1,4 +1,4 @@
-"""The coordinator of a group or of a transactional id: found, asked, and found again when it has moved."""
+"""Finds the coordinator of a group or transactional id, and follows the coordinator when it moves."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from kraft.client.connections import CONNECTION_FAILURES, Connection, Disconnect
 from kraft.client.errors import OutcomeUnknownError
 
 MOVED = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE})
-"""After these another coordinator is looked for."""
+"""Errors after which the coordinator is looked up again."""
 
 _NOTHING_DONE = frozenset({ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.CONCURRENT_TRANSACTIONS})
-"""Who says so has written nothing; a coordinator that says anything else to be repeated may have."""
+"""Retriable errors which guarantee that the coordinator has written nothing."""
 
 Check = Callable[[Any], ErrorCode]
-"""The error code in a response."""
+"""Extracts the error code from a response."""
 
 
 class CoordinatorType(IntEnum):
-    """What a key of FindCoordinator is."""
+    """The key type of FindCoordinator."""
 
     GROUP = 0
     TRANSACTION = 1
 
 
 class Coordinator:
-    """Asks the coordinator of one key, on a connection of its own."""
+    """Sends requests to the coordinator of one key, on a dedicated connection."""
 
     def __init__(self, cluster: Cluster, kind: CoordinatorType, key: str) -> None:
         self._cluster = cluster
@@ -42,18 +42,20 @@ class Coordinator:
         self._purpose = cluster.new_purpose(kind.name.lower())
 
     def forget(self) -> None:
-        """Look for it again the next time: it has moved, or cannot be reached. What it was asked on this
-        connection and is late would hold up what comes after it."""
+        """Forget a coordinator that has moved or is unreachable.
+
+        The connection is closed, because a late response would block later requests.
+        """
         connection, self._node_id = self.connected(), None
         if connection is not None:
             connection.close()
 
     def close(self) -> None:
-        """Close its connections."""
+        """Close the connections to the coordinator."""
         self._cluster.close_purpose(self._purpose)
 
     def connected(self) -> Connection | None:
-        """The connection to it, if there is one."""
+        """The open connection to the coordinator, or None."""
         return None if self._node_id is None else self._cluster.connected(self._node_id, self._purpose)
 
     async def _connect_until(self, deadline: float) -> Connection:
@@ -61,9 +63,9 @@ class Coordinator:
             return await self.connection()
 
     async def connection(self) -> Connection:
-        """A connection to it, looked for until there is one; bound it by a timeout.
+        """Find the coordinator and connect.
 
-        Raises KafkaError for what no retry heals.
+        Retries forever, so the caller needs a timeout. Fatal errors raise KafkaError.
         """
         backoff = Backoff()
         while True:
@@ -86,7 +88,7 @@ class Coordinator:
         (found,) = response.coordinators
         code = ErrorCode(found.error_code)
         if code is ErrorCode.NONE:
-            # It may have come up since the last look at the metadata.
+            # The broker may have started after the last metadata refresh.
             self._cluster.brokers.setdefault(found.node_id, Broker(found.node_id, found.host, found.port))
             return int(found.node_id)
         if code.retriable:
@@ -96,8 +98,10 @@ class Coordinator:
     async def answer(
         self, connection: Connection, key: ApiKey, request: Any, patience: float, newest: int | None = None
     ) -> Any:
-        """What the coordinator at the end of this connection answers. Raises one of CONNECTION_FAILURES after
-        `patience` seconds, and as soon as there is another coordinator."""
+        """Send one request on `connection` and return the response.
+
+        Raises one of CONNECTION_FAILURES after `patience` seconds, or as soon as the coordinator has moved.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + patience
         asked = self._node_id
@@ -124,11 +128,11 @@ class Coordinator:
         newest: int | None = None,
         reply_timeout: float | None = None,
     ) -> Any:
-        """The response, once `check` finds no error to retry in it; asked again for `timeout` seconds.
+        """Retry an idempotent request for `timeout` seconds, until `check` finds no error in the response.
 
-        A reply may take `reply_timeout` seconds, by default the cluster's `request_timeout`. The request has
-        to be one that may be repeated. Raises KafkaError for an error that no retry heals, and when time is
-        over; OutcomeUnknownError instead of either if an attempt before may have been carried out.
+        Each attempt may take `reply_timeout` seconds, by default the cluster's `request_timeout`. A fatal
+        error or the timeout raises KafkaError. If an earlier attempt may have been executed, the error is an
+        OutcomeUnknownError.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout
@@ -165,5 +169,5 @@ class Coordinator:
 
 
 def top_error(response: Any) -> ErrorCode:
-    """The error code of a response that has one for everything."""
+    """The top-level error code of a response."""
     return ErrorCode(response.error_code)

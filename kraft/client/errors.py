@@ -1,4 +1,4 @@
-"""What a client raises beside a plain KafkaError: where the difference matters to whoever acts on it."""
+"""Subclasses of KafkaError that callers must handle differently."""
 
 from __future__ import annotations
 
@@ -6,21 +6,22 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class OutcomeUnknownError(KafkaError):
-    """A request was sent, and whether it was carried out is not known and will not be."""
+    """A request was sent, and the client cannot find out whether it was executed."""
 
 
 class FatalTransactionError(KafkaError):
-    """This producer is done for: another one has its transactional id, or may not use it. Only closing is
-    left."""
+    """The producer must be closed: it was fenced, or may not use its transactional id."""
 
 
 class AbortableTransactionError(KafkaError):
-    """The transaction cannot be committed; after `abort` the producer goes on."""
+    """The transaction cannot be committed. The producer can continue after `abort`."""
 
 
 class TruncatedError(KafkaError):
-    """What was read has been taken back by an unclean election: logs differ from `diverging_offset` on, which
-    is -1 where the leader cannot tell (KIP-320)."""
+    """An unclean election has removed records that the consumer had read (KIP-320).
+
+    The logs differ from `diverging_offset` on; -1 means that the leader does not know the offset.
+    """
 
     def __init__(self, message: str, diverging_offset: int) -> None:
         super().__init__(ErrorCode.OFFSET_OUT_OF_RANGE, message)

@@ -1,4 +1,4 @@
-"""Who of a group reads what, by Kafka's `RangeAssignor`: of each topic a run of partitions to each member."""
+"""Kafka's `RangeAssignor`: each member gets a consecutive range of each topic's partitions."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 PROTOCOL = "range"
-"""The name under which members of a group agree on it."""
+"""The assignor's protocol name in JoinGroup."""
 
 Assignment = dict[str, list[int]]
 """Partitions by topic."""
 
 
 class Subscriber(NamedTuple):
-    """A member of the group and what it wants."""
+    """A group member and its subscribed topics."""
 
     member_id: str
     instance_id: str | None
@@ -21,10 +21,10 @@ class Subscriber(NamedTuple):
 
 
 def assign_ranges(members: Sequence[Subscriber], partitions: Mapping[str, int]) -> dict[str, Assignment]:
-    """What each member is to read, by its id. `partitions` says how many each topic has.
+    """Compute the assignment of each member id. `partitions` has the partition count of each topic.
 
-    Members stand in the order of their ids, static ones in that of their instance ids before all others, so
-    that a static member keeps its place. Where it does not come out even, the first ones get one more.
+    Static members come first, sorted by instance id, so a static member keeps its range. The others follow,
+    sorted by member id. The first members get one extra partition if the count does not divide evenly.
     """
     assigned: dict[str, Assignment] = {member.member_id: {} for member in members}
     ordered = sorted(

@@ -1,4 +1,4 @@
-"""Reads assigned partitions from given positions; groups are not part of it (`group_consumer` has them)."""
+"""A consumer of manually assigned partitions. `group_consumer` has the consumer for groups."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ConsumerOptions = FetchOptions
 
 
 class Consumer:
-    """Use it as an async context manager."""
+    """Reads assigned partitions from given offsets; an async context manager."""
 
     def __init__(self, cluster: Cluster, options: ConsumerOptions | None = None) -> None:
         self.cluster = cluster
@@ -48,16 +48,15 @@ class Consumer:
         self._fetcher.assign({partition: Found(offset) for partition, offset in positions.items()})
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Go on with `offset`; what is on its way from elsewhere is dropped."""
+        """Continue at `offset`, and discard records fetched from the previous position."""
         self._fetcher.seek(partition, offset)
 
     async def poll(self, max_wait: float | None = None, max_records: int | None = None) -> list[Fetched]:
-        """What came next, at most so many records; an empty list if there was nothing for `max_wait` seconds
-        (by default the options').
+        """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
 
-        Partitions without a reachable leader are tried again in the next call. Raises KafkaError for what no
-        retry heals. Without `reset`, OFFSET_OUT_OF_RANGE (TruncatedError among them) is of that kind:
-        `seek` then decides where to go on.
+        `max_wait` defaults to the options' value. Partitions without a reachable leader are retried in the
+        next call. Fatal errors raise KafkaError. Without `reset`, OFFSET_OUT_OF_RANGE (including
+        TruncatedError) is fatal: call `seek` to continue.
         """
         until = asyncio.get_running_loop().time() + (self.options.max_wait if max_wait is None else max_wait)
         fetcher = self._fetcher

@@ -1,8 +1,7 @@
-"""What a fetch brought, decoded: without control records, and without what was aborted if only committed
-records are wanted.
+"""Decodes fetched batches, skipping control records and, for `read_committed`, aborted records.
 
-A broker answers such a reader with a list of the aborted transactions that touch the range, and leaves it to
-the client to drop their records (KIP-98).
+A broker lists the aborted transactions that overlap the fetched range. The client drops their records
+(KIP-98).
 """
 
 from __future__ import annotations
@@ -17,15 +16,17 @@ from kraft.client.consuming.offset_lookup import NO_EPOCH, Found
 
 
 class Decoded(NamedTuple):
-    """Records of one partition, and where to go on. `epochs` are the leader epochs of the batches: each with
-    the first offset that it holds for."""
+    """Records of one partition, and the next offset to fetch.
+
+    `epochs` has a pair (first offset, leader epoch) for each leader epoch among the batches.
+    """
 
     records: list[Record]
     next_offset: int
     epochs: list[tuple[int, int]]
 
     def after(self, offset: int) -> Found:
-        """The place behind the record at `offset`."""
+        """The position after the record at `offset`."""
         epoch = NO_EPOCH
         for first, each in self.epochs:
             if first <= offset:
@@ -34,7 +35,7 @@ class Decoded(NamedTuple):
 
     @property
     def end(self) -> Found:
-        """The place behind everything."""
+        """The position after the last batch."""
         return self.after(self.next_offset - 1)
 
 
@@ -79,4 +80,4 @@ def decode(
 def _is_abort(data: memoryview, start: int) -> bool:
     for record in records(data, start):
         return parse_control_record(record).kind is ControlType.ABORT
-    return False  # compaction has emptied it
+    return False  # compaction has emptied the batch

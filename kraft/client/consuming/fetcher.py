@@ -1,9 +1,8 @@
-"""Reads partitions from their leaders: what consumers with and without a group share.
+"""Fetches partitions from their leaders, for consumers with and without a group.
 
-For each leader one fetch is on its way at a time, over all partitions that it leads, on a connection of its
-own. Replies are taken when they come; `take` hands out what has been decoded. When a partition has a new
-leader, the epoch of the last record is compared with that leader's log before anything is fetched from it,
-so that what an unclean election took back is noticed (KIP-320).
+Each leader has one fetch in flight, for all its partitions, on a dedicated connection. Responses are decoded
+on arrival; `take` returns the records. After a leader change, the epoch of the last record is validated
+against the new leader's log. This detects truncation by an unclean election (KIP-320).
 """
 
 from __future__ import annotations
@@ -30,13 +29,14 @@ from kraft.client.consuming.offset_lookup import NO_EPOCH, Found, OffsetLookup, 
 from kraft.client.errors import TruncatedError
 
 MAX_CHUNKS = 2
-"""Replies that wait for `take`, for each partition; with so many no more is fetched."""
+"""Buffered responses per partition at which fetching pauses."""
 
 
 class FetchOptions(msgspec.Struct, frozen=True):
-    """Sizes are bytes, times seconds. `stall` is how much longer than `max_wait` a reply may be silent.
+    """Fetch settings. Sizes are bytes, times are seconds.
 
-    `reset` is EARLIEST or LATEST, where to go on when an offset is not there; with None that is an error.
+    A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
+    is out of range; with None, the consumer raises an error instead.
     """
 
     max_bytes: int = 8 * 1024 * 1024
@@ -56,11 +56,11 @@ class Fetched(msgspec.Struct, frozen=True):
 
 
 class _Stage(Enum):
-    """What can be done with a partition."""
+    """Whether a partition can be fetched."""
 
     READABLE = auto()
     ASKING = auto()
-    """Its leader is asked where to go on."""
+    """The position is being validated or reset at the leader."""
 
 
 class _Chunk(msgspec.Struct):
@@ -70,7 +70,7 @@ class _Chunk(msgspec.Struct):
 
 
 class _Tracked(msgspec.Struct):
-    """One assigned partition. `position` is what `take` hands out next, `ahead` what is fetched next."""
+    """An assigned partition. `take` continues at `position`, the next fetch starts at `ahead`."""
 
     position: Found
     ahead: Found
@@ -81,13 +81,13 @@ class _Tracked(msgspec.Struct):
     error: KafkaError | None = None
 
     def go_to(self, position: Found) -> None:
-        """Forget what was fetched, go on there."""
+        """Discard buffered records and continue at `position`."""
         self.position = self.ahead = position
         self.chunks.clear()
 
 
 class Fetcher:
-    """`bell` rings whenever another `start` or `take` may come to something."""
+    """Fetches and buffers records. `bell` rings when `start` or `take` may make progress."""
 
     def __init__(self, cluster: Cluster, options: FetchOptions, bell: Bell) -> None:
         self._cluster = cluster
@@ -99,7 +99,7 @@ class Fetcher:
         self._on_its_way: set[int] = set()
         self._opening: set[int] = set()
         self._refreshing: set[str] = set()
-        self._tasks: dict[asyncio.Task[None], None] = {}  # in order, so that a simulation repeats itself
+        self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, to keep simulations deterministic
         self._backoff = Backoff()
         self._failure: BaseException | None = None
 
@@ -110,7 +110,7 @@ class Fetcher:
 
     @property
     def exact_positions(self) -> dict[TopicPartition, Found]:
-        """The same with the epoch of the last record before it."""
+        """The next offset of each assigned partition, with the leader epoch of the preceding record."""
         return {partition: each.position for partition, each in self._tracked.items()}
 
     def assign(self, positions: Mapping[TopicPartition, Found]) -> None:
@@ -119,13 +119,13 @@ class Fetcher:
         self._tracked = {partition: _Tracked(found, found) for partition, found in positions.items()}
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Go on with `offset`; what is on its way from elsewhere is dropped."""
+        """Continue at `offset`, and discard records fetched from the previous position."""
         if partition not in self._tracked:
             raise ValueError(f"{partition.topic}-{partition.partition} is not assigned")
         self._tracked[partition] = _Tracked(Found(offset), Found(offset))
 
     async def close(self) -> None:
-        """Drop everything that is on its way."""
+        """Cancel all fetches and close their connections."""
         self._tracked = {}
         self._cluster.close_purpose(self._purpose)
         await asyncio.gather(*self._stop(), return_exceptions=True)
@@ -137,7 +137,7 @@ class Fetcher:
         return tasks
 
     def start(self) -> None:
-        """Send a fetch to every leader that has none, for what can be fetched from it."""
+        """Send a fetch to every leader that has fetchable partitions and no fetch in flight."""
         wanted: dict[int, dict[TopicPartition, tuple[_Tracked, Leader]]] = {}
         stale: set[str] = set()
         for partition, tracked in self._tracked.items():
@@ -157,7 +157,7 @@ class Fetcher:
             self._spawn(self._refresh(stale))
 
     def take(self, max_records: int | None = None) -> list[Fetched]:
-        """What has come, at most so many records; raises what no retry heals, once."""
+        """Return up to `max_records` buffered records. A fatal error is raised once."""
         if self._failure is not None:
             failure, self._failure = self._failure, None
             raise failure
@@ -178,7 +178,7 @@ class Fetcher:
                 if records:
                     fetched.append(Fetched(partition, tuple(records), chunk.high_watermark))
                     left = None if left is None else left - len(records)
-                    # Who was served goes to the end of the line.
+                    # For fairness, a served partition moves to the end.
                     self._tracked[partition] = self._tracked.pop(partition)
         return fetched
 
@@ -194,7 +194,7 @@ class Fetcher:
         asked = {partition: tracked.ahead.offset for partition, (tracked, _) in led.items()}
         reply = self._send(connection, asked, led)
         self._on_its_way.add(node_id)
-        # A reply that stalls holds up all that would come after it: the connection is of no use any more.
+        # A stalled response blocks all later responses, so its connection is closed.
         patience = self._options.max_wait + self._options.stall
         timer = StallTimer(connection, patience)
         reply.add_done_callback(partial(self._answered, node_id, led, asked, timer))
@@ -208,7 +208,7 @@ class Fetcher:
         options = self._options
         partitions = [
             FetchPartition(*partition, led[partition][1].epoch, offset, -1, -1, options.partition_max_bytes)
-            for partition, offset in asked.items()  # who was served longest ago comes first
+            for partition, offset in asked.items()  # the least recently served partition comes first
         ]
         request = FetchRequest(
             replica_id=-1,
@@ -324,7 +324,7 @@ class Fetcher:
         return Found(found[partition].offset)
 
     async def _check_epoch(self, partition: TopicPartition, tracked: _Tracked, epoch: int) -> Found:
-        """Where to go on under a new leader: here, or where its log parted from what was read."""
+        """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""
         ends = await self._lookup.epoch_ends({partition: tracked.ahead.epoch})
         end = ends[partition]
         is_there = end.offset >= tracked.ahead.offset and end.epoch >= 0
@@ -366,7 +366,7 @@ def _mark_failed(led: Mapping[TopicPartition, tuple[_Tracked, Leader]]) -> None:
 
 
 def _cut(chunk: _Chunk, most: int | None) -> list[Record]:
-    """The chunk's next records, which count as taken from now on."""
+    """Take the chunk's next records."""
     records = chunk.decoded.records
     if chunk.taken or (most is not None and most < len(records)):
         records = records[chunk.taken : None if most is None else chunk.taken + most]

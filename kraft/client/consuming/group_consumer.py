@@ -33,17 +33,17 @@ from kraft.client.errors import OutcomeUnknownError
 
 Partitions = tuple[TopicPartition, ...]
 Listener = Callable[[Partitions], Awaitable[None] | None]
-"""Told of partitions by a call within `poll`, which waits for it if it is asynchronous."""
+"""A rebalance callback. `poll` calls it with the partitions, and awaits an asynchronous callback."""
 
 Positions = dict[TopicPartition, Found]
 
 
 class GroupConsumer:
-    """Use it as an async context manager; leaving it leaves the group. One task polls.
+    """A member of a consumer group; an async context manager that leaves the group on exit.
 
-    `on_revoked` hears of partitions while they are owned still, so that it can commit; after a session has
-    expired they are others' already, and its commits are refused. Everything but heartbeats happens in
-    `poll`: call it again within `rebalance_timeout`.
+    Only one task may poll. Everything except heartbeats happens in `poll`, so poll again within
+    `rebalance_timeout`. `on_revoked` runs while the member still owns the partitions, and may commit. After
+    the session has expired, other members own the partitions and commits are rejected.
     """
 
     def __init__(
@@ -84,7 +84,7 @@ class GroupConsumer:
 
     @property
     def assignment(self) -> Partitions:
-        """What it reads at the moment."""
+        """The currently assigned partitions."""
         return self._assignment
 
     @property
@@ -94,18 +94,18 @@ class GroupConsumer:
 
     @property
     def group_metadata(self) -> GroupMetadata:
-        """What a transaction that commits this group's offsets has to name."""
+        """The member's identity, for `TransactionalProducer.send_offsets`."""
         return self._membership.metadata
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Go on with `offset`; ValueError if the partition is not assigned."""
+        """Continue at `offset`; ValueError if the partition is not assigned."""
         self._fetcher.seek(partition, offset)
 
     async def poll(self, max_wait: float = 0.5, max_records: int | None = None) -> list[Fetched]:
-        """What came next, at most so many records; an empty list if there was nothing for `max_wait` seconds,
-        be it that the group rebalances.
+        """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
 
-        Raises KafkaError for what no retry heals, FENCED_INSTANCE_ID among them, and what listeners raise.
+        `max_wait` also holds during a rebalance. Fatal errors such as FENCED_INSTANCE_ID raise KafkaError.
+        Exceptions of rebalance callbacks propagate.
         """
         loop = asyncio.get_running_loop()
         membership, fetcher = self._membership, self._fetcher
@@ -140,7 +140,7 @@ class GroupConsumer:
     # -- the group --------------------------------------------------------------------------------
 
     async def _is_settled(self) -> bool:
-        """Whether it has an assignment in force; else everything has been set going that leads to one."""
+        """Whether the member has a valid assignment. If not, start or continue joining."""
         match self._membership.standing:
             case Fenced(error):
                 await self._give_up_partitions()
@@ -179,7 +179,7 @@ class GroupConsumer:
             await asyncio.gather(joining, return_exceptions=True)
 
     async def _give_up_partitions(self) -> None:
-        """The listener hears of them once, even if it fails."""
+        """Revoke all partitions. The callback runs once, even if it raises."""
         revoked, self._assignment = self._assignment, ()
         try:
             if revoked:
@@ -188,7 +188,7 @@ class GroupConsumer:
             self._fetcher.assign({})
 
     async def _join(self) -> Positions:
-        """Join, and find out where to begin in what was assigned."""
+        """Join the group, and look up the starting position of each assigned partition."""
         assigned = await self._membership.join()
         while True:
             try:
@@ -207,8 +207,11 @@ class GroupConsumer:
     # -- offsets ----------------------------------------------------------------------------------
 
     async def committed(self, partitions: Iterable[TopicPartition]) -> Positions:
-        """What the group has committed; partitions without an offset are left out. Waits while a
-        transaction that commits one is open; raises KafkaError, for `commit_timeout` at the latest."""
+        """The group's committed offsets; partitions without an offset are omitted.
+
+        Waits while an open transaction has pending offsets. Raises KafkaError, after `commit_timeout` at the
+        latest.
+        """
         request_class = messages.request_class(ApiKey.OFFSET_FETCH)
         group_class = request_class.OffsetFetchRequestGroup
         topics: dict[str, list[int]] = {}
@@ -239,10 +242,11 @@ class GroupConsumer:
         }
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
-        """Note how far the group has come: the positions, or the offsets that are given.
+        """Commit `offsets`, by default the current positions.
 
-        Raises KafkaError if nothing was noted (REBALANCE_IN_PROGRESS, ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID:
-        the next poll joins again), OutcomeUnknownError if perhaps something was.
+        Raises KafkaError if nothing was committed. After REBALANCE_IN_PROGRESS, ILLEGAL_GENERATION or
+        UNKNOWN_MEMBER_ID the next poll rejoins. Raises OutcomeUnknownError if some offsets may have been
+        committed.
         """
         positions = self._fetcher.exact_positions
         if offsets is not None:
@@ -274,8 +278,11 @@ class GroupConsumer:
             raise
 
     async def close(self, leave: bool | None = None) -> None:
-        """Stop reading. By default it leaves the group unless it is a static member, which keeps its place
-        for the time of its session (KIP-345)."""
+        """Stop consuming and leave the group.
+
+        By default a static member does not leave: it keeps its partitions until its session expires
+        (KIP-345).
+        """
         await self._stop_joining()
         if self._refreshing is not None:
             self._refreshing.cancel()

@@ -1,7 +1,7 @@
-"""One member of a group by the classic protocol: join, be assigned, send heartbeats, leave.
+"""Group membership by the classic protocol: join, sync, send heartbeats, leave.
 
-Where the member stands is one value of `Standing`; heartbeats and refused commits change it, and whoever
-polls acts on it. Partitions that a member owns are given up before it joins again (the eager protocol).
+`Standing` is the member's state. Heartbeats and rejected commits change the state, and `poll` acts on it. A
+member revokes all its partitions before it rejoins (the eager protocol).
 """
 
 from __future__ import annotations
@@ -35,16 +35,17 @@ NO_GENERATION = -1
 _CONSUMER = "consumer"
 _SUBSCRIPTION_VERSION = 3
 _JOIN_GRACE = 5.0
-"""Seconds that a reply to JoinGroup may take beyond what the members have (as in Kafka's client)."""
+"""Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client."""
 
 
 class GroupOptions(msgspec.Struct, frozen=True):
-    """A group's name and how its members behave; names and defaults are Kafka's. Times are seconds.
+    """Settings of a group member, with Kafka's names and defaults. Times are seconds.
 
-    `rebalance_timeout` is how long a member may take between two polls, and a rebalance may wait for it
-    (`max.poll.interval.ms`). `metadata_max_age` is how often it is looked whether topics have more
-    partitions, `commit_timeout` how long a commit is tried. `reset` (EARLIEST or LATEST) says where to begin
-    without a committed offset.
+    - `rebalance_timeout` (`max.poll.interval.ms`) bounds the time between two polls, and a rebalance's wait
+      for the member.
+    - `metadata_max_age` is the interval between checks for new partitions.
+    - `commit_timeout` bounds the retries of a commit.
+    - `reset` (EARLIEST or LATEST) applies to partitions without a committed offset.
     """
 
     group_id: str
@@ -58,19 +59,19 @@ class GroupOptions(msgspec.Struct, frozen=True):
 
 
 class Outside(msgspec.Struct, frozen=True):
-    """Not a member, or not any more: what was owned is others'. `member_id` is empty until one is given."""
+    """Not a member; owns no partitions. `member_id` is empty until the coordinator assigns an id."""
 
     member_id: str = ""
 
 
 class Joining(msgspec.Struct, frozen=True):
-    """On its way into the group, under the id that it has so far."""
+    """Joining the group, with the member id known so far."""
 
     member_id: str
 
 
 class Member(msgspec.Struct, frozen=True):
-    """Takes part in a generation. `led` is how many partitions the group's topics had, if it leads."""
+    """A member of a generation. In the group's leader, `led` has the partition counts that it assigned."""
 
     member_id: str
     generation: int
@@ -78,13 +79,13 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Summoned(msgspec.Struct, frozen=True):
-    """Owns its partitions still, but the group rebalances: it has to join again."""
+    """The member still owns its partitions, but must rejoin because the group is rebalancing."""
 
     member: Member
 
 
 class Fenced(msgspec.Struct, frozen=True):
-    """There is no way back: another client has its instance id, for one."""
+    """The member cannot rejoin, for example because another client has its instance id."""
 
     error: KafkaError
 
@@ -93,7 +94,7 @@ Standing = Outside | Joining | Member | Summoned | Fenced
 
 
 class GroupMetadata(NamedTuple):
-    """Who commits: what a transaction that commits a group's offsets has to name."""
+    """Identifies the group member whose offsets a transaction commits."""
 
     group_id: str
     generation: int = NO_GENERATION
@@ -102,7 +103,7 @@ class GroupMetadata(NamedTuple):
 
 
 class Membership:
-    """`bell` rings whenever `standing` changes by itself."""
+    """Joins a group and sends heartbeats. `bell` rings when `standing` changes in the background."""
 
     def __init__(self, cluster: Cluster, options: GroupOptions, topics: Sequence[str], bell: Bell) -> None:
         self.standing: Standing = Outside()
@@ -117,7 +118,7 @@ class Membership:
 
     @property
     def metadata(self) -> GroupMetadata:
-        """Who it is at the moment."""
+        """The member's current id and generation."""
         options = self._options
         match self.standing:
             case Member() as member:
@@ -129,7 +130,7 @@ class Membership:
         return GroupMetadata(options.group_id, member.generation, member.member_id, options.instance_id)
 
     def refused(self, code: ErrorCode) -> None:
-        """Take in what a refusal of a heartbeat or a commit says about the member."""
+        """Update the member's state after a rejected heartbeat or commit."""
         standing = self.standing
         if not isinstance(standing, Member | Summoned):
             return
@@ -145,7 +146,7 @@ class Membership:
         self._bell.ring()
 
     def look_at_topics(self) -> None:
-        """As the leader, have the group rebalance if its topics have got other numbers of partitions."""
+        """As the group's leader, trigger a rebalance if a topic's partition count has changed."""
         standing = self.standing
         if isinstance(standing, Member) and standing.led is not None:
             topics = self._cluster.topics
@@ -155,7 +156,7 @@ class Membership:
     # -- joining ----------------------------------------------------------------------------------
 
     def set_out(self) -> None:
-        """About to `join`: nothing is owned any more."""
+        """Enter the joining state. All partitions must have been revoked."""
         self.standing = Joining(self._member_id)
 
     @property
@@ -167,8 +168,10 @@ class Membership:
                 return ""
 
     async def join(self) -> tuple[TopicPartition, ...]:
-        """Join, however often it takes, and return what was assigned; raises KafkaError for what no retry
-        heals. It has to have `set_out` before."""
+        """Join with retries, and return the assigned partitions.
+
+        Call `set_out` first. Fatal errors raise KafkaError.
+        """
         await self._stop_heartbeats()
         member_id = self._member_id
         backoff = Backoff()
@@ -237,7 +240,7 @@ class Membership:
         return tuple(TopicPartition(topic, index) for topic, indexes in owned for index in indexes)
 
     async def _partitions_of(self, reply: Any) -> dict[str, int]:
-        """How many partitions each topic has that any member wants."""
+        """The partition count of each topic that any member subscribes to."""
         wanted = {topic for member in reply.members for topic in _subscriber(member).topics}
         backoff = Backoff()
         while True:
@@ -274,7 +277,7 @@ class Membership:
                     return
 
     async def _heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """The answer, NETWORK_EXCEPTION if there was none."""
+        """Send a heartbeat and return its error code; NETWORK_EXCEPTION if no response came."""
         patience = max(self._options.heartbeat_interval, self._options.session_timeout / 3)
         try:
             async with asyncio.timeout(patience):
@@ -293,17 +296,17 @@ class Membership:
             self._heartbeats = None
 
     async def close(self, *, leave: bool) -> None:
-        """Stop; with `leave` the group need not wait for the session to time out."""
+        """Stop heartbeats. With `leave`, the group rebalances without waiting for the session to expire."""
         await self._stop_heartbeats()
         if isinstance(self.standing, Joining):
-            self.coordinator.forget()  # a join waits for the others, and what is said behind it for the join
+            self.coordinator.forget()  # LeaveGroup would queue behind the pending JoinGroup
         member_id, self.standing = self._member_id, Outside()
         if leave and member_id:
             await self._leave(member_id)
         self.coordinator.close()
 
     async def _leave(self, member_id: str) -> None:
-        """Say goodbye, if anybody listens at once."""
+        """Send LeaveGroup once, and ignore failures."""
         request_class = messages.request_class(ApiKey.LEAVE_GROUP)
         member = request_class.MemberIdentity(
             member_id=member_id, group_instance_id=self._options.instance_id, reason=None
@@ -319,7 +322,7 @@ class Membership:
 
 
 def assign(members: Sequence[Any], partitions: Mapping[str, int]) -> dict[str, bytes]:
-    """The assignment of each member that JoinGroup told the leader of, as SyncGroup brings it."""
+    """Encode the SyncGroup assignment of each member that the JoinGroup response lists."""
     versions = {each.member_id: _subscription(each).version for each in members}
     assigned = assign_ranges([_subscriber(each) for each in members], partitions)
     return {
@@ -335,7 +338,7 @@ def _subscriber(member: Any) -> Subscriber:
 
 
 def _subscription(member: Any) -> Subscription:
-    """A member that cannot be understood gets nothing; the others go on."""
+    """Parse a member's subscription. A malformed subscription counts as empty."""
     try:
         return read_subscription(bytes(member.metadata))
     except MalformedProtocolError:

@@ -1,4 +1,4 @@
-"""Questions about offsets, for the leaders: the first, the last, that of a time, that of an epoch's end."""
+"""Looks up offsets at partition leaders: earliest, latest, by timestamp, or the end of an epoch."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ __all__ = ["CONSUMER", "EARLIEST", "LATEST", "NO_EPOCH", "Found", "OffsetLookup"
 NO_EPOCH = -1
 
 CONSUMER = -1
-"""The replica id of whoever is none."""
+"""The replica id in requests of consumers."""
 
 
 class TopicPartition(NamedTuple):
-    """The name of a partition."""
+    """A topic name and a partition index."""
 
     topic: str
     partition: int
@@ -35,7 +35,7 @@ class Found(NamedTuple):
 
 
 class OffsetLookup:
-    """Asks leaders, and their successors until they answer. A reply may take `timeout` seconds."""
+    """Queries leaders, and retries across leader changes. Each request may take `timeout` seconds."""
 
     def __init__(self, cluster: Cluster, timeout: float, *, committed_only: bool = False) -> None:
         self._cluster = cluster
@@ -45,7 +45,8 @@ class OffsetLookup:
     async def by_time(
         self, partitions: Iterable[TopicPartition], timestamp: int
     ) -> dict[TopicPartition, Found]:
-        """For each the first offset at or after `timestamp` (ms), EARLIEST or LATEST; raises KafkaError."""
+        """Each partition's first offset at or after `timestamp` (ms, EARLIEST or LATEST); raises KafkaError.
+        """
 
         def request(led: Mapping[TopicPartition, Leader]) -> Any:
             request_class = messages.request_class(ApiKey.LIST_OFFSETS)
@@ -75,8 +76,10 @@ class OffsetLookup:
         return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, answers)
 
     async def epoch_ends(self, epochs: Mapping[TopicPartition, int]) -> dict[TopicPartition, Found]:
-        """Where each leader's log ends an epoch: the largest epoch up to the one given, and its end offset
-        (KIP-320); raises KafkaError."""
+        """Each partition's largest epoch up to the given epoch, with its end offset (KIP-320).
+
+        Raises KafkaError.
+        """
 
         def request(led: Mapping[TopicPartition, Leader]) -> Any:
             request_class = messages.request_class(ApiKey.OFFSET_FOR_LEADER_EPOCH)
@@ -132,8 +135,7 @@ class OffsetLookup:
     async def _by_leader(
         self, partitions: Iterable[TopicPartition], failed: dict[TopicPartition, Leader]
     ) -> dict[int, dict[TopicPartition, Leader]]:
-        """Partitions under their leaders, those without one left out, after a look at the metadata if it may
-        help."""
+        """Group partitions by leader, refreshing stale metadata first. Leaderless partitions are omitted."""
         known = {partition: self._cluster.known_leader(*partition) for partition in partitions}
         stale = {each.topic for each, leader in known.items() if leader is None or leader == failed.get(each)}
         if stale:

@@ -1,4 +1,4 @@
-"""Records of one partition on their way: collected into a batch, encoded once, acknowledged together."""
+"""Pending records of one partition: collected into a batch, encoded once, acknowledged together."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import NewRecord, build_batch
 
 RECORD_OVERHEAD = 24
-"""Bytes that a record costs beside key and value, at most, for a batch of usual size."""
+"""Upper bound of a record's bytes besides key and value, in a batch of usual size."""
 
 BATCH_OVERHEAD = 61
 MAX_RECORDS = 50_000
@@ -19,14 +19,14 @@ MAX_SEQUENCE = 0x7FFFFFFF
 
 
 class Producer(NamedTuple):
-    """Who writes: what the cluster's InitProducerId answered."""
+    """The producer id and epoch from InitProducerId."""
 
     producer_id: int
     epoch: int
 
 
 class PendingBatch:
-    """A batch that grows until it is full or its time has come, and then stays as it is."""
+    """A batch that grows until it is full or its linger time ends."""
 
     __slots__ = ("acknowledged", "attempts", "encoded", "records", "size")
 
@@ -38,25 +38,28 @@ class PendingBatch:
         self.acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     def add(self, record: NewRecord, size: int) -> Delivery:
-        """Take one more record of `size` in."""
+        """Append a record of `size` bytes."""
         self.records.append(record)
         self.size += size
         return Delivery(self, len(self.records) - 1)
 
     def fail(self, error: KafkaError) -> None:
-        """Tell whoever waits that it is not stored, or not known to be."""
+        """Fail the deliveries of all records in the batch."""
         if not self.acknowledged.done():
             self.acknowledged.set_exception(error)
-            self.acknowledged.exception()  # who does not wait for it is told by `flush` and `send`
+            self.acknowledged.exception()  # avoids asyncio's warning; `flush` and `send` raise the error too
 
     def fits(self, size: int, limit: int) -> bool:
-        """True if a record of `size` may come in; the first one always may."""
+        """Whether a record of `size` bytes fits. The first record always fits."""
         return not self.records or (self.size + size <= limit and len(self.records) < MAX_RECORDS)
 
     def encode(
         self, producer: Producer, sequence: int, compression: Compression, *, transactional: bool
     ) -> int:
-        """Give it its place in the sequence; returns the next one. It is never encoded in another way."""
+        """Encode the batch at `sequence`, and return the next sequence number.
+
+        Retries send the same bytes.
+        """
         self.encoded = build_batch(
             self.records,
             compression=compression,
@@ -69,9 +72,9 @@ class PendingBatch:
 
 
 class Delivery:
-    """The promise that one record is stored; `await delivery` gives its offset, -1 if it is not known.
+    """The pending result of one record. `await delivery` returns its offset, or -1 if unknown.
 
-    It raises OutcomeUnknownError if the record may be stored or not, another KafkaError if it surely is not.
+    Awaiting raises OutcomeUnknownError if the record may be stored, and another KafkaError if it is not.
     """
 
     __slots__ = ("_batch", "_index")
@@ -95,12 +98,12 @@ class Delivery:
 
     @property
     def done(self) -> bool:
-        """True once it is stored, or has failed."""
+        """True once the record is acknowledged or has failed."""
         return self._batch.acknowledged.done()
 
 
 def record_size(key: bytes | None, value: bytes | None) -> int:
-    """Bytes to reckon for a record; TypeError for text, of which nobody has said how it is encoded."""
+    """Estimate a record's bytes. Raises TypeError for `str`, whose encoding is unknown."""
     if isinstance(key, str) or isinstance(value, str):
         raise TypeError("key and value of a record are bytes, not text")
     return RECORD_OVERHEAD + len(key or b"") + len(value or b"")

@@ -1,9 +1,8 @@
-"""One partition's way out of a producer: what waits, what is on its way, and what a failure does to both.
+"""A lane is a producer's queue for one partition: waiting batches, batches in flight, and retries.
 
-Up to `MAX_IN_FLIGHT` batches are on their way at a time, and replies are taken in order. When anything goes
-wrong that a retry may heal, the lane finds the leader again and sends all that is not acknowledged once more,
-in the same order and with the same sequence numbers: the leader drops what it has (KIP-98, KIP-360). Five in
-flight are as many as a leader remembers.
+Up to `MAX_IN_FLIGHT` batches are in flight, because a leader remembers five batches per producer. Responses
+are handled in order. After a retriable error the lane looks up the leader and resends all unacknowledged
+batches, with the same order and sequence numbers. The leader drops duplicates (KIP-98, KIP-360).
 """
 
 from __future__ import annotations
@@ -30,9 +29,9 @@ MAX_IN_FLIGHT = 5
 
 
 class Acknowledged(msgspec.Struct, frozen=True):
-    """One batch is stored: its records have the offsets `base_offset` … `base_offset + count - 1`.
+    """A stored batch: its records have the offsets `base_offset` … `base_offset + count - 1`.
 
-    `base_offset` is -1 if a leader remembered the batch and no longer its place.
+    `base_offset` is -1 if the leader recognised a duplicate but has forgotten its offset.
     """
 
     topic: str
@@ -42,10 +41,10 @@ class Acknowledged(msgspec.Struct, frozen=True):
 
 
 class ProducerOptions(msgspec.Struct, frozen=True):
-    """Sizes are bytes, times seconds.
+    """Producer settings. Sizes are bytes, times are seconds.
 
-    `stall_check` is how long a reply may be due before the producer looks whether the partition has a new
-    leader: a paused broker keeps its connections.
+    After `stall_check` without a response, the producer checks whether the partition has a new leader. A
+    paused broker keeps its connections open.
     """
 
     batch_size: int = 256 * 1024
@@ -57,11 +56,12 @@ class ProducerOptions(msgspec.Struct, frozen=True):
 
 
 class LaneContext(msgspec.Struct, frozen=True):
-    """What all lanes of a producer share.
+    """Settings and callbacks that all lanes of a producer share.
 
-    `identity` gives the id and epoch to write under; where it has changed, sequences begin anew.
-    `released` is told of every batch that left, stored or not, `failed` of what ended a lane. Batches belong
-    to transactions of `transactional_id`, if there is one, and are sent by Produce up to `newest`.
+    - `identity` returns the producer id and epoch. Sequence numbers restart when either changes.
+    - `released` is called for every batch that leaves a lane, stored or not.
+    - `failed` is called with the error that ended a lane.
+    - With a `transactional_id`, batches are transactional. `newest` is the highest Produce version to use.
     """
 
     cluster: Cluster
@@ -75,12 +75,12 @@ class LaneContext(msgspec.Struct, frozen=True):
 
 
 def closed() -> KafkaError:
-    """What becomes of a record whose producer is closed before it is stored."""
+    """The error of a record whose producer was closed before the record was stored."""
     return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "the producer is closed")
 
 
 class _RetryError(Exception):
-    """The attempt failed in a way that another one may heal."""
+    """The attempt failed with a retriable error."""
 
     def __init__(self, *, same_leader: bool = False) -> None:
         super().__init__()
@@ -113,11 +113,14 @@ class Lane:
 
     @property
     def is_empty(self) -> bool:
-        """True if everything that was added is settled."""
+        """True if every added record is acknowledged or has failed."""
         return not self._waiting and not self._unacknowledged
 
     def add(self, record: NewRecord, size: int) -> Delivery:
-        """Append a record of `size` to the newest batch, or start another; raises what ended the lane."""
+        """Append a record of `size` bytes to the newest batch or a new batch.
+
+        A failed lane raises its error.
+        """
         if self._failure is not None:
             raise self._failure
         options = self._context.options
@@ -136,11 +139,11 @@ class Lane:
         self._due.set()
 
     def hurry(self) -> None:
-        """Send what waits at once."""
+        """Send waiting batches without lingering."""
         self._due.set()
 
     async def drained(self) -> None:
-        """Wait until nothing is left; raises what ended the lane."""
+        """Wait until the lane is empty. A failed lane raises its error."""
         while not self.is_empty:
             self._due.set()
             self._empty.clear()
@@ -149,7 +152,7 @@ class Lane:
             raise self._failure
 
     async def abandon(self, error: KafkaError, patience: float) -> None:
-        """End the lane: what was not sent fails with `error`; replies to the rest have `patience` seconds."""
+        """End the lane. Unsent batches fail with `error`; batches in flight get `patience` seconds."""
         self._failure = error
         self._drop_waiting(error)
         try:
@@ -172,7 +175,7 @@ class Lane:
             self._context.failed(error)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        """Whatever ended it, nobody is to wait for ever."""
+        """Fail all pending batches when the lane's task ends, so that no caller waits forever."""
         if self._failure is not None:
             return
         mistake = None if task.cancelled() else task.exception()
@@ -183,7 +186,7 @@ class Lane:
             self._context.failed(error)
 
     async def _send_all(self) -> None:
-        """Send what there is, over as many leaders as it takes; raises KafkaError when time is over."""
+        """Send all batches, across leader changes; raises KafkaError after `delivery_timeout`."""
         cluster = self._context.cluster
         identity = await self._context.identity()
         if identity != self._identity:
@@ -226,14 +229,14 @@ class Lane:
             await self._due.wait()
 
     async def _send_to(self, leader: Leader, identity: Producer) -> None:
-        """Send everything to one leader and take its replies, until nothing is left to send."""
+        """Send batches to one leader and handle its responses, until the lane is empty."""
         cluster, context = self._context.cluster, self._context
         connection = cluster.connected(leader.node_id) or await cluster.connection(leader.node_id)
         replies: deque[asyncio.Future[Any]] = deque(
             self._send(connection, batch) for batch in self._unacknowledged
         )
         while True:
-            # A batch that is not full leaves when nothing else is on its way: a busy lane makes full ones.
+            # A partial batch is sent only when nothing is in flight, so a busy lane fills its batches.
             while len(self._waiting) > bool(replies) and len(replies) < MAX_IN_FLIGHT:
                 batch = self._waiting[0]
                 self._next_sequence = batch.encode(
@@ -261,7 +264,7 @@ class Lane:
         return connection.send(ApiKey.PRODUCE, request, context.newest)
 
     async def _reply(self, reply: asyncio.Future[Any], leader: Leader) -> ProduceResponse:
-        """The reply; gives up on it when the partition has another leader or the time is over."""
+        """Await a response; raises _RetryError after a leader change or the request timeout."""
         cluster = self._context.cluster
         loop = asyncio.get_running_loop()
         deadline = loop.time() + cluster.options.request_timeout
@@ -275,16 +278,16 @@ class Lane:
         return response
 
     def _take(self, response: ProduceResponse) -> None:
-        """Account for the reply to the oldest batch; raises _RetryError, or KafkaError if nothing helps."""
+        """Handle the response to the oldest batch; raises _RetryError, or KafkaError for a fatal error."""
         (result,) = response.results
         batch = self._unacknowledged[0]
         if result.error_code not in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
             code = ErrorCode(result.error_code)
             if code.retriable:
-                # The last transaction's markers are on their way: that says nothing about the leader.
+                # CONCURRENT_TRANSACTIONS means that markers are being written; the leader has not changed.
                 raise _RetryError(same_leader=code is ErrorCode.CONCURRENT_TRANSACTIONS)
             error = KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or code.name}")
-            if batch.attempts == 1:  # or the refusal may be of a repetition of what is stored
+            if batch.attempts == 1:  # after a retry, an earlier attempt may have been stored
                 self._unacknowledged.popleft()
                 batch.fail(error)
                 self._context.released(batch)

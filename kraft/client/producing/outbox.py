@@ -1,4 +1,4 @@
-"""What all producers share: records find their partitions, lanes bring them there, a buffer has a limit."""
+"""The record accumulator of all producers: partitioning, a lane per partition, and a bounded buffer."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ def wall_clock_ms() -> int:
 
 
 def ignore(_: object) -> None:
-    """Nobody listens."""
+    """A callback that does nothing."""
 
 
 class Outbox:
-    """`identity` gives the id and epoch to write under, `on_failed` hears of what ended a lane."""
+    """Buffers records. `identity` returns producer id and epoch; `on_failed` gets a failed lane's error."""
 
     def __init__(
         self,
@@ -52,11 +52,11 @@ class Outbox:
 
     @property
     def is_empty(self) -> bool:
-        """True if nothing waits and nothing is on its way."""
+        """True if no batch is waiting or in flight."""
         return all(lane.is_empty for lane in self._lanes.values())
 
     def write_transactions(self, transactional_id: str, newest: int) -> None:
-        """From now on records belong to transactions and are sent by Produce up to version `newest`."""
+        """Make later records transactional, and send them with Produce versions up to `newest`."""
         self._context = replace(self._context, transactional_id=transactional_id, newest=newest)
 
     async def add(
@@ -68,7 +68,7 @@ class Outbox:
         timestamp_ms: int | None = None,
         headers: Headers | None = None,
     ) -> Delivery:
-        """Put a record into its lane; waits while the buffer is full. Raises what ended the lane."""
+        """Add a record to its lane, waiting while the buffer is full. A failed lane raises its error."""
         lane = self._lanes.get((topic, partition))
         if lane is None:
             if self._closed:
@@ -86,11 +86,11 @@ class Outbox:
             delivery = lane.add((timestamp, key, value), size)
         self._buffered += size
         if delivery.begins_batch:
-            await asyncio.sleep(0)  # the batch before it can leave, also from a loop that never waits
+            await asyncio.sleep(0)  # lets the previous batch be sent, even if the caller never yields
         return delivery
 
     async def partition_for(self, topic: str, key: bytes | None) -> int:
-        """The key decides, as in Kafka's clients; without a key batches take turns."""
+        """Choose a partition by key, as Kafka's clients do. Without a key, rotate batch by batch."""
         known = self._cluster.topics.get(topic)
         count = len(known.partitions) if known is not None else await self._cluster.partition_count(topic)
         if key is not None:
@@ -111,8 +111,7 @@ class Outbox:
             await lane.drained()
 
     async def abandon(self, error: KafkaError, patience: float) -> None:
-        """Give up what is not stored, and all that is known of sequences; what is on its way has `patience`
-        seconds together."""
+        """Drop unsent records and all sequence numbers. Batches in flight get `patience` seconds in total."""
         deadline = asyncio.get_running_loop().time() + patience
         lanes, self._lanes = self._lanes, {}
         for lane in lanes.values():
@@ -120,7 +119,7 @@ class Outbox:
         await asyncio.gather(*(lane.task for lane in lanes.values()), return_exceptions=True)
 
     async def close(self) -> None:
-        """Stop at once; whoever waits hears that it is closed."""
+        """Stop at once; pending deliveries fail."""
         self._closed = True
         tasks = [lane.task for lane in self._lanes.values()]
         for task in tasks:
@@ -128,6 +127,6 @@ class Outbox:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _released(self, batch: PendingBatch) -> None:
-        """A batch has left its lane: what it took of the buffer is free."""
+        """Free the buffer space of a batch that has left its lane."""
         self._buffered -= batch.size - BATCH_OVERHEAD
         self._room.set()

@@ -1,4 +1,4 @@
-"""Which partition a record goes to: the same one that Kafka's own clients choose."""
+"""Maps keys to the same partitions as Kafka's Java client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The idempotent producer: every record once, in order for each partition, acknowledged by all in sync."""
+"""The idempotent producer: `acks=all`, every record stored once, in order within its partition."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from kraft.client.producing.outbox import ClockMs, Headers, Outbox, ignore, wall
 
 
 class IdempotentProducer:
-    """Use it as an async context manager; leaving it sends what is left.
+    """Sends records; an async context manager that flushes on exit.
 
-    A record that can never be stored (a fatal error code, or no success within `delivery_timeout`) fails its
-    own delivery and, since nothing may overtake it, every later one of its partition.
+    A record fails after a fatal error code or after `delivery_timeout`. All later records of its partition
+    fail too, to preserve the order.
     """
 
     def __init__(
@@ -67,21 +67,21 @@ class IdempotentProducer:
         timestamp_ms: int | None = None,
         headers: Headers | None = None,
     ) -> Delivery:
-        """Put a record into its partition's lane; waits while the buffer is full.
+        """Queue a record, waiting while the buffer is full.
 
-        Without `partition` the key decides, as in Kafka's clients; without a key batches take turns. Raises
-        the KafkaError that ended the lane.
+        Without `partition`, the key selects the partition as in Kafka's clients. Records without a key rotate
+        batch by batch. Raises KafkaError if an earlier record of the partition has failed.
         """
         if partition is None:
             partition = await self._outbox.partition_for(topic, key)
         return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers)
 
     async def flush(self) -> None:
-        """Wait until every record that was sent is stored; raises the KafkaError of the first that is not."""
+        """Wait until all queued records are acknowledged; raises the KafkaError of the first failure."""
         await self._outbox.flush()
 
     async def identity(self) -> Producer:
-        """The producer id, asked for once; raises KafkaError if it is not there within `delivery_timeout`."""
+        """The producer id and epoch, requested once; raises KafkaError after `delivery_timeout`."""
         if self._identity is None:
             self._identity = asyncio.create_task(self._init_producer_id())
         if self._identity.done():

@@ -1,4 +1,4 @@
-"""What a transactional producer asks coordinators, as requests and as the errors in the replies."""
+"""Builds a transactional producer's requests to coordinators, and extracts the responses' errors."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NOBODY = Producer(-1, -1)
 
 
 def init_request(transactional_id: str, timeout: float, producer: Producer = NOBODY) -> Any:
-    """Take over a transactional id; with a `producer`, go on as it under the next epoch (KIP-360)."""
+    """Take over a transactional id. With a `producer`, bump that producer's epoch (KIP-360)."""
     return messages.request_class(ApiKey.INIT_PRODUCER_ID)(
         transactional_id=transactional_id,
         transaction_timeout_ms=int(timeout * 1000),
@@ -32,7 +32,7 @@ def init_request(transactional_id: str, timeout: float, producer: Producer = NOB
 
 
 def add_partition_request(transactional_id: str, producer: Producer, partition: TopicPartition) -> Any:
-    """Make a partition part of the transaction, where Produce does not."""
+    """Add a partition to the transaction; needed below `transaction.version` 2."""
     request_class = messages.request_class(ApiKey.ADD_PARTITIONS_TO_TXN)
     topic = request_class.AddPartitionsToTxnTopic(name=partition.topic, partitions=[partition.partition])
     return request_class(
@@ -44,12 +44,12 @@ def add_partition_request(transactional_id: str, producer: Producer, partition: 
 
 
 def add_partition_error(response: Any) -> ErrorCode:
-    """The error for the one partition."""
+    """The error code of the only partition in the response."""
     return ErrorCode(response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
 
 
 def add_offsets_request(transactional_id: str, producer: Producer, group_id: str) -> Any:
-    """Make a group's offsets part of the transaction, where TxnOffsetCommit does not."""
+    """Add a group's offsets to the transaction; needed below `transaction.version` 2."""
     return messages.request_class(ApiKey.ADD_OFFSETS_TO_TXN)(
         transactional_id=transactional_id,
         producer_id=producer.producer_id,

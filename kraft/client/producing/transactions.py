@@ -1,9 +1,8 @@
-"""The transactional producer: records of many partitions, and a group's offsets, all or none (KIP-98).
+"""The transactional producer: writes records and a group's offsets atomically (KIP-98).
 
-Where the cluster has finalized `transaction.version` 2, partitions become part of a transaction as they
-are written to, and every transaction has an epoch of its own (KIP-890); else a request adds each partition.
-Errors are told apart as Kafka's producer does: after a fatal one there is nothing left but to close, after
-an abortable one the transaction has to be aborted.
+With `transaction.version` 2, brokers add partitions to the transaction implicitly, and each transaction has
+its own epoch (KIP-890). Otherwise the producer adds each partition by a request. Errors are classified as in
+Kafka's producer: a fatal error requires closing, an abortable error requires an abort.
 """
 
 from __future__ import annotations
@@ -36,17 +35,18 @@ _FATAL_PRODUCE = frozenset(
         ErrorCode.UNSUPPORTED_VERSION,
     }
 )
-"""After these replies to Produce; INVALID_PRODUCER_EPOCH is not among them, for a coordinator to decide
-(KIP-588)."""
+"""Fatal errors of Produce. INVALID_PRODUCER_EPOCH is left for the coordinator to judge (KIP-588)."""
 
 _FATAL = _FATAL_PRODUCE | {ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE}
-"""After these replies of a coordinator."""
+"""Fatal errors of requests to a coordinator."""
 
 
 class TransactionOptions(msgspec.Struct, frozen=True):
-    """Times are seconds. `timeout` is how long a transaction may be open before the coordinator aborts it,
-    `step_timeout` how long each request to a coordinator is tried. `version` is the newest
-    `transaction.version` to go by, if the cluster has it."""
+    """Transaction settings. Times are seconds.
+
+    The coordinator aborts a transaction that is open longer than `timeout`. `step_timeout` bounds the retries
+    of each request to a coordinator. `version` is the highest `transaction.version` to use.
+    """
 
     timeout: float = 60.0
     step_timeout: float = 60.0
@@ -54,7 +54,7 @@ class TransactionOptions(msgspec.Struct, frozen=True):
 
 
 class Uninitialized(msgspec.Struct, frozen=True):
-    """It has to be, or once more: how the last transaction ended is not known."""
+    """`init` is required: the producer is new, or the outcome of its last transaction is unknown."""
 
 
 class Ready(msgspec.Struct, frozen=True):
@@ -62,17 +62,17 @@ class Ready(msgspec.Struct, frozen=True):
 
 
 class Open(msgspec.Struct, frozen=True):
-    """A transaction is."""
+    """A transaction is open."""
 
 
 class Broken(msgspec.Struct, frozen=True):
-    """A transaction is open that can only be aborted."""
+    """The open transaction can only be aborted."""
 
     error: KafkaError
 
 
 class Dead(msgspec.Struct, frozen=True):
-    """Only closing is left."""
+    """The producer can only be closed."""
 
     error: KafkaError
 
@@ -81,11 +81,11 @@ State = Uninitialized | Ready | Open | Broken | Dead
 
 
 class TransactionalProducer:
-    """Use it as an async context manager; leaving it aborts an open transaction.
+    """Sends records in transactions; an async context manager that aborts an open transaction on exit.
 
-    `init`, then again and again `begin`, `send` and `send_offsets`, `commit` or `abort`, by one task. These
-    raise FatalTransactionError, AbortableTransactionError, OutcomeUnknownError, all of them KafkaErrors, and
-    ValueError where they are called out of turn.
+    One task calls `init` once. For each transaction it calls `begin`, then `send` and `send_offsets`, then
+    `commit` or `abort`. The methods raise FatalTransactionError, AbortableTransactionError or
+    OutcomeUnknownError, which are KafkaErrors. A call in the wrong state raises ValueError.
     """
 
     def __init__(
@@ -138,8 +138,8 @@ class TransactionalProducer:
                 coordinator.close()
 
     async def init(self) -> None:
-        """Take the transactional id over: whoever had it before is fenced, and what it left open is aborted,
-        which this waits for."""
+        """Take over the transactional id: fence its previous producer, and wait for its transaction to abort.
+        """
         if not isinstance(self.state, Uninitialized | Ready):
             raise self._out_of_turn("init")
         self.state = Uninitialized()
@@ -191,7 +191,7 @@ class TransactionalProducer:
         try:
             return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers)
         except KafkaError:
-            self._must_be_open()  # says what kind of error it is
+            self._must_be_open()  # raises the error as fatal or abortable
             raise
 
     async def _add(self, partition: TopicPartition) -> None:
@@ -204,8 +204,11 @@ class TransactionalProducer:
                 self._added.add(partition)
 
     async def send_offsets(self, offsets: Mapping[TopicPartition, int | Found], group: GroupMetadata) -> None:
-        """Have the group's offsets committed with the transaction; `group` is the consumer's
-        `group_metadata`, by which a member that lost its partitions is refused (KIP-447)."""
+        """Commit a group's offsets with the transaction.
+
+        `group` is the consumer's `group_metadata`. The coordinator uses it to reject a member that has lost
+        its partitions (KIP-447).
+        """
         self._must_be_open()
         if not offsets:
             return
@@ -232,10 +235,11 @@ class TransactionalProducer:
         )
 
     async def commit(self) -> None:
-        """Send what is left and commit.
+        """Flush and commit.
 
-        Raises AbortableTransactionError or FatalTransactionError if it surely is not committed, and
-        OutcomeUnknownError if it may be: then only `init` is allowed, after which it is committed or aborted.
+        AbortableTransactionError and FatalTransactionError mean that the transaction is not committed. After
+        OutcomeUnknownError it may be committed: only `init` is allowed, which waits for the transaction to
+        end.
         """
         self._must_be_open()
         try:
@@ -248,14 +252,17 @@ class TransactionalProducer:
         self.state = Ready()
 
     async def abort(self) -> None:
-        """Drop what is not sent and abort. Raises FatalTransactionError, or OutcomeUnknownError if the
-        transaction may be open still: then only `init` is allowed, which aborts it."""
+        """Drop unsent records and abort.
+
+        Raises FatalTransactionError, or OutcomeUnknownError if the transaction may still be open. Then only
+        `init` is allowed, which aborts the transaction.
+        """
         if isinstance(self.state, Dead):
             raise _fatal(self.state.error)
         if not isinstance(self.state, Open | Broken):
             raise self._out_of_turn("abort")
         was_broken = isinstance(self.state, Broken)
-        # Late records of this epoch are refused after the abort, so that there is no need to wait for them.
+        # With an epoch per transaction, brokers reject late records after the abort: no need to wait.
         patience = 0.0 if self._implicit else self.cluster.options.request_timeout
         aborted = KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction is aborted")
         sequences_lost = was_broken or not self._outbox.is_empty
@@ -287,7 +294,7 @@ class TransactionalProducer:
         return await self._coordinator.ask(key, request, check, self.transactions.step_timeout, newest=newest)
 
     async def _step(self, asking: Any) -> None:
-        """A request within the transaction: what became of one that failed is settled by aborting."""
+        """Await a request within the transaction. A failure makes the transaction abortable, or is fatal."""
         try:
             await asking
         except KafkaError as error:
@@ -301,7 +308,7 @@ class TransactionalProducer:
         self._break(error, _FATAL_PRODUCE)
 
     def _break(self, error: KafkaError, fatal: frozenset[ErrorCode]) -> None:
-        """The first error of a transaction counts, but for a fatal one after it."""
+        """Record an error. The first error is kept, unless a fatal error follows."""
         if error.code in fatal:
             self._dead(error)
         elif isinstance(self.state, Open):
