@@ -1,6 +1,6 @@
 """Long work cut into short steps, which whoever drives it may spread over time.
 
-A `LogSteps` generator yields None after each bit of work, and an `Aside` where something has to be done before
+A `LogSteps` generator yields None after each step, and an `Aside` where something has to be done before
 it goes on that takes long and touches nothing that anybody else writes: a shell runs it in a thread. Between
 two steps the world may change; the generator may be closed at any of them.
 """

@@ -1,7 +1,7 @@
 """One replica of one partition: its role, its high watermark, and who may read and write when.
 
 Synchronous and without a clock: events come in with `now` (monotonic seconds), effects are visible at once
-in the log, in `PendingWork` (what the shell has to do) and through `Acknowledgement` and `Watcher` (who waits).
+in the log, in `PendingWork` (work for the shell) and through `Acknowledgement` and `Watcher` (who waits).
 """
 
 from __future__ import annotations
@@ -307,7 +307,7 @@ class LocalReplica:
             self._advance(leader, now)
 
     def tick(self, now: float) -> None:
-        """Look for followers that fell behind and producers that waited too long (see `PendingWork.awake`)."""
+        """Find followers that fell behind and producers that waited too long (see `PendingWork.awake`)."""
         self.acknowledgements.expire(self, now)
         if self._syncs.is_due(now):
             self.outbox.want_sync(self)

@@ -1,8 +1,11 @@
-"""What all tests share: how thoroughly Hypothesis looks, and that no setting of the outside leaks in."""
+"""Shared test setup: Hypothesis profiles, a clean environment, and the `cluster` marker."""
 
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -13,9 +16,44 @@ settings.register_profile(
 settings.register_profile("thorough", parent=settings.get_profile("suite"), max_examples=2000)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "suite"))
 
+PROCESS_FOLDERS = [Path(__file__).with_name(name) for name in ("node", "interop", "cluster")]
+"""Folders whose tests all have the `cluster` marker."""
+
 
 @pytest.fixture(autouse=True)
 def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """A developer's KRAFT_… variables must not configure the nodes that tests start."""
     for name in [name for name in os.environ if name.startswith("KRAFT_")]:
         monkeypatch.delenv(name)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if any(item.path.is_relative_to(folder) for folder in PROCESS_FOLDERS):
+        item.add_marker(pytest.mark.cluster)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item):
+    """Fail a test that forks or starts Python without the `cluster` marker."""
+    started = []
+    popen, fork = subprocess.Popen.__init__, os.fork
+
+    def noted_popen(process, args, *more, **options):
+        if args[0] == sys.executable:
+            started.append(args)
+        popen(process, args, *more, **options)
+
+    def noted_fork():
+        started.append("fork")
+        return fork()
+
+    with pytest.MonkeyPatch.context() as patch:
+        if item.get_closest_marker("cluster") is None:
+            patch.setattr(subprocess.Popen, "__init__", noted_popen)
+            patch.setattr(os, "fork", noted_fork)
+        result = yield
+    assert not started, "a test that starts processes needs the `cluster` marker"
+    return result
+
+
+pytest_runtest_setup = pytest_runtest_call

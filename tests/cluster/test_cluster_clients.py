@@ -23,7 +23,6 @@ from interop.clients import FetchError, every_client, prepare
 from interop.targets import Unavailable
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

@@ -24,7 +24,6 @@ from kafkawire import messages
 from kafkawire.apis import ApiKey
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

@@ -21,7 +21,6 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

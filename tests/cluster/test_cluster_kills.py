@@ -18,7 +18,6 @@ from chaos.judge.history import encode_value, record_of
 from chaos.judge.producer_history import ProducerHistory
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

@@ -15,7 +15,6 @@ from kraft.client.consuming.consumer import Consumer, ConsumerOptions, TopicPart
 from kraft.client.producing.transactions import TransactionalProducer
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

@@ -16,7 +16,6 @@ from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

@@ -20,7 +20,6 @@ from kraft.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.processes import StartError
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.xdist_group("cluster"),
     pytest.mark.asyncio(loop_scope="session"),
 ]

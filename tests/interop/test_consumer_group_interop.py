@@ -21,8 +21,6 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.local_cluster import LocalCluster, plan_cluster
 
-pytestmark = pytest.mark.cluster
-
 TIMEOUT = 30.0
 PARTITIONS = 4
 SESSION_MS = 1000

@@ -19,8 +19,6 @@ from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.local_cluster import LocalCluster, plan_cluster
 
-pytestmark = pytest.mark.cluster
-
 TIMEOUT = 30.0
 PARTITIONS = 4
 SETTINGS = {"group.initial.rebalance.delay.ms": "0", "group.min.session.timeout.ms": "1000"}

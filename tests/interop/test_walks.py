@@ -17,7 +17,7 @@ from interop.recording import KAFKA, Recording
 from interop.steps import EXPECTED, UNSUPPORTED
 from interop.targets import Target, Unavailable
 
-pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("interop")]
+pytestmark = [pytest.mark.xdist_group("interop")]
 
 
 def able() -> list[str]:

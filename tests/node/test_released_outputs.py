@@ -6,14 +6,11 @@ import json
 from pathlib import Path
 
 import aiohttp
-import pytest
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.readiness import NodeAddresses, ready_line
-
-pytestmark = pytest.mark.cluster
 
 PARTITION = {
     "topic": str,

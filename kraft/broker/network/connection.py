@@ -60,7 +60,7 @@ class SharedByConnections(msgspec.Struct, frozen=True):
 
 
 class Dispatch(Protocol):
-    """What a connection does with a frame: answer at once, later (`ClientConnection.defer`), or not at all."""
+    """Handles a frame: responds at once, later (`ClientConnection.defer`), or never."""
 
     def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None: ...
 

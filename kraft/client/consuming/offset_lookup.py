@@ -45,8 +45,7 @@ class OffsetLookup:
     async def by_time(
         self, partitions: Iterable[TopicPartition], timestamp: int
     ) -> dict[TopicPartition, Found]:
-        """Each partition's first offset at or after `timestamp` (ms, EARLIEST or LATEST); raises KafkaError.
-        """
+        """Each partition's first offset at or after `timestamp` (ms, EARLIEST or LATEST); raises KafkaError."""
 
         def request(led: Mapping[TopicPartition, Leader]) -> Any:
             request_class = messages.request_class(ApiKey.LIST_OFFSETS)

@@ -138,8 +138,7 @@ class TransactionalProducer:
                 coordinator.close()
 
     async def init(self) -> None:
-        """Take over the transactional id: fence its previous producer, and wait for its transaction to abort.
-        """
+        """Take over the transactional id: fence its previous producer, and wait for its transaction to abort."""
         if not isinstance(self.state, Uninitialized | Ready):
             raise self._out_of_turn("init")
         self.state = Uninitialized()

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
 
-pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("processes")]
+pytestmark = [pytest.mark.xdist_group("processes")]
 
 
 def kraft(bootstrap: str, *arguments: str) -> str:

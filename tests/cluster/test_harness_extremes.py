@@ -63,7 +63,6 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
     assert pace.finished
 
 
-@pytest.mark.cluster
 @pytest.mark.xdist_group("processes")
 @pytest.mark.parametrize(
     ("nemesis", "nodes"), [("big-topics", "1+1"), ("replaced-disk", "1+3"), ("controller-behind", "3+1")]
@@ -78,7 +77,6 @@ def test_a_cluster_gets_over_it(nemesis: str, nodes: str, tmp_path: Path) -> Non
     assert nemesis in text
 
 
-@pytest.mark.cluster
 @pytest.mark.xdist_group("processes")
 def test_large_records_are_read_back_whole(tmp_path: Path) -> None:
     options = options_of(
