@@ -82,6 +82,7 @@ class Api(msgspec.Struct, frozen=True):
     compression off unless version 0 is advertised, yet never sends it (KAFKA-18659).
     `flexible_from` is the first version with compact lengths and tagged fields (KIP-482), None without one.
     `forwarded` marks what the broker sends on to the active controller.
+    `subject` names the folder of the API's declaration and of its handler.
     """
 
     key: ApiKey
@@ -91,6 +92,7 @@ class Api(msgspec.Struct, frozen=True):
     advertised_min: int
     flexible_from: int | None
     forwarded: bool = False
+    subject: str = ""
 
     def accepts(self, version: int) -> bool:
         """True if a request of this version is answered."""
@@ -103,6 +105,7 @@ class Api(msgspec.Struct, frozen=True):
 
 def _api(
     key: ApiKey,
+    subject: str,
     versions: range,
     flexible_from: int | None,
     *,
@@ -112,7 +115,7 @@ def _api(
     name = "".join(word.capitalize() for word in key.name.split("_"))
     low, high = versions[0], versions[-1]
     advertised = low if advertised_min is None else advertised_min
-    return Api(key, name, low, high, advertised, flexible_from, forwarded)
+    return Api(key, name, low, high, advertised, flexible_from, forwarded, subject)
 
 
 def _versions(first: int, last: int) -> range:
@@ -120,61 +123,61 @@ def _versions(first: int, last: int) -> range:
 
 
 _TABLE = (
-    _api(ApiKey.PRODUCE, _versions(3, 13), 9, advertised_min=0),
-    _api(ApiKey.FETCH, _versions(4, 18), 12),
-    _api(ApiKey.LIST_OFFSETS, _versions(1, 11), 6),
-    _api(ApiKey.METADATA, _versions(0, 13), 9),
-    _api(ApiKey.OFFSET_COMMIT, _versions(2, 10), 8),
-    _api(ApiKey.OFFSET_FETCH, _versions(1, 10), 6),
-    _api(ApiKey.FIND_COORDINATOR, _versions(0, 6), 3),
-    _api(ApiKey.JOIN_GROUP, _versions(0, 9), 6),
-    _api(ApiKey.HEARTBEAT, _versions(0, 4), 4),
-    _api(ApiKey.LEAVE_GROUP, _versions(0, 5), 4),
-    _api(ApiKey.SYNC_GROUP, _versions(0, 5), 4),
-    _api(ApiKey.DESCRIBE_GROUPS, _versions(0, 6), 5),
-    _api(ApiKey.LIST_GROUPS, _versions(0, 5), 3),
-    _api(ApiKey.SASL_HANDSHAKE, _versions(0, 1), None),
-    _api(ApiKey.API_VERSIONS, _versions(0, 4), 3),
-    _api(ApiKey.CREATE_TOPICS, _versions(2, 7), 5, forwarded=True),
-    _api(ApiKey.DELETE_TOPICS, _versions(1, 6), 4, forwarded=True),
-    _api(ApiKey.DELETE_RECORDS, _versions(0, 2), 2),
-    _api(ApiKey.INIT_PRODUCER_ID, _versions(0, 5), 2),
-    _api(ApiKey.OFFSET_FOR_LEADER_EPOCH, _versions(2, 4), 4),
-    _api(ApiKey.ADD_PARTITIONS_TO_TXN, _versions(0, 3), 3),
-    _api(ApiKey.ADD_OFFSETS_TO_TXN, _versions(0, 4), 3),
-    _api(ApiKey.END_TXN, _versions(0, 5), 3),
-    _api(ApiKey.WRITE_TXN_MARKERS, _versions(1, 2), 1),
-    _api(ApiKey.TXN_OFFSET_COMMIT, _versions(0, 5), 3),
-    _api(ApiKey.DESCRIBE_ACLS, _versions(1, 3), 2),
-    _api(ApiKey.CREATE_ACLS, _versions(1, 3), 2),
-    _api(ApiKey.DELETE_ACLS, _versions(1, 3), 2),
-    _api(ApiKey.DESCRIBE_CONFIGS, _versions(1, 4), 4),
-    _api(ApiKey.ALTER_CONFIGS, _versions(0, 2), 2, forwarded=True),
-    _api(ApiKey.ALTER_REPLICA_LOG_DIRS, _versions(1, 2), 2),
-    _api(ApiKey.DESCRIBE_LOG_DIRS, _versions(1, 4), 2),
-    _api(ApiKey.SASL_AUTHENTICATE, _versions(0, 2), 2),
-    _api(ApiKey.CREATE_PARTITIONS, _versions(0, 3), 2, forwarded=True),
-    _api(ApiKey.DELETE_GROUPS, _versions(0, 2), 2),
-    _api(ApiKey.ELECT_LEADERS, _versions(0, 2), 2, forwarded=True),
-    _api(ApiKey.INCREMENTAL_ALTER_CONFIGS, _versions(0, 1), 1, forwarded=True),
-    _api(ApiKey.ALTER_PARTITION_REASSIGNMENTS, _versions(0, 1), 0, forwarded=True),
-    _api(ApiKey.LIST_PARTITION_REASSIGNMENTS, _versions(0, 0), 0),
-    _api(ApiKey.OFFSET_DELETE, _versions(0, 0), None),
-    _api(ApiKey.DESCRIBE_CLIENT_QUOTAS, _versions(0, 1), 1),
-    _api(ApiKey.ALTER_CLIENT_QUOTAS, _versions(0, 1), 1, forwarded=True),
-    _api(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, _versions(0, 0), 0),
-    _api(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, _versions(0, 0), 0, forwarded=True),
-    _api(ApiKey.DESCRIBE_QUORUM, _versions(0, 2), 0, forwarded=True),
-    _api(ApiKey.UPDATE_FEATURES, _versions(0, 2), 0, forwarded=True),
-    _api(ApiKey.DESCRIBE_CLUSTER, _versions(0, 2), 0),
-    _api(ApiKey.DESCRIBE_PRODUCERS, _versions(0, 0), 0),
-    _api(ApiKey.UNREGISTER_BROKER, _versions(0, 0), 0, forwarded=True),
-    _api(ApiKey.DESCRIBE_TRANSACTIONS, _versions(0, 0), 0),
-    _api(ApiKey.LIST_TRANSACTIONS, _versions(0, 2), 0),
-    _api(ApiKey.CONSUMER_GROUP_HEARTBEAT, _versions(0, 1), 0),
-    _api(ApiKey.CONSUMER_GROUP_DESCRIBE, _versions(0, 1), 0),
-    _api(ApiKey.LIST_CONFIG_RESOURCES, _versions(0, 1), 0),
-    _api(ApiKey.DESCRIBE_TOPIC_PARTITIONS, _versions(0, 0), 0),
+    _api(ApiKey.PRODUCE, "records", _versions(3, 13), 9, advertised_min=0),
+    _api(ApiKey.FETCH, "records", _versions(4, 18), 12),
+    _api(ApiKey.LIST_OFFSETS, "records", _versions(1, 11), 6),
+    _api(ApiKey.METADATA, "cluster", _versions(0, 13), 9),
+    _api(ApiKey.OFFSET_COMMIT, "groups", _versions(2, 10), 8),
+    _api(ApiKey.OFFSET_FETCH, "groups", _versions(1, 10), 6),
+    _api(ApiKey.FIND_COORDINATOR, "groups", _versions(0, 6), 3),
+    _api(ApiKey.JOIN_GROUP, "groups", _versions(0, 9), 6),
+    _api(ApiKey.HEARTBEAT, "groups", _versions(0, 4), 4),
+    _api(ApiKey.LEAVE_GROUP, "groups", _versions(0, 5), 4),
+    _api(ApiKey.SYNC_GROUP, "groups", _versions(0, 5), 4),
+    _api(ApiKey.DESCRIBE_GROUPS, "groups", _versions(0, 6), 5),
+    _api(ApiKey.LIST_GROUPS, "groups", _versions(0, 5), 3),
+    _api(ApiKey.SASL_HANDSHAKE, "security", _versions(0, 1), None),
+    _api(ApiKey.API_VERSIONS, "cluster", _versions(0, 4), 3),
+    _api(ApiKey.CREATE_TOPICS, "topics", _versions(2, 7), 5, forwarded=True),
+    _api(ApiKey.DELETE_TOPICS, "topics", _versions(1, 6), 4, forwarded=True),
+    _api(ApiKey.DELETE_RECORDS, "records", _versions(0, 2), 2),
+    _api(ApiKey.INIT_PRODUCER_ID, "transactions", _versions(0, 5), 2),
+    _api(ApiKey.OFFSET_FOR_LEADER_EPOCH, "records", _versions(2, 4), 4),
+    _api(ApiKey.ADD_PARTITIONS_TO_TXN, "transactions", _versions(0, 3), 3),
+    _api(ApiKey.ADD_OFFSETS_TO_TXN, "transactions", _versions(0, 4), 3),
+    _api(ApiKey.END_TXN, "transactions", _versions(0, 5), 3),
+    _api(ApiKey.WRITE_TXN_MARKERS, "transactions", _versions(1, 2), 1),
+    _api(ApiKey.TXN_OFFSET_COMMIT, "transactions", _versions(0, 5), 3),
+    _api(ApiKey.DESCRIBE_ACLS, "security", _versions(1, 3), 2),
+    _api(ApiKey.CREATE_ACLS, "security", _versions(1, 3), 2),
+    _api(ApiKey.DELETE_ACLS, "security", _versions(1, 3), 2),
+    _api(ApiKey.DESCRIBE_CONFIGS, "configs", _versions(1, 4), 4),
+    _api(ApiKey.ALTER_CONFIGS, "configs", _versions(0, 2), 2, forwarded=True),
+    _api(ApiKey.ALTER_REPLICA_LOG_DIRS, "topics", _versions(1, 2), 2),
+    _api(ApiKey.DESCRIBE_LOG_DIRS, "topics", _versions(1, 4), 2),
+    _api(ApiKey.SASL_AUTHENTICATE, "security", _versions(0, 2), 2),
+    _api(ApiKey.CREATE_PARTITIONS, "topics", _versions(0, 3), 2, forwarded=True),
+    _api(ApiKey.DELETE_GROUPS, "groups", _versions(0, 2), 2),
+    _api(ApiKey.ELECT_LEADERS, "topics", _versions(0, 2), 2, forwarded=True),
+    _api(ApiKey.INCREMENTAL_ALTER_CONFIGS, "configs", _versions(0, 1), 1, forwarded=True),
+    _api(ApiKey.ALTER_PARTITION_REASSIGNMENTS, "topics", _versions(0, 1), 0, forwarded=True),
+    _api(ApiKey.LIST_PARTITION_REASSIGNMENTS, "topics", _versions(0, 0), 0),
+    _api(ApiKey.OFFSET_DELETE, "groups", _versions(0, 0), None),
+    _api(ApiKey.DESCRIBE_CLIENT_QUOTAS, "configs", _versions(0, 1), 1),
+    _api(ApiKey.ALTER_CLIENT_QUOTAS, "configs", _versions(0, 1), 1, forwarded=True),
+    _api(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, "security", _versions(0, 0), 0),
+    _api(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, "security", _versions(0, 0), 0, forwarded=True),
+    _api(ApiKey.DESCRIBE_QUORUM, "cluster", _versions(0, 2), 0, forwarded=True),
+    _api(ApiKey.UPDATE_FEATURES, "cluster", _versions(0, 2), 0, forwarded=True),
+    _api(ApiKey.DESCRIBE_CLUSTER, "cluster", _versions(0, 2), 0),
+    _api(ApiKey.DESCRIBE_PRODUCERS, "transactions", _versions(0, 0), 0),
+    _api(ApiKey.UNREGISTER_BROKER, "cluster", _versions(0, 0), 0, forwarded=True),
+    _api(ApiKey.DESCRIBE_TRANSACTIONS, "transactions", _versions(0, 0), 0),
+    _api(ApiKey.LIST_TRANSACTIONS, "transactions", _versions(0, 2), 0),
+    _api(ApiKey.CONSUMER_GROUP_HEARTBEAT, "groups", _versions(0, 1), 0),
+    _api(ApiKey.CONSUMER_GROUP_DESCRIBE, "groups", _versions(0, 1), 0),
+    _api(ApiKey.LIST_CONFIG_RESOURCES, "configs", _versions(0, 1), 0),
+    _api(ApiKey.DESCRIBE_TOPIC_PARTITIONS, "topics", _versions(0, 0), 0),
 )
 
 APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE})

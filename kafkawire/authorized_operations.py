@@ -22,6 +22,9 @@ class AclOperation(IntEnum):
     IDEMPOTENT_WRITE = 12
 
 
+NOT_REQUESTED: Final = -(2**31)
+"""The bit field of a response whose request did not ask for authorized operations."""
+
 ON_TOPIC: Final = frozenset(
     {
         AclOperation.READ,

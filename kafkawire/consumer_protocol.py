@@ -14,9 +14,9 @@ from struct import Struct
 
 import msgspec
 
+from kafkawire.codec.primitives import plain_nullable, plain_string
+from kafkawire.codec.reader import Reader
 from kafkawire.errors import KafkaError
-from kafkawire.primitives import plain_nullable, plain_string
-from kafkawire.reader import Reader
 
 _INT16 = Struct(">h")
 _INT32 = Struct(">i")

@@ -11,13 +11,13 @@ referred to by id (KIP-516); 15 moves the replica id into a tagged field (KIP-90
 
 from __future__ import annotations
 
-from kafkawire.fetch_request import (
+from kafkawire.frequent.fetch_request import (
     MAX_PARTITIONS,
     FetchPartition,
     FetchRequest,
     decode_fetch_request,
 )
-from kafkawire.fetch_response import FetchResult, Payload, encode_fetch_response
+from kafkawire.frequent.fetch_response import FetchResult, Payload, encode_fetch_response
 
 __all__ = [
     "MAX_PARTITIONS",

@@ -11,7 +11,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from kafkawire.apis import APIS
-from kafkawire.primitives import invalid, plain_nullable, skip_tags
+from kafkawire.codec.primitives import invalid, plain_nullable, skip_tags
 
 _FIXED = Struct(">hhih")
 _UP_TO_CLIENT_ID = Struct(">hhi")

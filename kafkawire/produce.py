@@ -10,14 +10,14 @@ transactions of version 2 (KIP-890), 13 refers to topics by id (KIP-516).
 
 from __future__ import annotations
 
-from kafkawire.produce_request import (
+from kafkawire.frequent.produce_request import (
     MAX_PARTITIONS,
     ProducePartition,
     ProduceRequest,
     decode_produce_request,
     knows_zstd,
 )
-from kafkawire.produce_response import ProduceResult, encode_produce_response
+from kafkawire.frequent.produce_response import ProduceResult, encode_produce_response
 
 __all__ = [
     "MAX_PARTITIONS",

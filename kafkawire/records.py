@@ -20,8 +20,14 @@ Source: KIP-98 and `org.apache.kafka.common.record.DefaultRecordBatch`.
 
 from __future__ import annotations
 
-from kafkawire.batch_builder import Headers, NewRecord, build_batch
-from kafkawire.batch_header import (
+from kafkawire.batches.builder import Headers, NewRecord, build_batch
+from kafkawire.batches.control_records import (
+    ControlRecord,
+    ControlType,
+    build_control_batch,
+    parse_control_record,
+)
+from kafkawire.batches.header import (
     BATCH_OVERHEAD,
     LOG_OVERHEAD,
     MAGIC,
@@ -37,8 +43,8 @@ from kafkawire.batch_header import (
     stamp_log_append_time,
     stamp_max_timestamp,
 )
-from kafkawire.batch_reader import Record, records, records_section
-from kafkawire.batch_rewriter import (
+from kafkawire.batches.reader import Record, records, records_section
+from kafkawire.batches.rewriter import (
     RawRecord,
     empty_batch,
     placeholder_at,
@@ -48,7 +54,6 @@ from kafkawire.batch_rewriter import (
     recompress_batch,
     with_base_timestamp,
 )
-from kafkawire.control_records import ControlRecord, ControlType, build_control_batch, parse_control_record
 
 __all__ = [
     "BATCH_OVERHEAD",

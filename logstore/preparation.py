@@ -9,6 +9,7 @@ Source: `LogValidator`, with `BrokerCompressionType` for the names.
 from __future__ import annotations
 
 from kafkawire.aliases import Buffer
+from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.compression import DEFAULT_LIMIT, Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -19,7 +20,6 @@ from kafkawire.records import (
     recompress_batch,
     stamp_max_timestamp,
 )
-from kafkawire.unpacking import give_back, unpack
 from logstore.config import LogConfig
 from logstore.steps import Aside, LogSteps
 from logstore.validation import check_client_batch, writable

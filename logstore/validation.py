@@ -14,7 +14,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
-from kafkawire.batch_header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
+from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BATCH_OVERHEAD,

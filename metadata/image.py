@@ -15,7 +15,7 @@ from uuid import UUID
 
 import msgspec
 
-from kafkawire.primitives import TopicRef
+from kafkawire.codec.primitives import TopicRef
 from metadata.records import (
     CLUSTER_DEFAULT,
     NO_LEADER,

@@ -14,8 +14,8 @@ from typing import Final, Protocol
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import TopicRef
 from logstore.config import LogConfig
 from logstore.log import Log
 from logstore.steps import LogSteps, run, together

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
 
+from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.headers import parse_request_header
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
-from kafkawire.produce_client import decode_produce_response, encode_produce_request
 from kraft.broker.coordination.transaction_verification import TransactionVerification
 from kraft.broker.handlers.records.produce import ProduceHandler
 from kraft.broker.network.dispatch import Request

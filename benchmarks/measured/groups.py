@@ -26,7 +26,12 @@ from benchmarks.clients import SESSION_TIMEOUT, ClientFailedError, Load, member_
 from benchmarks.figures import Figure
 from benchmarks.parts.wire import Wire
 from kafkawire.apis import ApiKey
-from kafkawire.messages import decode_response, encode_request, request_class
+from kafkawire.messages import decode_response, encode_request
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
+from kafkawire.protocol.groups.heartbeat import HeartbeatRequest
+from kafkawire.protocol.groups.join_group import JoinGroupRequest
+from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest
+from kafkawire.protocol.groups.sync_group import SyncGroupRequest
 from kraft.local_cluster import LocalCluster
 
 TOPIC = "grouped"
@@ -50,7 +55,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 def _commit() -> bytes:
-    request = request_class(ApiKey.OFFSET_COMMIT)
+    request = OffsetCommitRequest
     part = request.OffsetCommitRequestTopic.OffsetCommitRequestPartition(
         partition_index=0, committed_offset=5, committed_leader_epoch=-1, committed_metadata=""
     )
@@ -88,7 +93,7 @@ async def _commits(bench: Bench) -> list[Figure]:
 
 
 def _coordinator(bootstrap: str) -> tuple[str, int, int]:
-    request = request_class(ApiKey.FIND_COORDINATOR)
+    request = FindCoordinatorRequest
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         with _wire(bootstrap) as wire:
@@ -152,15 +157,15 @@ async def _idle(bench: Bench) -> list[Figure]:
 
 def _join_all(bootstrap: str, stack: contextlib.ExitStack) -> list[tuple[Wire, bytes]]:
     with _wire(bootstrap) as wire:
-        find = request_class(ApiKey.FIND_COORDINATOR)
+        find = FindCoordinatorRequest
         wire.call(ApiKey.FIND_COORDINATOR, 4, find(key_type=0, coordinator_keys=["idle-0"]))
     return [_join(stack.enter_context(_wire(bootstrap)), f"idle-{number}") for number in range(GROUPS)]
 
 
 def _join(wire: Wire, group_id: str) -> tuple[Wire, bytes]:
     """The member's connection, and its heartbeat."""
-    join, sync = request_class(ApiKey.JOIN_GROUP), request_class(ApiKey.SYNC_GROUP)
-    beat = request_class(ApiKey.HEARTBEAT)
+    join, sync = JoinGroupRequest, SyncGroupRequest
+    beat = HeartbeatRequest
     asks: dict[str, Any] = {
         "group_id": group_id,
         "session_timeout_ms": 45_000,

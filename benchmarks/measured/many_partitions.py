@@ -18,7 +18,8 @@ from benchmarks.figures import Figure
 from benchmarks.machine import memory_of
 from benchmarks.parts.wire import Wire
 from kafkawire.apis import ApiKey
-from kafkawire.messages import request_class
+from kafkawire.protocol.cluster.metadata import MetadataRequest
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kraft.local_cluster import HOST, LocalCluster
 
 PARTITIONS = 1000
@@ -72,7 +73,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 def create(cluster: LocalCluster) -> tuple[float, float]:
     """Create the topic; the seconds until that was acknowledged, and until all brokers show it complete."""
     ports = [node.kafka_port for node in cluster.plan.nodes if node.kafka_port is not None]
-    create_topics = request_class(ApiKey.CREATE_TOPICS)
+    create_topics = CreateTopicsRequest
     topic = create_topics.CreatableTopic(
         name="many", num_partitions=PARTITIONS, replication_factor=REPLICAS, assignments=[], configs=[]
     )
@@ -94,7 +95,7 @@ def create(cluster: LocalCluster) -> tuple[float, float]:
 
 def shown_complete(wire: Wire) -> bool:
     """Whether this broker shows a leader and a full ISR for every partition."""
-    metadata = request_class(ApiKey.METADATA)
+    metadata = MetadataRequest
     request = metadata(topics=[metadata.MetadataRequestTopic(name="many")], allow_auto_topic_creation=False)
     (topic,) = wire.call(ApiKey.METADATA, METADATA_VERSION, request).topics
     return (

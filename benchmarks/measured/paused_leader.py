@@ -18,9 +18,9 @@ from benchmarks.figures import Figure
 from benchmarks.parts.wire import Wire
 from benchmarks.scene import PATIENCE, TOPIC, Scene, figures, scene, trials
 from kafkawire.apis import ApiKey
-from kafkawire.messages import request_class
+from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.produce import ProducePartition, ProduceRequest
-from kafkawire.produce_client import decode_produce_response, encode_produce_request
+from kafkawire.protocol.cluster.metadata import MetadataRequest
 from kafkawire.records import build_batch
 from kraft.local_cluster import HOST
 
@@ -79,7 +79,7 @@ def accepted_again(ports: dict[int, int], paused: int) -> float:
 
 
 def _leader(wire: Wire) -> int:
-    metadata = request_class(ApiKey.METADATA)
+    metadata = MetadataRequest
     request = metadata(topics=[metadata.MetadataRequestTopic(name=TOPIC)], allow_auto_topic_creation=False)
     (topic,) = wire.call(ApiKey.METADATA, METADATA_VERSION, request).topics
     return int(topic.partitions[0].leader_id)

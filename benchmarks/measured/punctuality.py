@@ -22,7 +22,8 @@ from benchmarks.figures import Figure
 from benchmarks.parts.wire import Wire
 from benchmarks.scene import Scene, scene
 from kafkawire.apis import ApiKey
-from kafkawire.messages import request_class
+from kafkawire.protocol.cluster.metadata import MetadataRequest
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kraft.local_cluster import HOST, LocalCluster
 
 WAIT_BOUND = 1.0
@@ -114,7 +115,7 @@ async def _controllers(cluster: LocalCluster) -> tuple[int, float]:
 
 def create(cluster: LocalCluster, crowd: Crowd) -> float:
     """Create the partitions by one request; the seconds until that was acknowledged."""
-    create_topics = request_class(ApiKey.CREATE_TOPICS)
+    create_topics = CreateTopicsRequest
     topics = [
         create_topics.CreatableTopic(
             name=f"crowd-{number}",
@@ -145,7 +146,7 @@ def shown(cluster: LocalCluster, crowd: Crowd, in_sync: int) -> bool:
 
 
 def _complete(wire: Wire, crowd: Crowd, in_sync: int) -> Iterator[bool]:
-    metadata = request_class(ApiKey.METADATA)
+    metadata = MetadataRequest
     names: list[Any] = [
         metadata.MetadataRequestTopic(name=f"crowd-{number}") for number in range(crowd.topics)
     ]

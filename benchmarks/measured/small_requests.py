@@ -21,8 +21,8 @@ from benchmarks.bench import Bench, Measured, node_pids
 from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure
 from benchmarks.parts.wire import Wire
+from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.produce import ProducePartition, ProduceRequest
-from kafkawire.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.records import build_batch
 
 BOUND = 25.0

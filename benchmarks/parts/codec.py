@@ -19,8 +19,9 @@ from kafkawire.fetch import (
     decode_fetch_request,
     encode_fetch_response,
 )
-from kafkawire.fetch_client import Received, encode_fetch_request
 from kafkawire.frames import FrameReader
+from kafkawire.frequent.fetch_client import Received, encode_fetch_request
+from kafkawire.frequent.produce_client import encode_produce_request
 from kafkawire.headers import parse_request_header
 from kafkawire.produce import (
     ProducePartition,
@@ -29,7 +30,7 @@ from kafkawire.produce import (
     decode_produce_request,
     encode_produce_response,
 )
-from kafkawire.produce_client import encode_produce_request
+from kafkawire.protocol.cluster.metadata import MetadataRequest
 from kafkawire.records import build_batch, check_crc, read_header, records, stamp
 
 ROUNDS = 7
@@ -121,8 +122,7 @@ def _new_records() -> list[tuple[int, bytes, bytes]]:
 
 def cold() -> dict[str, Callable[[], Any]]:
     """An API that goes through the message classes, checked and decoded."""
-    request_class = messages.request_class(ApiKey.METADATA)
-    request = request_class(topics=[request_class.MetadataRequestTopic(name=TOPIC)])
+    request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=TOPIC)])
     frame = memoryview(messages.encode_request(ApiKey.METADATA, 12, 1, request))[4:]
     body = frame[parse_request_header(frame).body :]
     return {"metadata request, check and decode": lambda: messages.decode_request(ApiKey.METADATA, 12, body)}

@@ -18,7 +18,7 @@ from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, OwedMark
 from coordinator.transaction.shard import TransactionShard
 from coordinator.transaction.states import Transaction
 from kafkawire.aliases import PartitionName
-from kafkawire.batch_header import BatchHeader
+from kafkawire.batches.header import BatchHeader
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.coordination.groups import GroupCoordinator

@@ -13,10 +13,10 @@ from chaos.demo.faults import Faults
 from chaos.harness.network.links import Network
 from chaos.harness.power.disks import Disks
 from chaos.observer import Observer
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.metadata_client import MetadataRequest
+from kafkawire.frequent.metadata_client import MetadataRequest
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kraft.client.cluster import describe_topics
 from kraft.local_cluster import LocalCluster, NodePlan
 
@@ -90,9 +90,7 @@ class Stage:
         if not self.groups:
             return await self.a_leader(rng)
         group = rng.choice(self.groups)
-        request = messages.request_class(ApiKey.FIND_COORDINATOR)(
-            key=group, key_type=0, coordinator_keys=[group]
-        )
+        request = FindCoordinatorRequest(key=group, key_type=0, coordinator_keys=[group])
 
         async def found() -> int | None:
             response = await self.observer.client.call_any(ApiKey.FIND_COORDINATOR, request)

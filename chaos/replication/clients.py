@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from chaos.replication.world import TOPIC
 from chaos.simulation.virtual_time import EPOCH_MS
-from kafkawire.batch_builder import build_batch
+from kafkawire.batches.builder import build_batch
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.partition import LocalReplica
 

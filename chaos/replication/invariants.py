@@ -15,7 +15,7 @@ from uuid import UUID
 from chaos.replication.known_logs import Batch, Shadow, Truth, peek
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.batch_header import headers
+from kafkawire.batches.header import headers
 from metadata.image import MetadataImage, PartitionImage
 from metadata.invariants import image_violations, step_violations
 from replication.client_read import ClientRead

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.batch_header import BatchHeader, headers
+from kafkawire.batches.header import BatchHeader, headers
 from kafkawire.errors import KafkaError
 from logstore.log import Log
 from replication.leader import LeaderRole

@@ -29,10 +29,10 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from kafkawire.codec.primitives import plain_string
+from kafkawire.codec.reader import Reader
+from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import plain_string
-from kafkawire.reader import Reader
-from kafkawire.varints import unsigned
 
 OFFSET_KEY: Final = 1
 GROUP_KEY: Final = 2

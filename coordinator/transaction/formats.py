@@ -29,10 +29,10 @@ from coordinator.transaction.states import (
     TransactionStatus,
 )
 from kafkawire.aliases import PartitionName
+from kafkawire.codec.primitives import compact_string
+from kafkawire.codec.reader import Reader
+from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import compact_string
-from kafkawire.reader import Reader
-from kafkawire.varints import unsigned
 
 MAX_ID_BYTES: Final = 2**15 - 1
 """Bytes of a transactional id: what fits into its record's key."""

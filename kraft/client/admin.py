@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
+from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.client.cluster import Backoff, Broker, Cluster, Topic, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
+
+_ReplicaState = DescribeQuorumResponse.TopicData.PartitionData.ReplicaState
 
 METADATA_TOPIC = "__cluster_metadata"
 ANSWER_GRACE = 1.0
@@ -73,8 +79,7 @@ class Admin:
 
         Raises KafkaError, such as TOPIC_ALREADY_EXISTS.
         """
-        request_class = messages.request_class(ApiKey.CREATE_TOPICS)
-        topic_class = request_class.CreatableTopic
+        topic_class = CreateTopicsRequest.CreatableTopic
         topic = topic_class(
             name=name,
             num_partitions=partitions,
@@ -85,15 +90,13 @@ class Admin:
                 for key, value in (configs or {}).items()
             ],
         )
-        request = request_class(topics=[topic], timeout_ms=self._timeout_ms(), validate_only=False)
+        request = CreateTopicsRequest(topics=[topic], timeout_ms=self._timeout_ms(), validate_only=False)
         await self._change(ApiKey.CREATE_TOPICS, request)
 
     async def delete_topic(self, name: str) -> None:
         """Delete a topic; raises KafkaError."""
-        request_class = messages.request_class(ApiKey.DELETE_TOPICS)
-        request = request_class(
-            topics=[request_class.DeleteTopicState(name=name)],
-            topic_names=[name],
+        request = DeleteTopicsRequest(
+            topics=[DeleteTopicsRequest.DeleteTopicState(name=name)],
             timeout_ms=self._timeout_ms(),
         )
         await self._change(ApiKey.DELETE_TOPICS, request)
@@ -112,11 +115,12 @@ class Admin:
 
     async def topic_configs(self, name: str) -> dict[str, str]:
         """The configuration overrides of a topic; raises KafkaError."""
-        request_class = messages.request_class(ApiKey.DESCRIBE_CONFIGS)
-        resource = request_class.DescribeConfigsResource(
+        resource = DescribeConfigsRequest.DescribeConfigsResource(
             resource_type=2, resource_name=name, configuration_keys=None
         )
-        request = request_class(resources=[resource], include_synonyms=False, include_documentation=False)
+        request = DescribeConfigsRequest(
+            resources=[resource], include_synonyms=False, include_documentation=False
+        )
         response = await self.cluster.call_any(ApiKey.DESCRIBE_CONFIGS, request)
         (result,) = response.results
         _check(result.error_code, result.error_message)
@@ -129,9 +133,8 @@ class Admin:
 
     async def quorum(self) -> Quorum:
         """Describe the quorum; raises KafkaError if no active controller is found in time."""
-        request_class = messages.request_class(ApiKey.DESCRIBE_QUORUM)
-        topic_class = request_class.TopicData
-        request = request_class(
+        topic_class = DescribeQuorumRequest.TopicData
+        request = DescribeQuorumRequest(
             topics=[
                 topic_class(
                     topic_name=METADATA_TOPIC, partitions=[topic_class.PartitionData(partition_index=0)]
@@ -160,15 +163,15 @@ class Admin:
         brokers = tuple(sorted(self.cluster.brokers.values()))
         return ClusterState(self.cluster.cluster_id, brokers, tuple(topics), quorum)
 
-    async def _change(self, key: ApiKey, request: Any) -> None:
-        def check(response: Any) -> None:
-            results = response.responses if key is ApiKey.DELETE_TOPICS else response.topics
+    async def _change(self, key: ApiKey, request: Message) -> None:
+        def check(response: CreateTopicsResponse | DeleteTopicsResponse) -> None:
+            results = response.responses if isinstance(response, DeleteTopicsResponse) else response.topics
             for result in results:
                 _check(result.error_code, result.error_message)
 
         await self._retried(key, request, check)
 
-    async def _retried(self, key: ApiKey, request: Any, check: Any) -> Any:
+    async def _retried(self, key: ApiKey, request: Message, check: Callable[[Any], None]) -> Any:
         """Retry until `check` accepts the response or raises a fatal error, or the timeout expires.
 
         If the last attempt merely ran out of time, the broker's previous error is raised: it is more useful.
@@ -210,12 +213,12 @@ def _check(error_code: int, message: str | None) -> None:
         raise KafkaError(ErrorCode(error_code), message or "")
 
 
-def _check_quorum(response: Any) -> None:
+def _check_quorum(response: DescribeQuorumResponse) -> None:
     _check(response.error_code, response.error_message)
     _check(response.topics[0].partitions[0].error_code, response.topics[0].partitions[0].error_message)
 
 
-def _voters(states: Sequence[Any]) -> tuple[Voter, ...]:
+def _voters(states: Sequence[_ReplicaState]) -> tuple[Voter, ...]:
     return tuple(
         Voter(state.replica_id, state.log_end_offset, state.last_caught_up_timestamp) for state in states
     )

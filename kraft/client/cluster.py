@@ -12,7 +12,12 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.metadata_client import MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata
+from kafkawire.frequent.metadata_client import (
+    MetadataRequest,
+    MetadataResponse,
+    PartitionMetadata,
+    TopicMetadata,
+)
 from kraft.client.connections import (
     CONNECTION_FAILURES,
     Connection,

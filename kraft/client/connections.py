@@ -12,10 +12,10 @@ from functools import lru_cache
 from typing import Any, NamedTuple, cast
 
 from kafkawire.apis import APIS, ApiKey
-from kafkawire.client_messages import decode_client_response, encode_client_request
-from kafkawire.client_versions import ApiVersionsRequest, ApiVersionsResponse
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frames import FrameError, FrameReader
+from kafkawire.frequent.client_messages import decode_client_response, encode_client_request
+from kafkawire.frequent.client_versions import ApiVersionsRequest, ApiVersionsResponse
 
 MAX_RESPONSE_BYTES = 100 * 1024 * 1024
 MAX_UNANSWERED = 1000
@@ -52,7 +52,7 @@ class Connection(asyncio.BufferedProtocol):
     """A connection after `open_connection`. All methods belong to one event loop.
 
     `features` are those that the cluster has finalized, with their levels (KIP-584). What requests and
-    responses are for each API: `kafkawire.client_messages`.
+    responses are for each API: `kafkawire.frequent.client_messages`.
     """
 
     def __init__(self, client_id: str) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Any
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kraft.client.cluster import Backoff, Broker, Cluster
 from kraft.client.connections import CONNECTION_FAILURES, Connection, DisconnectedError, watched
 from kraft.client.errors import OutcomeUnknownError
@@ -82,8 +82,7 @@ class Coordinator:
             await backoff.pause()
 
     async def _find(self) -> int | None:
-        request_class = messages.request_class(ApiKey.FIND_COORDINATOR)
-        request = request_class(key_type=int(self._kind), coordinator_keys=[self._key])
+        request = FindCoordinatorRequest(key_type=int(self._kind), coordinator_keys=[self._key])
         response = await self._cluster.call_any(ApiKey.FIND_COORDINATOR, request)
         (found,) = response.coordinators
         code = ErrorCode(found.error_code)

@@ -15,8 +15,8 @@ from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kafkawire.fetch_client import FetchResponse, decode_fetch_response, encode_fetch_request
-from kafkawire.metadata_client import MetadataRequest
+from kafkawire.frequent.fetch_client import FetchResponse, decode_fetch_response, encode_fetch_request
+from kafkawire.frequent.metadata_client import MetadataRequest
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 

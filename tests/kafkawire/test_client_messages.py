@@ -11,13 +11,18 @@ from hypothesis import strategies as st
 
 from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
-from kafkawire.client_messages import decode_client_response, encode_client_request
-from kafkawire.client_versions import ApiVersionsRequest
-from kafkawire.endpoints import NodeEndpoint
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_traffic import CommittedPartition, CommittedTopic, HeartbeatRequest, OffsetCommitRequest
-from kafkawire.metadata_client import MetadataRequest
-from kafkawire.transaction_client import EndTxnRequest, TxnOffset, TxnOffsetCommitRequest
+from kafkawire.frequent.client_messages import decode_client_response, encode_client_request
+from kafkawire.frequent.client_versions import ApiVersionsRequest
+from kafkawire.frequent.endpoints import NodeEndpoint
+from kafkawire.frequent.group_traffic import (
+    CommittedPartition,
+    CommittedTopic,
+    HeartbeatRequest,
+    OffsetCommitRequest,
+)
+from kafkawire.frequent.metadata_client import MetadataRequest
+from kafkawire.frequent.transaction_client import EndTxnRequest, TxnOffset, TxnOffsetCommitRequest
 
 INT16 = st.integers(-(2**15), 2**15 - 1)
 INT32 = st.integers(-(2**31), 2**31 - 1)

@@ -15,9 +15,9 @@ from aiokafka import codec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kafkawire.batches.unpacking import unpack
 from kafkawire.compression import Compression, compress, decompress
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.unpacking import unpack
 
 EVERY_KIND = pytest.mark.parametrize("kind", Compression)
 COMPRESSED = pytest.mark.parametrize("kind", [kind for kind in Compression if kind is not Compression.NONE])

@@ -17,7 +17,6 @@ from kio.schema.errors import ErrorCode as KioErrorCode
 
 from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
-from kafkawire.endpoints import NodeEndpoint
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import (
     MAX_PARTITIONS,
@@ -28,7 +27,13 @@ from kafkawire.fetch import (
     decode_fetch_request,
     encode_fetch_response,
 )
-from kafkawire.fetch_client import FetchResponse, Received, decode_fetch_response, encode_fetch_request
+from kafkawire.frequent.endpoints import NodeEndpoint
+from kafkawire.frequent.fetch_client import (
+    FetchResponse,
+    Received,
+    decode_fetch_response,
+    encode_fetch_request,
+)
 
 VERSIONS = range(4, 19)
 every_version = pytest.mark.parametrize("version", VERSIONS)

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_traffic import (
+from kafkawire.frequent.group_traffic import (
     MAX_COMMITTED_PARTITIONS,
     decode_heartbeat_request,
     decode_offset_commit_request,

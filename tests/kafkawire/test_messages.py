@@ -26,7 +26,7 @@ EVERY_VERSION = [
     for version in range(api.min_version, api.max_version + 1)
 ]
 
-# kafka-python gives these another name and type; their bytes are compared all the same.
+# Some messages have these fields as sets, under one name. Their bytes are compared all the same.
 RENAMED = {"authorized_operations", "cluster_authorized_operations", "topic_authorized_operations"}
 
 
@@ -45,8 +45,8 @@ def assert_same(theirs: Any, ours: Any) -> None:
         if field.name in RENAMED:
             continue
         value = getattr(theirs, field.name)
-        name = field.name if field.name in ours.fields else field.name + "_ms"
-        assert name in ours.fields
+        name = field.name if field.name in ours.__struct_fields__ else field.name + "_ms"
+        assert name in ours.__struct_fields__
         assert_same_value(value, getattr(ours, name))
 
 
@@ -270,17 +270,13 @@ IMPORTS = """
 import sys
 from kafkawire import messages
 messages.request_class(3)
-assert "kafka.protocol.metadata.metadata" in sys.modules
-for unwanted in ("kafka.admin", "kafka.consumer", "kafka.net", "kafka.protocol.metadata.find_coordinator"):
-    assert unwanted not in sys.modules, unwanted
-import kafka
-assert kafka.KafkaConsumer.__name__ == "KafkaConsumer"
-from kafka.protocol.metadata import FindCoordinatorRequest
-assert messages.request_class(10) is FindCoordinatorRequest
-assert kafka.errors.KafkaError is sys.modules["kafka.errors"].KafkaError
+loaded = [name for name in sys.modules if name.startswith("kafkawire.protocol.")]
+assert loaded == ["kafkawire.protocol.cluster", "kafkawire.protocol.cluster.metadata"], loaded
+assert "kafka" not in sys.modules
 """
 
 
-def test_one_api_imports_one_module_and_the_client_stays_importable() -> None:
+@pytest.mark.cluster
+def test_one_api_imports_one_declaration() -> None:
     done = subprocess.run([sys.executable, "-c", IMPORTS], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from kafkawire.primitives import compact_string, plain_string
+from kafkawire.codec.primitives import compact_string, plain_string
 
 
 def test_names_follow_their_length_in_bytes() -> None:

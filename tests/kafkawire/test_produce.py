@@ -17,8 +17,9 @@ from kio.schema.errors import ErrorCode as KioErrorCode
 
 from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
-from kafkawire.endpoints import NodeEndpoint
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.endpoints import NodeEndpoint
+from kafkawire.frequent.produce_client import ProduceResponse, decode_produce_response, encode_produce_request
 from kafkawire.produce import (
     MAX_PARTITIONS,
     ProducePartition,
@@ -27,7 +28,6 @@ from kafkawire.produce import (
     decode_produce_request,
     encode_produce_response,
 )
-from kafkawire.produce_client import ProduceResponse, decode_produce_response, encode_produce_request
 
 VERSIONS = range(3, 14)
 every_version = pytest.mark.parametrize("version", VERSIONS)

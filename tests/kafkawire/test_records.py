@@ -14,10 +14,10 @@ from aiokafka.record.default_records import _DefaultRecordBatchBuilderPy as AioP
 from aiokafka.record.default_records import _DefaultRecordBatchPy as AioPureBatch
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from kafkawire.lazy_packages import defer
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.lazy_packages import defer
 from kafkawire.records import (
     BATCH_OVERHEAD,
     BatchHeader,

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from kio.serial.writers import write_unsigned_varint
 
+from kafkawire.codec.primitives import read_unsigned
+from kafkawire.codec.varints import read_varint, read_varlong, unsigned, zigzag
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import read_unsigned
-from kafkawire.varints import read_varint, read_varlong, unsigned, zigzag
 
 
 @given(st.integers(-(2**31), 2**31 - 1))

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from kafkawire.fetch import FetchPartition, FetchRequest
-from kafkawire.fetch_client import encode_fetch_request
+from kafkawire.frequent.fetch_client import encode_fetch_request
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from replication.partition import LocalReplica

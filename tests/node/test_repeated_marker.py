@@ -16,9 +16,9 @@ from coordinator.transaction.marker_queue import Marker
 from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from kafkawire.frequent.transaction_client import EndTxnRequest
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import ControlType, build_batch
-from kafkawire.transaction_client import EndTxnRequest
 from kraft.broker.coordination.transaction_markers import MarkerWriter
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster

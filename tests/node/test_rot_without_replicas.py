@@ -11,7 +11,7 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest
-from kafkawire.fetch_client import decode_fetch_response, encode_fetch_request
+from kafkawire.frequent.fetch_client import decode_fetch_response, encode_fetch_request
 from kafkawire.records import headers
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster

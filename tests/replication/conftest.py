@@ -13,8 +13,8 @@ from uuid import UUID
 import cbor2
 import pytest
 
-from kafkawire.batch_builder import build_batch
-from kafkawire.batch_header import headers
+from kafkawire.batches.builder import build_batch
+from kafkawire.batches.header import headers
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage

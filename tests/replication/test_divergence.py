@@ -130,7 +130,7 @@ def test_what_is_kept_for_each_answer(bench: Any, answer: EpochEnd, kept: int) -
 
 
 def _batch() -> bytes:
-    from kafkawire.batch_builder import build_batch
+    from kafkawire.batches.builder import build_batch
 
     return build_batch([(1_700_000_000_000, None, b"v")])
 

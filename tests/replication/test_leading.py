@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kafkawire.batch_header import headers
+from kafkawire.batches.header import headers
 from kafkawire.errors import ErrorCode
 
 Refused = Callable[..., ErrorCode]

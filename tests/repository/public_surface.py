@@ -21,6 +21,8 @@ import typer.main
 import kraft.client
 from chaos.__main__ import app as chaos_app
 from cli.app import app
+from kafkawire.apis import APIS
+from kafkawire.messages import request_class, response_class
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 
 RELEASED = Path(__file__).with_name("public_surface.json")
@@ -37,6 +39,12 @@ def surface() -> dict[str, Any]:
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))
         | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
         "events": _events(),
+        "messages": dict(
+            each
+            for key in APIS
+            for side in (request_class, response_class)
+            for each in _message_fields(side(key))
+        ),
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
     }
 
@@ -84,6 +92,13 @@ def _instance_attributes(owner: type) -> list[str]:
     return [name for name in stored if not name.startswith("_")]
 
 
+def _message_fields(message: Any) -> Iterator[tuple[str, list[str]]]:
+    """The attributes of a message class and of its nested classes."""
+    yield message.__qualname__, list(message.__struct_fields__)
+    for nested in filter(inspect.isclass, vars(message).values()):
+        yield from _message_fields(nested)
+
+
 def _events() -> dict[str, list[str]]:
     """The events of a node's log with their fields, which `--log-format json` prints."""
     fields: dict[str, set[str]] = {}
@@ -119,4 +134,4 @@ def _commands(command: Any, name: str) -> Iterator[tuple[str, list[str]]]:
 
 
 if __name__ == "__main__":
-    print(json.dumps(surface(), sort_keys=True).replace(', "k', ',\n"k'))
+    print(json.dumps(surface(), sort_keys=True).replace(', "k', ',\n"k').replace('"], "', '"],\n"'))

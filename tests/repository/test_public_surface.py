@@ -26,7 +26,7 @@ def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
                     yield from _broken_calls(f"{name}.{member}", of_member, members[member])
         else:
             yield from _broken_calls(name, parameters, new["python"][name])
-    for kind in ("commands", "keys", "events"):
+    for kind in (each for each in old if each != "python"):
         for name, words in old[kind].items():
             yield from (f"{name} {word}" for word in words if word not in new[kind].get(name, ()))
 

@@ -25,9 +25,6 @@ MAX_CONSTRUCTOR_PARAMETERS = 7
 BANNED_NAMES = {"utils", "util", "common", "helpers", "helper", "misc"}
 UNPICKLERS = {"pickle", "cPickle", "_pickle", "dill", "cloudpickle", "marshal", "shelve"}
 
-RATCHET: dict[str, int] = {"kafkawire": 46}
-"""What is larger than the limits allow, and the size it may have. Entries get smaller or go; none comes."""
-
 
 @functools.cache
 def parsed(path: Path) -> ast.Module:
@@ -93,23 +90,11 @@ def measured_sizes() -> dict[str, tuple[int, int]]:
 
 def test_sizes_stay_below_their_limits() -> None:
     too_large = [
-        f"{place} has {size}, {RATCHET.get(place, limit)} are allowed"
+        f"{place} has {size}, {limit} are allowed"
         for place, (size, limit) in measured_sizes().items()
-        if size > RATCHET.get(place, limit)
+        if size > limit
     ]
     assert not too_large, "\n".join(too_large)
-
-
-def test_the_ratchet_only_shrinks() -> None:
-    sizes = measured_sizes()
-    loose = []
-    for place, allowed in RATCHET.items():
-        size, limit = sizes.get(place, (0, 0))
-        if size <= limit:
-            loose.append(f"{place} keeps the limit now: remove it from RATCHET")
-        elif size < allowed:
-            loose.append(f"{place} has {size} now: write that instead of {allowed}")
-    assert not loose, "\n".join(loose)
 
 
 def test_no_module_is_named_after_nothing() -> None:

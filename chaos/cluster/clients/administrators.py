@@ -6,9 +6,16 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from chaos.cluster.clients.clients import Client, Surroundings
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.configs.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+)
+from kafkawire.protocol.topics.alter_partition_reassignments import (
+    AlterPartitionReassignmentsRequest,
+)
+from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
@@ -76,32 +83,31 @@ class Administrator(Client):
         )
 
     async def _add_partitions(self, cluster: Cluster) -> None:
-        request_class = messages.request_class(ApiKey.CREATE_PARTITIONS)
         topic = self._some_topic()
         topics = [
-            request_class.CreatePartitionsTopic(name=topic, count=self.rng.randint(2, 5), assignments=None)
+            CreatePartitionsRequest.CreatePartitionsTopic(
+                name=topic, count=self.rng.randint(2, 5), assignments=None
+            )
         ]
-        request = request_class(topics=topics, timeout_ms=3000, validate_only=False)
+        request = CreatePartitionsRequest(topics=topics, timeout_ms=3000, validate_only=False)
         await cluster.call_any(ApiKey.CREATE_PARTITIONS, request)
 
     async def _configure(self, cluster: Cluster) -> None:
         name, values = self.rng.choice(CONFIGS)
-        request_class = messages.request_class(ApiKey.INCREMENTAL_ALTER_CONFIGS)
-        resource_class = request_class.AlterConfigsResource
+        resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
         config = resource_class.AlterableConfig(name=name, config_operation=0, value=self.rng.choice(values))
         resource = resource_class(resource_type=2, resource_name=self.surroundings.topic, configs=[config])
         await cluster.call_any(
-            ApiKey.INCREMENTAL_ALTER_CONFIGS, request_class(resources=[resource], validate_only=False)
+            ApiKey.INCREMENTAL_ALTER_CONFIGS,
+            IncrementalAlterConfigsRequest(resources=[resource], validate_only=False),
         )
 
     async def _elect(self, cluster: Cluster) -> None:
-        request_class = messages.request_class(ApiKey.ELECT_LEADERS)
-        request = request_class(election_type=0, topic_partitions=None, timeout_ms=3000)
+        request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=3000)
         await cluster.call_any(ApiKey.ELECT_LEADERS, request)
 
     async def _reassign(self, cluster: Cluster) -> None:
-        request_class = messages.request_class(ApiKey.ALTER_PARTITION_REASSIGNMENTS)
-        topic_class = request_class.ReassignableTopic
+        topic_class = AlterPartitionReassignmentsRequest.ReassignableTopic
         brokers = list(self.surroundings.bootstrap)
         replicas = self.rng.sample(brokers, min(REPLICAS, len(brokers)))
         partition = topic_class.ReassignablePartition(
@@ -109,7 +115,8 @@ class Administrator(Client):
         )
         topic = topic_class(name=self.surroundings.topic, partitions=[partition])
         await cluster.call_any(
-            ApiKey.ALTER_PARTITION_REASSIGNMENTS, request_class(timeout_ms=3000, topics=[topic])
+            ApiKey.ALTER_PARTITION_REASSIGNMENTS,
+            AlterPartitionReassignmentsRequest(timeout_ms=3000, topics=[topic]),
         )
 
     def _some_topic(self) -> str:

@@ -13,9 +13,11 @@ from uuid import UUID
 
 from chaos.cluster.clients.clients import Client, Surroundings
 from chaos.replication.invariants import ViolationError
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.groups.consumer_group_heartbeat import (
+    ConsumerGroupHeartbeatRequest,
+)
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType
@@ -113,9 +115,8 @@ class ConsumerProtocolMember(Client):
                 )
 
     def _request(self) -> Any:
-        request_class = messages.request_class(ApiKey.CONSUMER_GROUP_HEARTBEAT)
         whole = self._epoch == JOINING
-        return request_class(
+        return ConsumerGroupHeartbeatRequest(
             group_id=GROUP,
             member_id=self._member_id,
             member_epoch=self._epoch,
@@ -125,7 +126,7 @@ class ConsumerProtocolMember(Client):
             subscribed_topic_names=[self.surroundings.topic] if whole else None,
             subscribed_topic_regex=None,
             server_assignor=None,
-            topic_partitions=self._owned_topics(request_class),
+            topic_partitions=self._owned_topics(ConsumerGroupHeartbeatRequest),
         )
 
     def _owned_topics(self, request_class: Any) -> list[Any]:

@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 
 from chaos.cluster.clients.clients import Client, Surroundings
 from chaos.replication.invariants import ViolationError
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import TopicPartition
@@ -65,7 +65,7 @@ class Disbander(Client):
 
     async def _delete(self, coordinator: Coordinator, group: str) -> None:
         """Where it is gone already, an attempt before had no answer."""
-        request = messages.request_class(ApiKey.DELETE_GROUPS)(groups_names=[group])
+        request = DeleteGroupsRequest(groups_names=[group])
         try:
             await coordinator.ask(
                 ApiKey.DELETE_GROUPS,

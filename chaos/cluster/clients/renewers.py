@@ -15,9 +15,9 @@ from uuid import UUID
 from chaos.cluster.clients.clients import Client, LastReader, Reader, Surroundings, Writer
 from chaos.cluster.clients.disbanders import commit_once
 from chaos.cluster.clients.incarnations import Incarnation, IncarnationCluster
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
@@ -117,9 +117,8 @@ class Renewer(Client):
 
     async def _delete(self, cluster: Cluster, incarnation: Incarnation) -> None:
         """By its id: a request that is late must not hit the one after it."""
-        request_class = messages.request_class(ApiKey.DELETE_TOPICS)
-        state = request_class.DeleteTopicState(name=None, topic_id=UUID(bytes=incarnation.topic_id))
-        request = request_class(topics=[state], topic_names=[], timeout_ms=int(PATIENCE * 1000))
+        state = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(bytes=incarnation.topic_id))
+        request = DeleteTopicsRequest(topics=[state], topic_names=[], timeout_ms=int(PATIENCE * 1000))
         while True:
             try:
                 response = await cluster.call_any(ApiKey.DELETE_TOPICS, request, PATIENCE)

@@ -20,7 +20,7 @@ from chaos.cluster.machines.loops import ProcessLoop, World
 from chaos.cluster.machines.streams import End, Streams, StreamTransport
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
-from kafkawire.batch_header import headers
+from kafkawire.batches.header import headers
 from kafkawire.errors import KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_directories import LogDirectories

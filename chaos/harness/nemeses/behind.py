@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from chaos.harness.nemeses.base import Nemesis
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest
 
 AT_ONCE = 0.5
 """Seconds between the start of the controller that is behind and the death of the active one, at most."""
@@ -66,8 +66,7 @@ class ControllerBehind(Nemesis):
 
     async def _write(self, quota: int) -> None:
         """Give RECORDS users another quota each."""
-        request_class = messages.request_class(ApiKey.ALTER_CLIENT_QUOTAS)
-        make = request_class.EntryData
+        make = AlterClientQuotasRequest.EntryData
         entries = [
             make(
                 entity=[make.EntityData(entity_type="user", entity_name=f"nobody-{number}")],
@@ -75,7 +74,7 @@ class ControllerBehind(Nemesis):
             )
             for number in range(RECORDS)
         ]
-        request = request_class(entries=entries, validate_only=False)
+        request = AlterClientQuotasRequest(entries=entries, validate_only=False)
         client = self.stage.observer.client
 
         async def written() -> bool:

@@ -12,8 +12,8 @@ import struct
 from collections.abc import Iterable
 from typing import Final
 
+from kafkawire.codec.reader import Reader
 from kafkawire.errors import KafkaError
-from kafkawire.reader import Reader
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
 

@@ -49,10 +49,10 @@ from coordinator.group.consumer.records import (
     TargetEpochChange,
 )
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.codec.primitives import compact_nullable, plain_nullable
+from kafkawire.codec.reader import Reader
+from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import compact_nullable, plain_nullable
-from kafkawire.reader import Reader
-from kafkawire.varints import unsigned
 
 
 class _Key(IntEnum):

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.topics.topic_names import check_name
 from metadata.image import TopicImage, TopicsImage
 
 
-def find_topic(topics: TopicsImage, topic: Any, *, by_id: bool) -> TopicImage | None:
+def find_topic(topics: TopicsImage, name: str, topic_id: UUID | None, *, by_id: bool) -> TopicImage | None:
     """The topic that a request means; None if there is none such. `topic` has the fields `name` and
     `topic_id`."""
-    return topics.by_id.get(topic.topic_id) if by_id else topics.get(topic.name)
+    if not by_id:
+        return topics.get(name)
+    return None if topic_id is None else topics.by_id.get(topic_id)
 
 
 def are_same(names: Iterable[str], before: TopicsImage, now: TopicsImage) -> bool:

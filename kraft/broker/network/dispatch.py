@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from types import GeneratorType
-from typing import Any, NamedTuple
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from kafkawire.apis import APIS, Api, ApiKey
+from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import RequestHeader, parse_request_header
 from kafkawire.messages import (
@@ -17,11 +16,11 @@ from kafkawire.messages import (
     decode_request_in_steps,
     encode_response,
     encode_response_in_steps,
-    response_class,
 )
+from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.turns import Turns
+from kraft.broker.network.turns import Steps, Turns
 from kraft.events import Events
 from logstore.disk.storage import StorageError
 
@@ -41,7 +40,10 @@ class Request(NamedTuple):
         return self.header.api_version
 
 
-MessageHandler = Callable[[Request, Any], Any]
+ResponseT = TypeVar("ResponseT", bound=Message)
+Eventually: TypeAlias = ResponseT | Awaitable[ResponseT] | Steps[ResponseT]
+"""A response, an awaitable of a response, or steps that return a response (see `Turns`)."""
+MessageHandler = Callable[[Request, Any], Eventually[Message]]
 """Takes a decoded request; returns the response message, or an awaitable of it. A handler whose work grows
 with the request is a generator that returns the response, see `Turns`."""
 
@@ -111,32 +113,32 @@ class Dispatcher:
         )
         return None
 
-    def _handle_message(self, api: Api, request: Request, message: Any) -> Sequence[ResponsePart] | None:
+    def _handle_message(self, api: Api, request: Request, message: Message) -> Sequence[ResponsePart] | None:
         result = self._message_handlers[api.key](request, message)
-        if type(result) is GeneratorType:
+        if isinstance(result, Generator):
             result = self._turns.begin(result, request.connection)
-        if inspect.isawaitable(result):
+        if not isinstance(result, Message):
             self._answer_later(api, request, result)
             return None
         return [encode_response(api.key, request.version, request.header.correlation_id, result)]
 
-    async def _respond_to_long(self, api: Api, request: Request) -> Any:
+    async def _respond_to_long(self, api: Api, request: Request) -> Message:
         """As `_handle_message`, for a request that takes long to decode."""
         steps = decode_request_in_steps(api.key, request.version, request.body)
         message = await self._turns.finish(steps, request.connection)
         result = self._message_handlers[api.key](request, message)
-        if type(result) is GeneratorType:
+        if isinstance(result, Generator):
             return await self._turns.finish(result, request.connection)
-        return await result if inspect.isawaitable(result) else result
+        return result if isinstance(result, Message) else await result
 
-    def _answer_later(self, api: Api, request: Request, response: Awaitable[Any]) -> None:
+    def _answer_later(self, api: Api, request: Request, response: Awaitable[Message]) -> None:
         reply = request.connection.defer(hold=True)
         task = asyncio.ensure_future(self._answer(api, request, response, reply))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _answer(
-        self, api: Api, request: Request, response: Awaitable[Any], reply: ResponseSlot
+        self, api: Api, request: Request, response: Awaitable[Message], reply: ResponseSlot
     ) -> None:
         header = request.header
         try:
@@ -162,7 +164,7 @@ def _unsupported_api_versions(correlation_id: int) -> bytes:
     """The one answer that every client understands: version 0, error 35, and the range of ApiVersions
     itself."""
     api = APIS[ApiKey.API_VERSIONS]
-    response = response_class(ApiKey.API_VERSIONS)
+    response = ApiVersionsResponse
     return encode_response(
         ApiKey.API_VERSIONS,
         0,

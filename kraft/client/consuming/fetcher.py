@@ -19,7 +19,7 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kafkawire.fetch_client import FetchResponse, Received
+from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.records import Record
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
-from typing import Any, Self
+from typing import Self
 
 from msgspec.structs import replace
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_client import OffsetCommitResponse
-from kafkawire.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.frequent.group_client import OffsetCommitResponse
+from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kraft.client.bell import Bell
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
@@ -212,8 +212,7 @@ class GroupConsumer:
         Waits while an open transaction has pending offsets. Raises KafkaError, after `commit_timeout` at the
         latest.
         """
-        request_class = messages.request_class(ApiKey.OFFSET_FETCH)
-        group_class = request_class.OffsetFetchRequestGroup
+        group_class = OffsetFetchRequest.OffsetFetchRequestGroup
         topics: dict[str, list[int]] = {}
         for topic, index in partitions:
             topics.setdefault(topic, []).append(index)
@@ -228,7 +227,7 @@ class GroupConsumer:
                 for name, each in topics.items()
             ],
         )
-        request = request_class(groups=[group], require_stable=True)
+        request = OffsetFetchRequest(groups=[group], require_stable=True)
         response = await self._membership.coordinator.ask(
             ApiKey.OFFSET_FETCH, request, _offset_fetch_error, self.options.commit_timeout
         )
@@ -307,7 +306,7 @@ def _by_topic(positions: Mapping[TopicPartition, Found]) -> list[CommittedTopic]
     return [CommittedTopic(topic, None, partitions) for topic, partitions in topics.items()]
 
 
-def _offset_fetch_error(response: Any) -> ErrorCode:
+def _offset_fetch_error(response: OffsetFetchResponse) -> ErrorCode:
     (group,) = response.groups
     if group.error_code:
         return ErrorCode(group.error_code)

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.consumer_protocol import (
     MalformedProtocolError,
@@ -23,13 +22,18 @@ from kafkawire.consumer_protocol import (
     write_subscription,
 )
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_traffic import HeartbeatRequest
+from kafkawire.frequent.group_traffic import HeartbeatRequest
+from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
+from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
+from kafkawire.protocol.groups.sync_group import SyncGroupRequest
 from kraft.client.bell import Bell
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, Cluster, Topic
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.assignor import PROTOCOL, Subscriber, assign_ranges
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
+
+_Joined = JoinGroupResponse.JoinGroupResponseMember
 
 NO_GENERATION = -1
 _CONSUMER = "consumer"
@@ -196,34 +200,35 @@ class Membership:
                 self._heartbeats = asyncio.create_task(self._beat(member_id, reply.generation_id))
                 return assigned
 
-    async def _join_group(self, member_id: str) -> Any:
+    async def _join_group(self, member_id: str) -> JoinGroupResponse:
         options = self._options
-        request_class = messages.request_class(ApiKey.JOIN_GROUP)
         subscription = write_subscription(Subscription(_SUBSCRIPTION_VERSION, self._topics))
-        request = request_class(
+        request = JoinGroupRequest(
             group_id=options.group_id,
             session_timeout_ms=int(options.session_timeout * 1000),
             rebalance_timeout_ms=int(options.rebalance_timeout * 1000),
             member_id=member_id,
             group_instance_id=options.instance_id,
             protocol_type=_CONSUMER,
-            protocols=[request_class.JoinGroupRequestProtocol(name=PROTOCOL, metadata=subscription)],
+            protocols=[JoinGroupRequest.JoinGroupRequestProtocol(name=PROTOCOL, metadata=subscription)],
             reason=None,
         )
         patience = options.rebalance_timeout + _JOIN_GRACE
-        return await self.coordinator.ask(
+        response: JoinGroupResponse = await self.coordinator.ask(
             ApiKey.JOIN_GROUP, request, _join_error, patience, reply_timeout=patience
         )
+        return response
 
-    async def _sync_group(self, reply: Any, led: Mapping[str, int] | None) -> tuple[TopicPartition, ...]:
-        request_class = messages.request_class(ApiKey.SYNC_GROUP)
+    async def _sync_group(
+        self, reply: JoinGroupResponse, led: Mapping[str, int] | None
+    ) -> tuple[TopicPartition, ...]:
         assignments = []
         if led is not None and not reply.skip_assignment:
             assignments = [
-                request_class.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
+                SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
                 for member_id, assignment in assign(reply.members, led).items()
             ]
-        request = request_class(
+        request = SyncGroupRequest(
             group_id=self._options.group_id,
             generation_id=reply.generation_id,
             member_id=reply.member_id,
@@ -239,7 +244,7 @@ class Membership:
         owned = read_assignment(bytes(response.assignment)).owned
         return tuple(TopicPartition(topic, index) for topic, indexes in owned for index in indexes)
 
-    async def _partitions_of(self, reply: Any) -> dict[str, int]:
+    async def _partitions_of(self, reply: JoinGroupResponse) -> dict[str, int]:
         """The partition count of each topic that any member subscribes to."""
         wanted = {topic for member in reply.members for topic in _subscriber(member).topics}
         backoff = Backoff()
@@ -307,11 +312,10 @@ class Membership:
 
     async def _leave(self, member_id: str) -> None:
         """Send LeaveGroup once, and ignore failures."""
-        request_class = messages.request_class(ApiKey.LEAVE_GROUP)
-        member = request_class.MemberIdentity(
+        member = LeaveGroupRequest.MemberIdentity(
             member_id=member_id, group_instance_id=self._options.instance_id, reason=None
         )
-        request = request_class(group_id=self._options.group_id, members=[member])
+        request = LeaveGroupRequest(group_id=self._options.group_id, members=[member])
         patience = self._cluster.options.metadata_timeout
         try:
             async with asyncio.timeout(patience):
@@ -321,7 +325,7 @@ class Membership:
             return
 
 
-def assign(members: Sequence[Any], partitions: Mapping[str, int]) -> dict[str, bytes]:
+def assign(members: Sequence[_Joined], partitions: Mapping[str, int]) -> dict[str, bytes]:
     """Encode the SyncGroup assignment of each member that the JoinGroup response lists."""
     versions = {each.member_id: _subscription(each).version for each in members}
     assigned = assign_ranges([_subscriber(each) for each in members], partitions)
@@ -333,11 +337,11 @@ def assign(members: Sequence[Any], partitions: Mapping[str, int]) -> dict[str, b
     }
 
 
-def _subscriber(member: Any) -> Subscriber:
+def _subscriber(member: _Joined) -> Subscriber:
     return Subscriber(member.member_id, member.group_instance_id, _subscription(member).topics)
 
 
-def _subscription(member: Any) -> Subscription:
+def _subscription(member: _Joined) -> Subscription:
     """Parse a member's subscription. A malformed subscription counts as empty."""
     try:
         return read_subscription(bytes(member.metadata))
@@ -345,7 +349,7 @@ def _subscription(member: Any) -> Subscription:
         return Subscription(0, ())
 
 
-def _join_error(response: Any) -> ErrorCode:
+def _join_error(response: JoinGroupResponse) -> ErrorCode:
     code = top_error(response)
     return ErrorCode.NONE if code is ErrorCode.MEMBER_ID_REQUIRED else code
 
@@ -357,5 +361,5 @@ def _is_passing(error: KafkaError) -> bool:
     )
 
 
-def _count(topic: Any) -> int:
+def _count(topic: Topic | None) -> int:
     return 0 if topic is None else len(topic.partitions)

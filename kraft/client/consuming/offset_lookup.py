@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
+from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.offset_positions import EARLIEST, LATEST
+from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafkawire.protocol.records.offset_for_leader_epoch import (
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+)
+from kafkawire.versions.offset_positions import EARLIEST, LATEST
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES
+
+_AskedTime = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition
+_AskedEpoch = OffsetForLeaderEpochRequest.OffsetForLeaderTopic.OffsetForLeaderPartition
 
 __all__ = ["CONSUMER", "EARLIEST", "LATEST", "NO_EPOCH", "Found", "OffsetLookup", "TopicPartition"]
 
@@ -45,12 +53,11 @@ class OffsetLookup:
     async def by_time(
         self, partitions: Iterable[TopicPartition], timestamp: int
     ) -> dict[TopicPartition, Found]:
-        """Each partition's first offset at or after `timestamp` (ms, EARLIEST or LATEST); raises KafkaError."""
+        """The first offsets at or after `timestamp` (ms, EARLIEST or LATEST); raises KafkaError."""
 
-        def request(led: Mapping[TopicPartition, Leader]) -> Any:
-            request_class = messages.request_class(ApiKey.LIST_OFFSETS)
-            topic_class = request_class.ListOffsetsTopic
-            topics: dict[str, list[Any]] = {}
+        def request(led: Mapping[TopicPartition, Leader]) -> ListOffsetsRequest:
+            topic_class = ListOffsetsRequest.ListOffsetsTopic
+            topics: dict[str, list[_AskedTime]] = {}
             for (topic, index), leader in led.items():
                 asked = topic_class.ListOffsetsPartition(
                     partition_index=index,
@@ -59,14 +66,14 @@ class OffsetLookup:
                     max_num_offsets=1,
                 )
                 topics.setdefault(topic, []).append(asked)
-            return request_class(
+            return ListOffsetsRequest(
                 replica_id=CONSUMER,
                 isolation_level=self._isolation_level,
                 topics=[topic_class(name=name, partitions=each) for name, each in topics.items()],
                 timeout_ms=int(self._timeout * 1000),
             )
 
-        def answers(response: Any) -> Iterable[tuple[TopicPartition, int, Found]]:
+        def answers(response: ListOffsetsResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
                 for each in topic.partitions:
                     found = Found(each.offset, each.leader_epoch)
@@ -80,10 +87,9 @@ class OffsetLookup:
         Raises KafkaError.
         """
 
-        def request(led: Mapping[TopicPartition, Leader]) -> Any:
-            request_class = messages.request_class(ApiKey.OFFSET_FOR_LEADER_EPOCH)
-            topic_class = request_class.OffsetForLeaderTopic
-            topics: dict[str, list[Any]] = {}
+        def request(led: Mapping[TopicPartition, Leader]) -> OffsetForLeaderEpochRequest:
+            topic_class = OffsetForLeaderEpochRequest.OffsetForLeaderTopic
+            topics: dict[str, list[_AskedEpoch]] = {}
             for partition, leader in led.items():
                 asked = topic_class.OffsetForLeaderPartition(
                     partition=partition.partition,
@@ -91,12 +97,12 @@ class OffsetLookup:
                     leader_epoch=epochs[partition],
                 )
                 topics.setdefault(partition.topic, []).append(asked)
-            return request_class(
+            return OffsetForLeaderEpochRequest(
                 replica_id=CONSUMER,
                 topics=[topic_class(topic=name, partitions=each) for name, each in topics.items()],
             )
 
-        def answers(response: Any) -> Iterable[tuple[TopicPartition, int, Found]]:
+        def answers(response: OffsetForLeaderEpochResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
                 for each in topic.partitions:
                     found = Found(each.end_offset, each.leader_epoch)
@@ -105,7 +111,11 @@ class OffsetLookup:
         return await self._ask(epochs, ApiKey.OFFSET_FOR_LEADER_EPOCH, request, answers)
 
     async def _ask(
-        self, partitions: Iterable[TopicPartition], key: ApiKey, request: Any, answers: Any
+        self,
+        partitions: Iterable[TopicPartition],
+        key: ApiKey,
+        request: Callable[[Mapping[TopicPartition, Leader]], Message],
+        answers: Callable[[Any], Iterable[tuple[TopicPartition, int, Found]]],
     ) -> dict[TopicPartition, Found]:
         wanted = dict.fromkeys(partitions)
         found: dict[TopicPartition, Found] = {}

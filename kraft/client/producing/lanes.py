@@ -17,8 +17,8 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.produce_client import ProduceResponse
 from kafkawire.produce import ProducePartition, ProduceRequest
-from kafkawire.produce_client import ProduceResponse
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Self
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kraft.client.cluster import Backoff, Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.producing.batches import Delivery, Producer
@@ -94,10 +94,9 @@ class IdempotentProducer:
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no producer id within {limit} s") from None
 
     async def _init_producer_id(self) -> Producer:
-        request_class = messages.request_class(ApiKey.INIT_PRODUCER_ID)
         backoff = Backoff()
         while True:
-            request = request_class(
+            request = InitProducerIdRequest(
                 transactional_id=None, transaction_timeout_ms=60_000, producer_id=-1, producer_epoch=-1
             )
             try:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
-from kafkawire import messages
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.transaction_client import (
+from kafkawire.frequent.transaction_client import (
     EndTxnRequest,
     TxnOffset,
     TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 )
+from kafkawire.protocol.transactions.add_offsets_to_txn import AddOffsetsToTxnRequest
+from kafkawire.protocol.transactions.add_partitions_to_txn import (
+    AddPartitionsToTxnRequest,
+    AddPartitionsToTxnResponse,
+)
+from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
 from kraft.client.producing.batches import Producer
@@ -21,9 +24,9 @@ from kraft.client.producing.batches import Producer
 NOBODY = Producer(-1, -1)
 
 
-def init_request(transactional_id: str, timeout: float, producer: Producer = NOBODY) -> Any:
+def init_request(transactional_id: str, timeout: float, producer: Producer = NOBODY) -> InitProducerIdRequest:
     """Take over a transactional id. With a `producer`, bump that producer's epoch (KIP-360)."""
-    return messages.request_class(ApiKey.INIT_PRODUCER_ID)(
+    return InitProducerIdRequest(
         transactional_id=transactional_id,
         transaction_timeout_ms=int(timeout * 1000),
         producer_id=producer.producer_id,
@@ -31,11 +34,14 @@ def init_request(transactional_id: str, timeout: float, producer: Producer = NOB
     )
 
 
-def add_partition_request(transactional_id: str, producer: Producer, partition: TopicPartition) -> Any:
+def add_partition_request(
+    transactional_id: str, producer: Producer, partition: TopicPartition
+) -> AddPartitionsToTxnRequest:
     """Add a partition to the transaction; needed below `transaction.version` 2."""
-    request_class = messages.request_class(ApiKey.ADD_PARTITIONS_TO_TXN)
-    topic = request_class.AddPartitionsToTxnTopic(name=partition.topic, partitions=[partition.partition])
-    return request_class(
+    topic = AddPartitionsToTxnRequest.AddPartitionsToTxnTopic(
+        name=partition.topic, partitions=[partition.partition]
+    )
+    return AddPartitionsToTxnRequest(
         v3_and_below_transactional_id=transactional_id,
         v3_and_below_producer_id=producer.producer_id,
         v3_and_below_producer_epoch=producer.epoch,
@@ -43,14 +49,14 @@ def add_partition_request(transactional_id: str, producer: Producer, partition: 
     )
 
 
-def add_partition_error(response: Any) -> ErrorCode:
+def add_partition_error(response: AddPartitionsToTxnResponse) -> ErrorCode:
     """The error code of the only partition in the response."""
     return ErrorCode(response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
 
 
-def add_offsets_request(transactional_id: str, producer: Producer, group_id: str) -> Any:
+def add_offsets_request(transactional_id: str, producer: Producer, group_id: str) -> AddOffsetsToTxnRequest:
     """Add a group's offsets to the transaction; needed below `transaction.version` 2."""
-    return messages.request_class(ApiKey.ADD_OFFSETS_TO_TXN)(
+    return AddOffsetsToTxnRequest(
         transactional_id=transactional_id,
         producer_id=producer.producer_id,
         producer_epoch=producer.epoch,

@@ -138,7 +138,7 @@ class TransactionalProducer:
                 coordinator.close()
 
     async def init(self) -> None:
-        """Take over the transactional id: fence its previous producer, and wait for its transaction to abort."""
+        """Take over the transactional id: fence its previous producer, and abort its open transaction."""
         if not isinstance(self.state, Uninitialized | Ready):
             raise self._out_of_turn("init")
         self.state = Uninitialized()
@@ -213,8 +213,8 @@ class TransactionalProducer:
             return
         self._begun = True
         if not self._implicit:
-            request = requests.add_offsets_request(self.transactional_id, self._producer, group.group_id)
-            await self._step(self._ask(ApiKey.ADD_OFFSETS_TO_TXN, request, top_error))
+            adding = requests.add_offsets_request(self.transactional_id, self._producer, group.group_id)
+            await self._step(self._ask(ApiKey.ADD_OFFSETS_TO_TXN, adding, top_error))
         coordinator = self._groups.get(group.group_id)
         if coordinator is None:
             coordinator = Coordinator(self.cluster, CoordinatorType.GROUP, group.group_id)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from kafkawire.admin_messages import UpgradeType
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.features import FEATURES
+from kafkawire.versions.admin import UpgradeType
 from metadata.controller.commands.all_commands import EmptyReply
 from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateFeatures
 from metadata.controller.decision import Decision, View

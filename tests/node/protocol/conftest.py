@@ -7,25 +7,25 @@ point. Its log must show no traceback at the end.
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
-import re
 import socket
 import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args, get_type_hints
 
 import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kafkawire.fetch_client import FetchResponse, decode_fetch_response, encode_fetch_request
+from kafkawire.frequent.fetch_client import FetchResponse, decode_fetch_response, encode_fetch_request
+from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.messages import decode_response, encode_request, request_class
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
-from kafkawire.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.records import Record, build_batch, headers, records
 from kraft.local_cluster import LocalCluster, plan_cluster
 
@@ -68,25 +68,23 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningBroker]:
             process.kill_now()
 
 
-def _snake(name: str) -> str:
-    return re.sub(r"(?<!^)(?=[A-Z])", "_", name).lower()
+def _message(make: Any, values: Mapping[str, Any]) -> Any:
+    """Build a message from nested dictionaries. Values are not checked, so tests can send invalid ones."""
+
+    def convert(hint: Any, value: Any) -> Any:
+        if isinstance(value, list):
+            return [convert(hint, item) for item in value]
+        if not isinstance(value, dict):
+            return value
+        while get_args(hint):
+            hint = get_args(hint)[0]
+        return _message(hint, value)
+
+    hints = _type_hints(make)
+    return make(**{name: convert(hints[name], value) for name, value in values.items()})
 
 
-def _message(make: Any, schema: Mapping[str, Any], values: Mapping[str, Any]) -> Any:
-    """A message of kafka-python from plain dictionaries."""
-    fields = {_snake(field["name"]): field for field in schema["fields"]}
-    filled = {}
-    for name, value in values.items():
-        kind = fields[name]["type"].removeprefix("[]")
-        if "fields" in fields[name] and value is not None:
-            struct_class = getattr(make, kind)
-            if fields[name]["type"].startswith("[]"):
-                filled[name] = [_message(struct_class, fields[name], item) for item in value]
-            else:
-                filled[name] = _message(struct_class, fields[name], value)
-        else:
-            filled[name] = value
-    return make(**filled)
+_type_hints = functools.cache(get_type_hints)
 
 
 class Wire:
@@ -106,7 +104,7 @@ class Wire:
         """Send a request; returns its correlation id."""
         number = next(self._ids)
         make = request_class(key)
-        self.send(encode_request(key, version, number, _message(make, make.json, values), "test"))
+        self.send(encode_request(key, version, number, _message(make, values), "test"))
         return number
 
     def header_only(self, key: int, version: int, body: bytes = b"") -> int:

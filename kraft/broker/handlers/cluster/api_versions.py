@@ -13,7 +13,8 @@ from functools import cache
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.features import FEATURES, FINALIZED_EPOCH, supported_features
-from kafkawire.messages import decode_request, encode_response, response_class
+from kafkawire.messages import decode_request, encode_response
+from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
 from kraft.broker.network.dispatch import Request
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
@@ -28,9 +29,7 @@ def api_versions(request: Request) -> Sequence[bytes]:
     name, version = message.client_software_name, message.client_software_version
     if name is not None:
         if not (_SOFTWARE.fullmatch(name) and _SOFTWARE.fullmatch(version)):
-            refusal = response_class(ApiKey.API_VERSIONS)(
-                error_code=ErrorCode.INVALID_REQUEST, api_keys=[], throttle_time_ms=0
-            )
+            refusal = ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST, api_keys=[])
             return [encode_response(ApiKey.API_VERSIONS, request.version, correlation_id, refusal)]
         request.connection.client_software = (name, version)
     frame = bytearray(_table(request.version))
@@ -41,7 +40,7 @@ def api_versions(request: Request) -> Sequence[bytes]:
 @cache
 def _table(version: int) -> bytes:
     """The whole response in one version of the API; every connection asks for it first."""
-    response = response_class(ApiKey.API_VERSIONS)
+    response = ApiVersionsResponse
     keys = [
         response.ApiVersion(api_key=api.key, min_version=api.advertised_min, max_version=api.max_version)
         for api in APIS.values()
@@ -61,7 +60,6 @@ def _table(version: int) -> bytes:
     table = response(
         error_code=0,
         api_keys=keys,
-        throttle_time_ms=0,
         supported_features=supported,
         finalized_features_epoch=FINALIZED_EPOCH,
         finalized_features=finalized,

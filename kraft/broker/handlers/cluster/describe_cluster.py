@@ -3,12 +3,9 @@ fenced if they are asked for (KIP-700, KIP-919, KIP-1073)."""
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import ON_CLUSTER
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
@@ -17,18 +14,16 @@ CONTROLLERS = 2
 
 
 class DescribeClusterHandler:
-    """See the module."""
+    """Handles DescribeCluster requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_CLUSTER)
 
-    def __call__(self, request: Request, message: Any) -> Any:
+    def __call__(self, request: Request, message: DescribeClusterRequest) -> DescribeClusterResponse:
         context = self._context
         if message.endpoint_type != BROKERS:
             known = message.endpoint_type == CONTROLLERS
-            return self._response(
-                throttle_time_ms=0,
+            return DescribeClusterResponse(
                 error_code=ErrorCode.MISMATCHED_ENDPOINT_TYPE
                 if known
                 else ErrorCode.UNSUPPORTED_ENDPOINT_TYPE,
@@ -39,12 +34,12 @@ class DescribeClusterHandler:
             )
         brokers = []
         image = context.metadata.image
-        known = sorted(image.brokers.items())
-        for broker in [each for _, each in known if not each.fenced or message.include_fenced_brokers]:
+        registered = sorted(image.brokers.items())
+        for broker in [each for _, each in registered if not each.fenced or message.include_fenced_brokers]:
             endpoint = broker.endpoint(request.connection.listener)
             if endpoint is not None:
                 brokers.append(
-                    self._response.DescribeClusterBroker(
+                    DescribeClusterResponse.DescribeClusterBroker(
                         broker_id=broker.broker_id,
                         host=endpoint.host,
                         port=endpoint.port,
@@ -52,8 +47,7 @@ class DescribeClusterHandler:
                         is_fenced=broker.fenced,
                     )
                 )
-        return self._response(
-            throttle_time_ms=0,
+        return DescribeClusterResponse(
             error_code=0,
             error_message=None,
             endpoint_type=BROKERS,

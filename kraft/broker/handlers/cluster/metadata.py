@@ -8,23 +8,25 @@ answer waits a moment for its leaders.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any
 from uuid import UUID
 
-from kafkawire.admin_messages import metadata_by_id
-from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import ON_CLUSTER, ON_TOPIC
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.cluster.metadata import MetadataRequest, MetadataResponse
+from kafkawire.versions.admin import metadata_by_id
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.topic_names import why_missing
-from kraft.broker.network.dispatch import Request
+from kraft.broker.handlers.topic_names import find_topic, why_missing
+from kraft.broker.network.dispatch import Eventually, Request
 from kraft.broker.network.turns import Steps
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage
 from metadata.records import NO_LEADER
+
+_AskedTopic = MetadataRequest.MetadataRequestTopic
+_Topic = MetadataResponse.MetadataResponseTopic
+_Partition = _Topic.MetadataResponsePartition
 
 CREATION_TIMEOUT = 5.0
 CREATED_TOGETHER = 200
@@ -37,49 +39,43 @@ LEADERS_TIMEOUT = 2.0
 """Seconds to wait for an automatically created topic to be known here with its leaders."""
 
 PARTITIONS_A_STEP = 16
-_NO_ID = UUID(int=0)
 
 
 class MetadataHandler:
-    """See the module."""
+    """Handles Metadata requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.METADATA)
 
-    def __call__(self, request: Request, message: Any) -> Any | Awaitable[Any]:
-        if message.topics is not None and len(message.topics) > MANY:
-            return self._answer_many(request, message)
+    def __call__(self, request: Request, message: MetadataRequest) -> Eventually[MetadataResponse]:
         if not metadata_by_id(request.version) and _asks_by_id(message):
             return self._refuse(message)
-        names = [topic.name for topic in message.topics or () if self._is_to_be_created(message, topic)]
+        if message.topics is not None and len(message.topics) > MANY:
+            return self._answer_many(request, message)
+        names = [name for topic in message.topics or () if (name := self._name_to_create(message, topic))]
         if names:
             return self._create_and_answer(request, message, names)
         if self._leaders_elsewhere(message):
             return self._look_and_answer(request, message)
         return self._answer(request, message, {})
 
-    async def _answer_many(self, request: Request, message: Any) -> Any:
+    async def _answer_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
         """As `__call__`, in steps."""
-        if not metadata_by_id(request.version) and _asks_by_id(message):
-            return self._refuse(message)
-        creates = await self._context.turns.each(partial(self._is_to_be_created, message), message.topics)
-        names = [topic.name for topic, is_new in zip(message.topics, creates, strict=True) if is_new]
+        found = await self._context.turns.each(partial(self._name_to_create, message), message.topics or ())
+        names = [name for name in found if name]
         if names:
             return await self._create_and_answer(request, message, names)
         return await self._look_and_answer(request, message)
 
-    def _refuse(self, message: Any) -> Any:
+    def _refuse(self, message: MetadataRequest) -> MetadataResponse:
         """The answer to a version that cannot be asked by id."""
         topics = [
-            self._unknown(asked.name or "", asked.topic_id or _NO_ID, ErrorCode.INVALID_REQUEST)
-            for asked in message.topics
+            self._unknown(asked.name or "", asked.topic_id, ErrorCode.INVALID_REQUEST)
+            for asked in message.topics or ()
         ]
-        return self._response(
-            throttle_time_ms=0, brokers=[], cluster_id=None, controller_id=-1, topics=topics
-        )
+        return MetadataResponse(brokers=[], cluster_id=None, controller_id=-1, topics=topics)
 
-    def _leaders_elsewhere(self, message: Any) -> set[int]:
+    def _leaders_elsewhere(self, message: MetadataRequest) -> set[int]:
         """Other brokers that lead what is asked for, or may do so where that is much."""
         image = self._context.metadata.image
         topics = image.topics
@@ -91,23 +87,26 @@ class MetadataHandler:
         leaders = {partition.leader for topic in asked if topic is not None for partition in topic.partitions}
         return leaders - {self._context.node_id, NO_LEADER}
 
-    async def _look_and_answer(self, request: Request, message: Any) -> Any:
+    async def _look_and_answer(self, request: Request, message: MetadataRequest) -> MetadataResponse:
         context = self._context
         await context.suspected_leaders.replaced(lambda: self._leaders_elsewhere(message), request.connection)
         return await context.turns.finish(self._answer(request, message, {}), request.connection)
 
-    def _is_to_be_created(self, message: Any, topic: Any) -> bool:
-        """Whether a topic is missing that may exist, and both sides want such topics to be created."""
-        return (
+    def _name_to_create(self, message: MetadataRequest, topic: _AskedTopic) -> str | None:
+        """The topic's name if it is valid and unknown, and both client and broker allow auto-creation."""
+        creates = (
             message.allow_auto_topic_creation
             and self._context.configuration.auto_create_topics
             and topic.name
             and topic.name not in self._context.metadata.image.topics
-            and topic.topic_id in (None, _NO_ID)
+            and topic.topic_id is None
             and why_missing(topic.name) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
+        return topic.name if creates else None
 
-    async def _create_and_answer(self, request: Request, message: Any, names: Sequence[str]) -> Any:
+    async def _create_and_answer(
+        self, request: Request, message: MetadataRequest, names: Sequence[str]
+    ) -> MetadataResponse:
         internal = [name for name in names if name in INTERNAL_TOPICS]
         others = [name for name in names if name not in INTERNAL_TOPICS]
         errors = await self._create_internal(internal)
@@ -160,7 +159,9 @@ class MetadataHandler:
             name, configuration.number("num.partitions"), configuration.number("default.replication.factor")
         )
 
-    def _answer(self, request: Request, message: Any, errors: dict[str, ErrorCode]) -> Steps[Any]:
+    def _answer(
+        self, request: Request, message: MetadataRequest, errors: dict[str, ErrorCode]
+    ) -> Steps[MetadataResponse]:
         context = self._context
         image = context.metadata.image
         topics = []
@@ -182,12 +183,11 @@ class MetadataHandler:
             endpoint = broker.endpoint(request.connection.listener)
             if endpoint is not None:
                 brokers.append(
-                    self._response.MetadataResponseBroker(
+                    MetadataResponse.MetadataResponseBroker(
                         node_id=broker.broker_id, host=endpoint.host, port=endpoint.port, rack=broker.rack
                     )
                 )
-        return self._response(
-            throttle_time_ms=0,
+        return MetadataResponse(
             brokers=brokers,
             cluster_id=context.cluster_id,
             # Clients send what is for the controller to any broker, which forwards it (KIP-590).
@@ -196,10 +196,10 @@ class MetadataHandler:
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
         )
 
-    def _asked(self, image: MetadataImage, asked: Any, errors: dict[str, ErrorCode]) -> Steps[Any]:
-        topic_id = asked.topic_id or _NO_ID
-        if asked.name is None or topic_id != _NO_ID:
-            topic = image.topics.by_id.get(topic_id)
+    def _asked(self, image: MetadataImage, asked: _AskedTopic, errors: dict[str, ErrorCode]) -> Steps[_Topic]:
+        topic_id = asked.topic_id
+        if asked.name is None or topic_id is not None:
+            topic = find_topic(image.topics, "", topic_id, by_id=True)
             if topic is None:
                 return self._unknown(None, topic_id, ErrorCode.UNKNOWN_TOPIC_ID)
             return (yield from self._topic(image, topic))
@@ -208,21 +208,18 @@ class MetadataHandler:
             return (yield from self._topic(image, topic))
         yield
         code = errors.get(asked.name)
-        return self._unknown(asked.name, _NO_ID, why_missing(asked.name) if code is None else code)
+        return self._unknown(asked.name, None, why_missing(asked.name) if code is None else code)
 
-    def _unknown(self, name: str | None, topic_id: UUID, code: ErrorCode) -> Any:
-        return self._response.MetadataResponseTopic(
-            error_code=code, name=name, topic_id=topic_id, is_internal=False, partitions=[]
-        )
+    def _unknown(self, name: str | None, topic_id: UUID | None, code: ErrorCode) -> _Topic:
+        return _Topic(error_code=code, name=name, topic_id=topic_id, is_internal=False, partitions=[])
 
-    def _topic(self, image: MetadataImage, topic: TopicImage) -> Steps[Any]:
-        make = self._response.MetadataResponseTopic
+    def _topic(self, image: MetadataImage, topic: TopicImage) -> Steps[_Topic]:
         partitions = []
         for index, partition in enumerate(topic.partitions):
-            partitions.append(self._partition(make, image, index, partition))
+            partitions.append(self._partition(image, index, partition))
             if index % PARTITIONS_A_STEP == 0:
                 yield
-        return make(
+        return _Topic(
             error_code=0,
             name=topic.name,
             topic_id=topic.topic_id,
@@ -230,14 +227,14 @@ class MetadataHandler:
             partitions=partitions,
         )
 
-    def _partition(self, make: Any, image: MetadataImage, index: int, partition: PartitionImage) -> Any:
+    def _partition(self, image: MetadataImage, index: int, partition: PartitionImage) -> _Partition:
         leader = partition.leader
         alive = (
             leader in image.brokers
             and not image.brokers[leader].fenced
             and not self._context.suspected_leaders.suspects(leader)
         )
-        return make.MetadataResponsePartition(
+        return _Partition(
             error_code=0 if alive else ErrorCode.LEADER_NOT_AVAILABLE,
             partition_index=index,
             leader_id=leader if alive else -1,
@@ -248,8 +245,8 @@ class MetadataHandler:
         )
 
 
-def _asks_by_id(message: Any) -> bool:
-    return any(asked.name is None or asked.topic_id not in (None, _NO_ID) for asked in message.topics or ())
+def _asks_by_id(message: MetadataRequest) -> bool:
+    return any(asked.name is None or asked.topic_id is not None for asked in message.topics or ())
 
 
 def _is_led(image: MetadataImage, name: str) -> bool:

@@ -5,11 +5,8 @@ All features are updated or none, so that an error is that of the whole request.
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
@@ -17,13 +14,12 @@ from metadata.controller.commands.feature_commands import FeatureUpdate, UpdateF
 
 
 class UpdateFeaturesHandler:
-    """See the module."""
+    """Handles UpdateFeatures requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.UPDATE_FEATURES)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
         updates = tuple(
             FeatureUpdate(each.feature, each.max_version_level, each.upgrade_type)
             for each in message.feature_updates
@@ -32,9 +28,9 @@ class UpdateFeaturesHandler:
         try:
             await self._context.controller.call(command, request_timeout(message.timeout_ms))
         except KafkaError as error:
-            return self._response(
-                throttle_time_ms=0, error_code=error.code, error_message=error.message or None, results=[]
+            return UpdateFeaturesResponse(
+                error_code=error.code, error_message=error.message or None, results=[]
             )
-        make = self._response.UpdatableFeatureResult
+        make = UpdateFeaturesResponse.UpdatableFeatureResult
         results = [make(feature=update.name, error_code=0, error_message=None) for update in updates]
-        return self._response(throttle_time_ms=0, error_code=0, error_message=None, results=results)
+        return UpdateFeaturesResponse(error_code=0, error_message=None, results=results)

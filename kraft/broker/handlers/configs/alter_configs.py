@@ -5,28 +5,38 @@ What is not named goes back to its default, which is why KIP-339 made Incrementa
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
-from kafkawire.messages import response_class
+from kafkawire.protocol.configs.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.configs.config_changes import change_configs
 from kraft.broker.network.dispatch import Request
-from metadata.controller.commands.all_commands import AlterConfigOp, ConfigAlteration
+from metadata.controller.commands.all_commands import (
+    AlterConfigOp,
+    AlterConfigsResource,
+    ConfigAlteration,
+    IncrementalAlterConfigs,
+)
 
 
 class AlterConfigsHandler:
-    """See the module."""
+    """Handles AlterConfigs requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ALTER_CONFIGS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
-        return await change_configs(
-            self._context.controller,
-            message,
-            lambda config: ConfigAlteration(config.name, AlterConfigOp.SET, config.value),
-            self._response,
-            replace=True,
+    async def __call__(self, request: Request, message: AlterConfigsRequest) -> AlterConfigsResponse:
+        resources = tuple(
+            AlterConfigsResource(
+                resource.resource_type,
+                resource.resource_name,
+                tuple(
+                    ConfigAlteration(each.name, AlterConfigOp.SET, each.value) for each in resource.configs
+                ),
+            )
+            for resource in message.resources
+        )
+        command = IncrementalAlterConfigs(resources, message.validate_only, replace=True)
+        results = await change_configs(self._context.controller, command)
+        make = AlterConfigsResponse.AlterConfigsResourceResponse
+        return AlterConfigsResponse(
+            responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]
         )

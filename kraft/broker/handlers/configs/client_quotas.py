@@ -5,11 +5,12 @@ Quotas are kept in the metadata and told; no broker enforces them.
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
+from kafkawire.protocol.configs.describe_client_quotas import (
+    DescribeClientQuotasRequest,
+    DescribeClientQuotasResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.client_commands import (
@@ -23,35 +24,37 @@ from metadata.controller.settings.client_quotas import CLIENT_ID, IP, USER
 from metadata.image import MetadataImage, QuotaEntity
 from metadata.records import QuotaEntityPart
 
+_Entry = DescribeClientQuotasResponse.EntryData
+
 EXACT, DEFAULT, ANY = 0, 1, 2
 """How a component of a filter looks at an entity."""
 TIMEOUT = 30.0
 
 
 class DescribeClientQuotasHandler:
-    """See the module."""
+    """Handles DescribeClientQuotas requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_CLIENT_QUOTAS)
 
-    def __call__(self, request: Request, message: Any) -> Any:
+    def __call__(
+        self, request: Request, message: DescribeClientQuotasRequest
+    ) -> DescribeClientQuotasResponse:
         code, text, entries = ErrorCode.NONE, None, None
         try:
             entries = self._entries(self._context.metadata.image, _filter(message.components), message.strict)
         except KafkaError as error:
             code, text = error.code, error.message
-        return self._response(throttle_time_ms=0, error_code=code, error_message=text, entries=entries)
+        return DescribeClientQuotasResponse(error_code=code, error_message=text, entries=entries)
 
-    def _entries(self, image: MetadataImage, wanted: dict[str, Any], strict: bool) -> list[Any]:
-        make = self._response.EntryData
+    def _entries(self, image: MetadataImage, wanted: dict[str, object], strict: bool) -> list[_Entry]:
         return [
-            make(
+            _Entry(
                 entity=[
-                    make.EntityData(entity_type=part.entity_type, entity_name=part.entity_name)
+                    _Entry.EntityData(entity_type=part.entity_type, entity_name=part.entity_name)
                     for part in entity
                 ],
-                values=[make.ValueData(key=key, value=value) for key, value in quotas.items()],
+                values=[_Entry.ValueData(key=key, value=value) for key, value in quotas.items()],
             )
             for entity, quotas in image.client_quotas.items()
             if _matches(entity, wanted, strict)
@@ -61,9 +64,9 @@ class DescribeClientQuotasHandler:
 _ANY_NAME = object()
 
 
-def _filter(components: Any) -> dict[str, Any]:
+def _filter(components: list[DescribeClientQuotasRequest.ComponentData]) -> dict[str, object]:
     """What is wanted of each kind of entity: a name, None for its default, or _ANY_NAME."""
-    wanted: dict[str, Any] = {}
+    wanted: dict[str, object] = {}
     for each in components:
         kind = each.entity_type
         if not kind:
@@ -85,7 +88,7 @@ def _filter(components: Any) -> dict[str, Any]:
     return wanted
 
 
-def _matches(entity: QuotaEntity, wanted: dict[str, Any], strict: bool) -> bool:
+def _matches(entity: QuotaEntity, wanted: dict[str, object], strict: bool) -> bool:
     names = dict(entity)
     if strict and len(names) != len(wanted):
         return False
@@ -101,9 +104,10 @@ class AlterClientQuotasHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ALTER_CLIENT_QUOTAS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(
+        self, request: Request, message: AlterClientQuotasRequest
+    ) -> AlterClientQuotasResponse:
         entries = tuple(
             QuotaAlteration(
                 tuple(QuotaEntityPart(part.entity_type, part.entity_name) for part in entry.entity),
@@ -115,9 +119,8 @@ class AlterClientQuotasHandler:
             results = await self._alter(AlterClientQuotas(entries, message.validate_only))
         except KafkaError as error:
             results = tuple(QuotaResult(each.entity, error.code, error.message or None) for each in entries)
-        make = self._response.EntryData
-        return self._response(
-            throttle_time_ms=0,
+        make = AlterClientQuotasResponse.EntryData
+        return AlterClientQuotasResponse(
             entries=[
                 make(
                     error_code=each.error_code,

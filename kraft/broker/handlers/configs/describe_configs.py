@@ -4,11 +4,9 @@ Versions 1-4."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.topic_names import why_missing
 from kraft.broker.network.dispatch import Request
@@ -23,26 +21,31 @@ from metadata.configs.keys import (
 )
 from metadata.records import ConfigResourceType
 
+_Resource = DescribeConfigsRequest.DescribeConfigsResource
+_Result = DescribeConfigsResponse.DescribeConfigsResult
+_Config = _Result.DescribeConfigsResourceResult
+
 
 class DescribeConfigsHandler:
-    """See the module."""
+    """Handles DescribeConfigs requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_CONFIGS)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
-        plain: dict[str, Any] = {}
+    def __call__(self, request: Request, message: DescribeConfigsRequest) -> Steps[DescribeConfigsResponse]:
+        plain: dict[str, _Config] = {}
         results = []
         for resource in message.resources:
             results.append(self._answer(resource, message, plain))
             yield
-        return self._response(throttle_time_ms=0, results=results)
+        return DescribeConfigsResponse(results=results)
 
-    def _answer(self, resource: Any, message: Any, plain: dict[str, Any]) -> Any:
+    def _answer(
+        self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config]
+    ) -> _Result:
         """`plain` has the configs of topics that have none of their own, once they were asked for."""
         code, text = ErrorCode.NONE, None
-        configs: list[Any] = []
+        configs: list[_Config] = []
         kind, asked = resource.resource_type, resource.resource_name
         try:
             if kind == ConfigResourceType.TOPIC and not self._has_own_configs(asked):
@@ -55,7 +58,7 @@ class DescribeConfigsHandler:
             configs = [config for name, config in described.items() if not wanted or name in wanted]
         except KafkaError as error:
             code, text = error.code, error.message or None
-        return self._response.DescribeConfigsResult(
+        return _Result(
             error_code=code,
             error_message=text,
             resource_type=resource.resource_type,
@@ -68,7 +71,9 @@ class DescribeConfigsHandler:
         image = self._context.metadata.image
         return topic not in image.topics or bool(image.configs.topic(topic))
 
-    def _configs(self, resolved: Mapping[str, ResolvedConfig], message: Any) -> dict[str, Any]:
+    def _configs(
+        self, resolved: Mapping[str, ResolvedConfig], message: DescribeConfigsRequest
+    ) -> dict[str, _Config]:
         return {name: self._config(config, message) for name, config in resolved.items()}
 
     def _resolve(self, kind: int, name: str) -> Mapping[str, ResolvedConfig]:
@@ -93,16 +98,15 @@ class DescribeConfigsHandler:
             return resolve_group(context.configuration.group_layers(image, name))
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type {kind}")
 
-    def _config(self, config: ResolvedConfig, message: Any) -> Any:
-        make = self._response.DescribeConfigsResult.DescribeConfigsResourceResult
+    def _config(self, config: ResolvedConfig, message: DescribeConfigsRequest) -> _Config:
         hidden = config.key.sensitive
         synonyms = [
-            make.DescribeConfigsSynonym(
+            _Config.DescribeConfigsSynonym(
                 name=synonym.name, value=None if hidden else synonym.text, source=synonym.source
             )
             for synonym in (config.synonyms if message.include_synonyms else ())
         ]
-        return make(
+        return _Config(
             name=config.name,
             value=None if hidden else config.text,
             read_only=config.key.read_only,

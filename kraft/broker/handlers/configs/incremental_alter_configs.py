@@ -2,28 +2,43 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
-from kafkawire.messages import response_class
+from kafkawire.protocol.configs.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.configs.config_changes import change_configs
 from kraft.broker.network.dispatch import Request
-from metadata.controller.commands.all_commands import ConfigAlteration
+from metadata.controller.commands.all_commands import (
+    AlterConfigsResource,
+    ConfigAlteration,
+    IncrementalAlterConfigs,
+)
 
 
 class IncrementalAlterConfigsHandler:
-    """See the module."""
+    """Handles IncrementalAlterConfigs requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.INCREMENTAL_ALTER_CONFIGS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
-        return await change_configs(
-            self._context.controller,
-            message,
-            lambda config: ConfigAlteration(config.name, config.config_operation, config.value),
-            self._response,
-            replace=False,
+    async def __call__(
+        self, request: Request, message: IncrementalAlterConfigsRequest
+    ) -> IncrementalAlterConfigsResponse:
+        resources = tuple(
+            AlterConfigsResource(
+                resource.resource_type,
+                resource.resource_name,
+                tuple(
+                    ConfigAlteration(each.name, each.config_operation, each.value)
+                    for each in resource.configs
+                ),
+            )
+            for resource in message.resources
+        )
+        command = IncrementalAlterConfigs(resources, message.validate_only, replace=False)
+        results = await change_configs(self._context.controller, command)
+        make = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
+        return IncrementalAlterConfigsResponse(
+            responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]
         )

@@ -6,11 +6,13 @@ Version 0 asks for client metrics alone, of which there are none here. An empty 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.configs.list_config_resources import (
+    ListConfigResourcesRequest,
+    ListConfigResourcesResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
@@ -27,25 +29,26 @@ _KINDS: Final = (
 
 
 class ListConfigResourcesHandler:
-    """See the module."""
+    """Handles ListConfigResources requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.LIST_CONFIG_RESOURCES)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(
+        self, request: Request, message: ListConfigResourcesRequest
+    ) -> Steps[ListConfigResourcesResponse]:
         kinds = tuple(dict.fromkeys(message.resource_types)) or _KINDS
         if not set(kinds) <= set(_KINDS):
-            return self._response(
-                throttle_time_ms=0, error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[]
-            )
+            return ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[])
         image = self._context.metadata.image
         resources = []
         for kind in kinds:
             for name in _names(image, ConfigResourceType(kind)):
-                resources.append(self._response.ConfigResource(resource_name=name, resource_type=kind))
+                resources.append(
+                    ListConfigResourcesResponse.ConfigResource(resource_name=name, resource_type=kind)
+                )
                 yield
-        return self._response(throttle_time_ms=0, error_code=0, config_resources=resources)
+        return ListConfigResourcesResponse(error_code=0, config_resources=resources)
 
 
 def _names(image: MetadataImage, kind: ConfigResourceType) -> Iterable[str]:

@@ -4,39 +4,45 @@ the protocol that each member speaks."""
 from __future__ import annotations
 
 import uuid
-from typing import Any
 
 from coordinator.group.consumer.commands import DescribedConsumer, DescribedConsumerGroup
 from coordinator.group.consumer.members import PartitionSet, by_topic
-from kafkawire.apis import ApiKey
-from kafkawire.authorized_operations import ON_GROUP, bits
+from kafkawire.authorized_operations import NOT_REQUESTED, ON_GROUP, bits
 from kafkawire.errors import KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.consumer_group_describe import (
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import answer_each
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
+_Group = ConsumerGroupDescribeResponse.DescribedGroup
+_Member = _Group.Member
+_Assignment = _Member.Assignment
+
 _CLASSIC, _CONSUMER = 0, 1
 
 
 class ConsumerGroupDescribeHandler:
-    """See the module."""
+    """Handles ConsumerGroupDescribe requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
         self._turns = context.turns
-        self._response = response_class(ApiKey.CONSUMER_GROUP_DESCRIBE)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(
+        self, request: Request, message: ConsumerGroupDescribeRequest
+    ) -> ConsumerGroupDescribeResponse:
         groups = await answer_each(
             message.group_ids,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,
         )
-        return self._response(throttle_time_ms=0, groups=groups)
+        return ConsumerGroupDescribeResponse(groups=groups)
 
-    async def _describe(self, request: Request, group_id: str, include_operations: bool) -> Any:
+    async def _describe(self, request: Request, group_id: str, include_operations: bool) -> _Group:
         try:
             group = await self._groups.observe(
                 group_id, lambda shard, *now: shard.describe_consumer(group_id, *now)
@@ -44,7 +50,7 @@ class ConsumerGroupDescribeHandler:
         except KafkaError as error:
             group = DescribedConsumerGroup(group_id, error=error.code, message=error.message or None)
         members = await self._turns.finish(self._members(group), request.connection)
-        return self._response.DescribedGroup(
+        return _Group(
             error_code=group.error,
             error_message=group.message,
             group_id=group.group_id,
@@ -53,19 +59,19 @@ class ConsumerGroupDescribeHandler:
             assignment_epoch=group.target_epoch,
             assignor_name=group.assignor,
             members=members,
-            **({"authorized_operations": bits(ON_GROUP)} if include_operations and not group.error else {}),
+            authorized_operations=bits(ON_GROUP) if include_operations and not group.error else NOT_REQUESTED,
         )
 
-    def _members(self, group: DescribedConsumerGroup) -> Steps[list[Any]]:
+    def _members(self, group: DescribedConsumerGroup) -> Steps[list[_Member]]:
         members = []
         for each in group.members:
             members.append(self._member(each))
             yield
         return members
 
-    def _member(self, described: DescribedConsumer) -> Any:
+    def _member(self, described: DescribedConsumer) -> _Member:
         member = described.member
-        return self._response.DescribedGroup.Member(
+        return _Member(
             member_id=member.member_id,
             instance_id=member.instance_id,
             rack_id=member.rack_id,
@@ -79,15 +85,14 @@ class ConsumerGroupDescribeHandler:
             member_type=_CONSUMER if member.classic is None else _CLASSIC,
         )
 
-    def _assignment(self, assignment: PartitionSet) -> Any:
-        make = self._response.DescribedGroup.Member.Assignment
+    def _assignment(self, assignment: PartitionSet) -> _Assignment:
         named = [
             (self._groups.topics.name_of(topic_id), topic_id, partitions)
             for topic_id, partitions in by_topic(assignment).items()
         ]
-        return make(
+        return _Assignment(
             topic_partitions=[
-                make.TopicPartitions(
+                _Assignment.TopicPartitions(
                     topic_id=uuid.UUID(bytes=topic_id), topic_name=topic, partitions=partitions
                 )
                 for topic, topic_id, partitions in named

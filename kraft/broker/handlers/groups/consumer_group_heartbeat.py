@@ -6,14 +6,15 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Awaitable
-from typing import Any
 
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.consumer.members import PartitionSet, by_topic
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_messages import names_itself
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.consumer_group_heartbeat import (
+    ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse,
+)
+from kafkawire.versions.groups import names_itself
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
@@ -21,17 +22,20 @@ _NO_TOPIC = bytes(16)
 
 
 class ConsumerGroupHeartbeatHandler:
-    """See the module."""
+    """Handles ConsumerGroupHeartbeat requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
-        self._response = response_class(ApiKey.CONSUMER_GROUP_HEARTBEAT)
 
-    def __call__(self, request: Request, message: Any) -> Awaitable[Any]:
+    def __call__(
+        self, request: Request, message: ConsumerGroupHeartbeatRequest
+    ) -> Awaitable[ConsumerGroupHeartbeatResponse]:
         request.connection.heartbeat()
         return self._beat(request, message)
 
-    async def _beat(self, request: Request, message: Any) -> Any:
+    async def _beat(
+        self, request: Request, message: ConsumerGroupHeartbeatRequest
+    ) -> ConsumerGroupHeartbeatResponse:
         topics = message.subscribed_topic_names
         command = ConsumerHeartbeat(
             message.group_id,
@@ -52,13 +56,11 @@ class ConsumerGroupHeartbeatHandler:
         try:
             reply = await self._groups.consumer_heartbeat(command)
         except KafkaError as error:
-            return self._response(
-                throttle_time_ms=0, error_code=error.code, error_message=error.message or None
-            )
+            return ConsumerGroupHeartbeatResponse(error_code=error.code, error_message=error.message or None)
         return self._answer(reply)
 
-    def _answer(self, reply: ConsumerHeartbeatReply) -> Any:
-        make = self._response.Assignment
+    def _answer(self, reply: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse:
+        make = ConsumerGroupHeartbeatResponse.Assignment
         assignment = None
         if reply.assignment is not None:
             assignment = make(
@@ -67,8 +69,7 @@ class ConsumerGroupHeartbeatHandler:
                     for topic_id, partitions in by_topic(reply.assignment).items()
                 ]
             )
-        return self._response(
-            throttle_time_ms=0,
+        return ConsumerGroupHeartbeatResponse(
             error_code=ErrorCode.NONE,
             member_id=reply.member_id,
             member_epoch=reply.epoch,
@@ -77,7 +78,7 @@ class ConsumerGroupHeartbeatHandler:
         )
 
 
-def _owned(topics: Any) -> PartitionSet | None:
+def _owned(topics: list[ConsumerGroupHeartbeatRequest.TopicPartitions] | None) -> PartitionSet | None:
     if topics is None:
         return None
     return frozenset(

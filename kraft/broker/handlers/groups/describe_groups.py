@@ -6,37 +6,36 @@ without (KIP-1043).
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import DescribedGroup
-from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import ON_GROUP
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_messages import describes_missing_group
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
+from kafkawire.versions.groups import describes_missing_group
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import answer_each
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
+_Group = DescribeGroupsResponse.DescribedGroup
+_Member = _Group.DescribedGroupMember
+
 
 class DescribeGroupsHandler:
-    """See the module."""
+    """Handles DescribeGroups requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
         self._turns = context.turns
-        self._response = response_class(ApiKey.DESCRIBE_GROUPS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: DescribeGroupsRequest) -> DescribeGroupsResponse:
         groups = await answer_each(
             message.groups,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,
         )
-        return self._response(throttle_time_ms=0, groups=groups)
+        return DescribeGroupsResponse(groups=groups)
 
-    async def _describe(self, request: Request, group_id: str, include_operations: bool) -> Any:
+    async def _describe(self, request: Request, group_id: str, include_operations: bool) -> _Group:
         try:
             group = await self._groups.observe(group_id, lambda shard, *now: shard.describe(group_id, *now))
         except KafkaError as error:
@@ -45,7 +44,7 @@ class DescribeGroupsHandler:
         hidden = missing and not describes_missing_group(request.version)
         told = ErrorCode.NONE if hidden else group.error
         members = await self._turns.finish(self._members(group), request.connection)
-        return self._response.DescribedGroup(
+        return _Group(
             error_code=told,
             error_message=f"Group {group_id} not found." if missing and not hidden else None,
             group_id=group_id,
@@ -56,12 +55,11 @@ class DescribeGroupsHandler:
             authorized_operations=ON_GROUP if include_operations and not told else None,
         )
 
-    def _members(self, group: DescribedGroup) -> Steps[list[Any]]:
-        make = self._response.DescribedGroup.DescribedGroupMember
+    def _members(self, group: DescribedGroup) -> Steps[list[_Member]]:
         members = []
         for each in group.members:
             members.append(
-                make(
+                _Member(
                     member_id=each.member_id,
                     group_instance_id=each.instance_id,
                     client_id=each.client_id,

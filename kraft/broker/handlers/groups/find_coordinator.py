@@ -6,18 +6,18 @@ it is first asked for.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from typing import Any, Final
+from typing import Final
 
 from coordinator.placement import partition_of
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kraft.broker.context import BrokerContext
-from kraft.broker.network.dispatch import Request
+from kraft.broker.network.dispatch import Eventually, Request
 from kraft.broker.network.turns import Steps
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE
 from metadata.records import NO_LEADER
+
+_Coordinator = FindCoordinatorResponse.Coordinator
 
 TOPICS: Final = {0: CONSUMER_OFFSETS, 1: TRANSACTION_STATE}
 """The internal topic of each type of key: 0 a group, 1 a transactional id."""
@@ -26,13 +26,14 @@ MANY: Final = 200
 
 
 class FindCoordinatorHandler:
-    """See the module."""
+    """Handles FindCoordinator requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.FIND_COORDINATOR)
 
-    def __call__(self, request: Request, message: Any) -> Any | Awaitable[Any]:
+    def __call__(
+        self, request: Request, message: FindCoordinatorRequest
+    ) -> Eventually[FindCoordinatorResponse]:
         keys = message.coordinator_keys or []
         topic = TOPICS.get(message.key_type)
         if topic is None:
@@ -43,7 +44,7 @@ class FindCoordinatorHandler:
             return self._look(request, topic, keys)
         return self._answer(request, topic, keys)
 
-    async def _create(self, request: Request, topic: str, keys: list[str]) -> Any:
+    async def _create(self, request: Request, topic: str, keys: list[str]) -> FindCoordinatorResponse:
         try:
             await self._context.internal_topics.ensure(topic)
         except KafkaError as error:
@@ -58,7 +59,7 @@ class FindCoordinatorHandler:
             return leaders - {NO_LEADER, self._context.node_id}
         return {self._leader(topic, key) for key in keys} - {NO_LEADER, self._context.node_id}
 
-    async def _look(self, request: Request, topic: str, keys: list[str]) -> Any:
+    async def _look(self, request: Request, topic: str, keys: list[str]) -> FindCoordinatorResponse:
         context = self._context
         await context.suspected_leaders.replaced(lambda: self._leaders_elsewhere(topic, keys))
         return await context.turns.finish(self._answer(request, topic, keys), request.connection)
@@ -69,21 +70,21 @@ class FindCoordinatorHandler:
             return NO_LEADER
         return image.partitions[partition_of(key, len(image.partitions))].leader
 
-    def _answer(self, request: Request, topic: str, keys: list[str]) -> Steps[Any]:
+    def _answer(self, request: Request, topic: str, keys: list[str]) -> Steps[FindCoordinatorResponse]:
         coordinators = []
         for key in keys:
             coordinators.append(self._coordinator(request, key, self._leader(topic, key)))
             yield
-        return self._response(throttle_time_ms=0, coordinators=coordinators)
+        return FindCoordinatorResponse(coordinators=coordinators)
 
-    def _coordinator(self, request: Request, key: str, leader: int) -> Any:
+    def _coordinator(self, request: Request, key: str, leader: int) -> _Coordinator:
         broker = self._context.metadata.image.brokers.get(leader)
         endpoint = None
         if broker is not None and not broker.fenced and not self._context.suspected_leaders.suspects(leader):
             endpoint = broker.endpoint(request.connection.listener)
         if endpoint is None:
             return self._none(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, "the coordinator is not there now")
-        return self._response.Coordinator(
+        return _Coordinator(
             key=key,
             node_id=leader,
             host=endpoint.host,
@@ -92,12 +93,8 @@ class FindCoordinatorHandler:
             error_message=None,
         )
 
-    def _none(self, key: str, code: ErrorCode, message: str) -> Any:
-        return self._response.Coordinator(
-            key=key, node_id=-1, host="", port=-1, error_code=code, error_message=message
-        )
+    def _none(self, key: str, code: ErrorCode, message: str) -> _Coordinator:
+        return _Coordinator(key=key, node_id=-1, host="", port=-1, error_code=code, error_message=message)
 
-    def _all(self, keys: list[str], code: ErrorCode, message: str) -> Any:
-        return self._response(
-            throttle_time_ms=0, coordinators=[self._none(key, code, message) for key in keys]
-        )
+    def _all(self, keys: list[str], code: ErrorCode, message: str) -> FindCoordinatorResponse:
+        return FindCoordinatorResponse(coordinators=[self._none(key, code, message) for key in keys])

@@ -12,7 +12,7 @@ from typing import Final
 
 from coordinator.group.commands import Heartbeat
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_traffic import decode_heartbeat_request, encode_heartbeat_response
+from kafkawire.frequent.group_traffic import decode_heartbeat_request, encode_heartbeat_response
 from kafkawire.headers import RequestHeader
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.connection import ResponseSlot

@@ -6,25 +6,21 @@ id first (MEMBER_ID_REQUIRED) and comes again with it.
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import JoinGroup, JoinReply, Protocol
-from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
-from kafkawire.group_messages import requires_member_id, skips_assignment
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
+from kafkawire.versions.groups import requires_member_id, skips_assignment
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
 
 class JoinGroupHandler:
-    """See the module."""
+    """Handles JoinGroup requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
-        self._response = response_class(ApiKey.JOIN_GROUP)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: JoinGroupRequest) -> JoinGroupResponse:
         command = JoinGroup(
             message.group_id,
             message.member_id,
@@ -43,9 +39,8 @@ class JoinGroupHandler:
             reply = await self._groups.submit(command.group_id, lambda shard, *now: shard.join(command, *now))
         except KafkaError as error:
             reply = JoinReply(error.code, command.member_id)
-        make = self._response.JoinGroupResponseMember
-        return self._response(
-            throttle_time_ms=0,
+        make = JoinGroupResponse.JoinGroupResponseMember
+        return JoinGroupResponse(
             error_code=reply.error,
             generation_id=reply.generation,
             protocol_type=reply.protocol_type,

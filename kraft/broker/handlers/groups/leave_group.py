@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import LeaveGroup, LeaveReply, MemberIdentity
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
 
 class LeaveGroupHandler:
-    """See the module."""
+    """Handles LeaveGroup requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
-        self._response = response_class(ApiKey.LEAVE_GROUP)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: LeaveGroupRequest) -> LeaveGroupResponse:
         command = LeaveGroup(
             message.group_id,
             tuple(MemberIdentity(each.member_id, each.group_instance_id) for each in message.members),
@@ -31,12 +27,12 @@ class LeaveGroupHandler:
         except KafkaError as error:
             reply = _refused(command, error.code)
         members = [
-            self._response.MemberResponse(
+            LeaveGroupResponse.MemberResponse(
                 member_id=who.member_id, group_instance_id=who.instance_id, error_code=code
             )
             for who, code in reply.members
         ]
-        return self._response(throttle_time_ms=0, error_code=reply.error, members=members)
+        return LeaveGroupResponse(error_code=reply.error, members=members)
 
 
 def _refused(command: LeaveGroup, code: ErrorCode) -> LeaveReply:

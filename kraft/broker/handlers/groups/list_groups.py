@@ -3,38 +3,34 @@ by type from version 5."""
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import ListedGroup
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
 
 class ListGroupsHandler:
-    """See the module."""
+    """Handles ListGroups requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
         self._turns = context.turns
-        self._response = response_class(ApiKey.LIST_GROUPS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: ListGroupsRequest) -> ListGroupsResponse:
         try:
             groups = await self._groups.list(message.states_filter or (), message.types_filter or ())
         except KafkaError as error:
-            return self._response(throttle_time_ms=0, error_code=error.code, groups=[])
+            return ListGroupsResponse(error_code=error.code, groups=[])
         listed = await self._turns.finish(self._listed(groups), request.connection)
-        return self._response(throttle_time_ms=0, error_code=ErrorCode.NONE, groups=listed)
+        return ListGroupsResponse(error_code=ErrorCode.NONE, groups=listed)
 
-    def _listed(self, groups: list[ListedGroup]) -> Steps[list[Any]]:
+    def _listed(self, groups: list[ListedGroup]) -> Steps[list[ListGroupsResponse.ListedGroup]]:
         listed = []
         for each in groups:
             listed.append(
-                self._response.ListedGroup(
+                ListGroupsResponse.ListedGroup(
                     group_id=each.group_id,
                     protocol_type=each.protocol_type,
                     group_state=each.state,

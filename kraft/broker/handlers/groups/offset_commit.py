@@ -15,14 +15,14 @@ from msgspec.structs import replace
 
 from coordinator.group.commands import CommitOffsets, NewOffset
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_messages import names_topics_by_id, tells_missing_group
-from kafkawire.group_traffic import (
+from kafkawire.frequent.group_traffic import (
     CommittedTopic,
     OffsetCommitRequest,
     decode_offset_commit_request,
     encode_offset_commit_response,
 )
 from kafkawire.headers import RequestHeader
+from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
@@ -135,7 +135,7 @@ def _command(asked: OffsetCommitRequest, topics: Sequence[_Asked], version: int)
 
 
 def _find(known: TopicsImage, topic: CommittedTopic, *, by_id: bool) -> _Asked:
-    found = find_topic(known, topic, by_id=by_id)
+    found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
     return _Asked(topic, "", 0) if found is None else _Asked(topic, found.name, len(found.partitions))
 
 

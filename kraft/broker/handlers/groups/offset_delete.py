@@ -2,38 +2,34 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import DeleteOffsets
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
 
 class OffsetDeleteHandler:
-    """See the module."""
+    """Handles OffsetDelete requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.OFFSET_DELETE)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: OffsetDeleteRequest) -> OffsetDeleteResponse:
         known = self._context.metadata.image.topics
         asked = [(topic.name, part.partition_index) for topic in message.topics for part in topic.partitions]
         there = tuple(each for each in asked if known.partition(*each) is not None)
         command = DeleteOffsets(message.group_id, there)
         if not command.group_id:
-            return self._response(error_code=ErrorCode.INVALID_GROUP_ID, throttle_time_ms=0, topics=[])
+            return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
         try:
             codes = await self._context.groups.submit(
                 command.group_id, lambda shard, *now: shard.delete_offsets(command, *now)
             )
         except KafkaError as error:
-            return self._response(error_code=error.code, throttle_time_ms=0, topics=[])
+            return OffsetDeleteResponse(error_code=error.code, topics=[])
         results = dict(zip(command.partitions, codes, strict=True))
-        make = self._response.OffsetDeleteResponseTopic
+        make = OffsetDeleteResponse.OffsetDeleteResponseTopic
         topics = [
             make(
                 name=topic.name,
@@ -49,4 +45,4 @@ class OffsetDeleteHandler:
             )
             for topic in message.topics
         ]
-        return self._response(error_code=ErrorCode.NONE, throttle_time_ms=0, topics=topics)
+        return OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics)

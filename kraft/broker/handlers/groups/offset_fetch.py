@@ -9,20 +9,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
 from coordinator.group.commands import FetchedOffset, FetchOffsets
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_messages import has_group_error, names_topics_by_id
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+from kafkawire.versions.groups import has_group_error, names_topics_by_id
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import answer_each
 from kraft.broker.handlers.topic_names import find_topic, why_unknown
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
+
+_AskedGroup = OffsetFetchRequest.OffsetFetchRequestGroup
+_AskedTopic = _AskedGroup.OffsetFetchRequestTopics
+_Group = OffsetFetchResponse.OffsetFetchResponseGroup
+_Topic = _Group.OffsetFetchResponseTopics
 
 MOST_AT_ONCE: Final = 2000
 """Partitions that the coordinator is asked for at once."""
@@ -32,26 +36,25 @@ Asked = tuple[tuple[str, tuple[int, ...]], ...]
 
 
 class OffsetFetchHandler:
-    """See the module."""
+    """Handles OffsetFetch requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
         self._replicas = context.replicas
         self._turns = context.turns
-        self._response = response_class(ApiKey.OFFSET_FETCH)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse:
         stable = bool(message.require_stable)
         groups = await answer_each(
             message.groups, lambda group: self._fetch(request, group, stable), request.connection
         )
-        return self._response(throttle_time_ms=0, groups=groups)
+        return OffsetFetchResponse(groups=groups)
 
-    def _name(self, topic: Any) -> str | None:
-        found = find_topic(self._replicas.topics, topic, by_id=True)
+    def _name(self, topic: _AskedTopic) -> str | None:
+        found = find_topic(self._replicas.topics, topic.name, topic.topic_id, by_id=True)
         return None if found is None else found.name
 
-    async def _fetch(self, request: Request, group: Any, require_stable: bool) -> Any:
+    async def _fetch(self, request: Request, group: _AskedGroup, require_stable: bool) -> _Group:
         by_id = names_topics_by_id(request.version)
         topics, unknown = None, []
         if group.topics is not None:
@@ -70,9 +73,7 @@ class OffsetFetchHandler:
         answered = await self._turns.finish(self._topics(found, by_id=by_id), request.connection)
         if code is ErrorCode.NONE:
             answered += [self._unknown(topic) for topic in unknown]
-        return self._response.OffsetFetchResponseGroup(
-            group_id=command.group_id, error_code=code, topics=answered
-        )
+        return _Group(group_id=command.group_id, error_code=code, topics=answered)
 
     async def _found(self, command: FetchOffsets) -> list[tuple[str, tuple[FetchedOffset, ...]]]:
         """The offsets, from the coordinator in parts. Raises KafkaError."""
@@ -92,9 +93,8 @@ class OffsetFetchHandler:
 
     def _topics(
         self, found: Sequence[tuple[str, tuple[FetchedOffset, ...]]], *, by_id: bool
-    ) -> Steps[list[Any]]:
+    ) -> Steps[list[_Topic]]:
         """The topics of the answer, but for those that have no id any more where they would need one."""
-        make = self._response.OffsetFetchResponseGroup.OffsetFetchResponseTopics
         answered = []
         for name, offsets in found:
             topic = self._replicas.topics.get(name) if by_id else None
@@ -103,7 +103,7 @@ class OffsetFetchHandler:
             partitions = []
             for each in offsets:
                 partitions.append(
-                    make.OffsetFetchResponsePartitions(
+                    _Topic.OffsetFetchResponsePartitions(
                         partition_index=each.partition,
                         committed_offset=each.offset,
                         committed_leader_epoch=each.leader_epoch,
@@ -113,15 +113,14 @@ class OffsetFetchHandler:
                 )
                 yield
             topic_id = None if topic is None else topic.topic_id
-            answered.append(make(name=name, topic_id=topic_id, partitions=partitions))
+            answered.append(_Topic(name=name, topic_id=topic_id, partitions=partitions))
         return answered
 
-    def _unknown(self, topic: Any) -> Any:
-        make = self._response.OffsetFetchResponseGroup.OffsetFetchResponseTopics
-        return make(
+    def _unknown(self, topic: _AskedTopic) -> _Topic:
+        return _Topic(
             topic_id=topic.topic_id,
             partitions=[
-                make.OffsetFetchResponsePartitions(
+                _Topic.OffsetFetchResponsePartitions(
                     partition_index=partition,
                     committed_offset=-1,
                     committed_leader_epoch=-1,

@@ -3,38 +3,33 @@ version 5 on with the protocol that the member knows of."""
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.group.commands import SyncGroup, SyncReply
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.group_messages import names_protocol
-from kafkawire.messages import response_class
+from kafkawire.protocol.groups.sync_group import SyncGroupRequest, SyncGroupResponse
+from kafkawire.versions.groups import names_protocol
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
 
 class SyncGroupHandler:
-    """See the module."""
+    """Handles SyncGroup requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
-        self._response = response_class(ApiKey.SYNC_GROUP)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: SyncGroupRequest) -> SyncGroupResponse:
         try:
             reply = await self._sync(request, message)
         except KafkaError as error:
             reply = SyncReply(error.code)
-        return self._response(
-            throttle_time_ms=0,
+        return SyncGroupResponse(
             error_code=reply.error,
             protocol_type=reply.protocol_type,
             protocol_name=reply.protocol,
             assignment=reply.assignment,
         )
 
-    async def _sync(self, request: Request, message: Any) -> SyncReply:
+    async def _sync(self, request: Request, message: SyncGroupRequest) -> SyncReply:
         if names_protocol(request.version) and None in (message.protocol_type, message.protocol_name):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         command = SyncGroup(

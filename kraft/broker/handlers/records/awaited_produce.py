@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
-from kafkawire.primitives import TopicRef
 from kafkawire.produce import ProduceResult
 from kraft.broker.network.connection import ResponseSlot
 from kraft.broker.network.dispatch import Request

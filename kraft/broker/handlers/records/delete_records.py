@@ -8,19 +8,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Mapping
-from typing import Any
 
 import msgspec
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
-from kraft.broker.network.dispatch import Request
+from kraft.broker.network.dispatch import Eventually, Request
 from metadata.controller.topics.topic_names import check_not_internal
 from replication.log_starts import delete_records, low_watermark
 from replication.partition import LocalReplica
+
+_Partition = DeleteRecordsResponse.DeleteRecordsTopicResult.DeleteRecordsPartitionResult
 
 LOOK_INTERVAL = 0.5
 """Seconds between two looks, since nobody tells that a replica is not to be waited for any more."""
@@ -87,13 +87,12 @@ class _Waiting:
 
 
 class DeleteRecordsHandler:
-    """See the module."""
+    """Handles DeleteRecords requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DELETE_RECORDS)
 
-    def __call__(self, request: Request, message: Any) -> Any:
+    def __call__(self, request: Request, message: DeleteRecordsRequest) -> Eventually[DeleteRecordsResponse]:
         # As in Kafka the last offset counts that is named for a partition.
         offsets = {
             (topic.name, asked.partition_index): asked.offset
@@ -107,14 +106,16 @@ class DeleteRecordsHandler:
             return self._answer_later(deletions, request_timeout(message.timeout_ms))
         return self._answer(deletions)
 
-    async def _delete_many(self, offsets: Mapping[tuple[str, int], int], timeout: float) -> Any:
+    async def _delete_many(
+        self, offsets: Mapping[tuple[str, int], int], timeout: float
+    ) -> DeleteRecordsResponse:
         """As `__call__`, in steps. What was begun ends, whether the client stays or not."""
         deletions = await self._context.turns.each(
             lambda each: self._delete(*each[0], each[1]), offsets.items()
         )
         return await self._answer_later(deletions, timeout)
 
-    async def _answer_later(self, deletions: list[_Deletion], timeout: float) -> Any:
+    async def _answer_later(self, deletions: list[_Deletion], timeout: float) -> DeleteRecordsResponse:
         await _Waiting(deletions).wait(timeout)
         return self._answer(deletions)
 
@@ -127,16 +128,15 @@ class DeleteRecordsHandler:
             return _Deletion(topic, index, error.code)
         return _Deletion(topic, index, wanted=wanted, partition=partition)
 
-    def _answer(self, deletions: list[_Deletion]) -> Any:
-        make = self._response.DeleteRecordsTopicResult
-        topics: dict[str, list[Any]] = {}
+    def _answer(self, deletions: list[_Deletion]) -> DeleteRecordsResponse:
+        make = DeleteRecordsResponse.DeleteRecordsTopicResult
+        topics: dict[str, list[_Partition]] = {}
         for each in deletions:
             topics.setdefault(each.topic, []).append(
-                make.DeleteRecordsPartitionResult(
+                _Partition(
                     partition_index=each.index, low_watermark=each.low_watermark, error_code=each.error
                 )
             )
-        return self._response(
-            throttle_time_ms=0,
+        return DeleteRecordsResponse(
             topics=[make(name=name, partitions=partitions) for name, partitions in topics.items()],
         )

@@ -14,9 +14,9 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Sequence
 
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kafkawire.primitives import TopicRef
 from metadata.image import TopicsImage
 
 EVICTION_AFTER = 120.0

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
-from kafkawire.primitives import TopicRef
 from kraft.broker.handlers.records.client_reads import ClientReads
 from kraft.broker.network.turns import Steps
 from logstore.log import LogSlice

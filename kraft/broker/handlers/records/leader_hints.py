@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kafkawire.endpoints import NodeEndpoint
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
-from kafkawire.primitives import TopicRef
+from kafkawire.frequent.endpoints import NodeEndpoint
 from metadata.image import MetadataImage
 
 _HINTED = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})

@@ -8,12 +8,11 @@ partition that it names more than once.
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
-from kafkawire.offset_positions import (
+from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafkawire.versions.offset_positions import (
     EARLIEST,
     EARLIEST_LOCAL,
     EARLIEST_PENDING_UPLOAD,
@@ -29,6 +28,9 @@ from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from replication.partition import LocalReplica
 
+_AskedPartition = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition
+_Partition = ListOffsetsResponse.ListOffsetsTopicResponse.ListOffsetsPartitionResponse
+
 _UNKNOWN = -1
 
 
@@ -42,32 +44,32 @@ _NOTHING = _Found(_UNKNOWN, _UNKNOWN, _UNKNOWN)
 
 
 class ListOffsetsHandler:
-    """See the module."""
+    """Handles ListOffsets requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.LIST_OFFSETS)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(self, request: Request, message: ListOffsetsRequest) -> Steps[ListOffsetsResponse]:
         read_committed = message.isolation_level == READ_COMMITTED
-        make = self._response.ListOffsetsTopicResponse
-        topics: dict[str, dict[int, Any]] = {}
+        make = ListOffsetsResponse.ListOffsetsTopicResponse
+        topics: dict[str, dict[int, _Partition]] = {}
         for topic in message.topics:
             partitions = topics.setdefault(topic.name, {})
             for asked in topic.partitions:
                 index = asked.partition_index
                 partitions[index] = (
-                    self._partition(make, index, ErrorCode.INVALID_REQUEST, _NOTHING)
+                    self._partition(index, ErrorCode.INVALID_REQUEST, _NOTHING)
                     if index in partitions
-                    else self._answer(make, request, topic.name, asked, read_committed)
+                    else self._answer(request, topic.name, asked, read_committed)
                 )
                 yield
-        return self._response(
-            throttle_time_ms=0,
+        return ListOffsetsResponse(
             topics=[make(name=name, partitions=list(told.values())) for name, told in topics.items()],
         )
 
-    def _answer(self, make: Any, request: Request, topic: str, asked: Any, read_committed: bool) -> Any:
+    def _answer(
+        self, request: Request, topic: str, asked: _AskedPartition, read_committed: bool
+    ) -> _Partition:
         code = ErrorCode.NONE
         found = _NOTHING
         try:
@@ -77,11 +79,11 @@ class ListOffsetsHandler:
             request.connection.position_told(partition.key)
         except KafkaError as error:
             code = known_code(request.version, error.code)
-        return self._partition(make, asked.partition_index, code, found)
+        return self._partition(asked.partition_index, code, found)
 
     @staticmethod
-    def _partition(make: Any, index: int, code: ErrorCode, found: _Found) -> Any:
-        return make.ListOffsetsPartitionResponse(
+    def _partition(index: int, code: ErrorCode, found: _Found) -> _Partition:
+        return _Partition(
             partition_index=index,
             error_code=code,
             timestamp=found.timestamp,

@@ -5,35 +5,39 @@ Consumers ask after a leader change, to notice that records which they have read
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.records.offset_for_leader_epoch import (
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
+_AskedPartition = OffsetForLeaderEpochRequest.OffsetForLeaderTopic.OffsetForLeaderPartition
+_EpochEnd = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult.EpochEndOffset
+
 
 class OffsetForLeaderEpochHandler:
-    """See the module."""
+    """Handles OffsetForLeaderEpoch requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.OFFSET_FOR_LEADER_EPOCH)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(
+        self, request: Request, message: OffsetForLeaderEpochRequest
+    ) -> Steps[OffsetForLeaderEpochResponse]:
         topics = []
         for topic in message.topics:
-            make = self._response.OffsetForLeaderTopicResult
+            make = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult
             partitions = []
             for asked in topic.partitions:
-                partitions.append(self._answer(make, topic.topic, asked))
+                partitions.append(self._answer(topic.topic, asked))
                 yield
             topics.append(make(topic=topic.topic, partitions=partitions))
-        return self._response(throttle_time_ms=0, topics=topics)
+        return OffsetForLeaderEpochResponse(topics=topics)
 
-    def _answer(self, make: Any, topic: str, asked: Any) -> Any:
+    def _answer(self, topic: str, asked: _AskedPartition) -> _EpochEnd:
         code = ErrorCode.NONE
         epoch, end_offset = -1, -1
         try:
@@ -43,6 +47,6 @@ class OffsetForLeaderEpochHandler:
             epoch, end_offset = partition.log.end_offset_for_epoch(asked.leader_epoch)
         except KafkaError as error:
             code = error.code
-        return make.EpochEndOffset(
+        return _EpochEnd(
             error_code=code, partition=asked.partition, leader_epoch=epoch, end_offset=end_offset
         )

@@ -20,11 +20,11 @@ import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 from kafkawire.aliases import PartitionName
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import TopicRef
 from kafkawire.produce import (
     ProducePartition,
     ProduceRequest,
@@ -34,7 +34,7 @@ from kafkawire.produce import (
     knows_zstd,
 )
 from kafkawire.records import is_zstd
-from kafkawire.transaction_messages import abortable_produce, produce_adds_partitions
+from kafkawire.versions.transactions import abortable_produce, produce_adds_partitions
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.transaction_verification import Question
 from kraft.broker.handlers.records.awaited_produce import AwaitedProduce
@@ -257,7 +257,7 @@ class ProduceHandler:
         kept = Request(request.connection, request.header, memoryview(bytearray(request.body)))
         self._begin(request.connection, self._produce_verified(kept, transactional_id, questions, reply))
 
-    def _begin(self, connection: ClientConnection, work: Coroutine[Any, Any, None]) -> None:
+    def _begin(self, connection: ClientConnection, work: Coroutine[object, None, None]) -> None:
         task = asyncio.ensure_future(work)
         self._under_way.add(task)
         task.add_done_callback(partial(self._ended, connection))

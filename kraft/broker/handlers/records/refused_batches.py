@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.primitives import TopicRef
 from kafkawire.produce import ProducePartition
 from kafkawire.records import BatchHeader, read_header
 from logstore.producers.producers import ProducerStates

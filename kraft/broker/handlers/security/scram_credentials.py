@@ -7,11 +7,16 @@ Credentials are kept in the metadata; no listener asks for them.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.security.alter_user_scram_credentials import (
+    AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse,
+)
+from kafkawire.protocol.security.describe_user_scram_credentials import (
+    DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.client_commands import (
@@ -23,6 +28,8 @@ from metadata.controller.commands.client_commands import (
 )
 from metadata.records import UserScramCredentialRecord
 
+_Described = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult
+
 TIMEOUT = 30.0
 
 
@@ -31,34 +38,34 @@ class DescribeUserScramCredentialsHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS)
 
-    def __call__(self, request: Request, message: Any) -> Any:
+    def __call__(
+        self, request: Request, message: DescribeUserScramCredentialsRequest
+    ) -> DescribeUserScramCredentialsResponse:
         found: dict[str, list[UserScramCredentialRecord]] = {}
         for key, credential in self._context.metadata.image.scram_credentials.items():
             found.setdefault(key.user, []).append(credential)
         asked = Counter(user.name for user in message.users or ()) or Counter(found.keys())
-        return self._response(
-            throttle_time_ms=0,
+        return DescribeUserScramCredentialsResponse(
             error_code=0,
             error_message=None,
             results=[self._result(user, count, found.get(user, [])) for user, count in asked.items()],
         )
 
-    def _result(self, user: str, count: int, credentials: list[UserScramCredentialRecord]) -> Any:
-        make = self._response.DescribeUserScramCredentialsResult
+    def _result(self, user: str, count: int, credentials: list[UserScramCredentialRecord]) -> _Described:
         if count > 1:
             code = ErrorCode.DUPLICATE_RESOURCE
             text = f"Cannot describe SCRAM credentials for the same user twice in a single request: {user}"
-            return make(user=user, error_code=code, error_message=text, credential_infos=[])
+            return _Described(user=user, error_code=code, error_message=text, credential_infos=[])
         if not credentials:
             code = ErrorCode.RESOURCE_NOT_FOUND
             text = f"Attempt to describe a user credential that does not exist: {user}"
-            return make(user=user, error_code=code, error_message=text, credential_infos=[])
+            return _Described(user=user, error_code=code, error_message=text, credential_infos=[])
         infos = [
-            make.CredentialInfo(mechanism=each.mechanism, iterations=each.iterations) for each in credentials
+            _Described.CredentialInfo(mechanism=each.mechanism, iterations=each.iterations)
+            for each in credentials
         ]
-        return make(user=user, error_code=0, error_message=None, credential_infos=infos)
+        return _Described(user=user, error_code=0, error_message=None, credential_infos=infos)
 
 
 class AlterUserScramCredentialsHandler:
@@ -66,9 +73,10 @@ class AlterUserScramCredentialsHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ALTER_USER_SCRAM_CREDENTIALS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(
+        self, request: Request, message: AlterUserScramCredentialsRequest
+    ) -> AlterUserScramCredentialsResponse:
         command = AlterUserScramCredentials(
             tuple(ScramDeletion(each.name, each.mechanism) for each in message.deletions),
             tuple(
@@ -84,9 +92,8 @@ class AlterUserScramCredentialsHandler:
             named = [each.user for each in command.deletions] + [each.user for each in command.upsertions]
             users = dict.fromkeys(named)
             results = tuple(ScramResult(user, error.code, error.message or None) for user in users)
-        make = self._response.AlterUserScramCredentialsResult
-        return self._response(
-            throttle_time_ms=0,
+        make = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
+        return AlterUserScramCredentialsResponse(
             results=[
                 make(user=each.user, error_code=each.error_code, error_message=each.error_message)
                 for each in results

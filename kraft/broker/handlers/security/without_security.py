@@ -7,11 +7,14 @@ to 31, versions 1-3): SECURITY_DISABLED, for there is nobody who would obey them
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.security.create_acls import CreateAclsRequest, CreateAclsResponse
+from kafkawire.protocol.security.delete_acls import DeleteAclsRequest, DeleteAclsResponse
+from kafkawire.protocol.security.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from kafkawire.protocol.security.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from kraft.broker.network.dispatch import Request
 
 _NO_AUTHORIZER: Final = "No Authorizer is configured."
@@ -20,40 +23,41 @@ _NO_AUTHORIZER: Final = "No Authorizer is configured."
 class WithoutSecurity:
     """Its methods are handlers."""
 
-    def sasl_handshake(self, request: Request, message: Any) -> Any:
+    def sasl_handshake(self, request: Request, message: SaslHandshakeRequest) -> SaslHandshakeResponse:
         """No mechanism is enabled."""
-        return response_class(ApiKey.SASL_HANDSHAKE)(error_code=ErrorCode.ILLEGAL_SASL_STATE, mechanisms=[])
+        return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE, mechanisms=[])
 
-    def sasl_authenticate(self, request: Request, message: Any) -> Any:
+    def sasl_authenticate(
+        self, request: Request, message: SaslAuthenticateRequest
+    ) -> SaslAuthenticateResponse:
         """Nobody has to."""
-        return response_class(ApiKey.SASL_AUTHENTICATE)(
+        return SaslAuthenticateResponse(
             error_code=ErrorCode.ILLEGAL_SASL_STATE,
             error_message="SaslAuthenticate request received after successful authentication",
             auth_bytes=b"",
             session_lifetime_ms=0,
         )
 
-    def describe_acls(self, request: Request, message: Any) -> Any:
+    def describe_acls(self, request: Request, message: DescribeAclsRequest) -> DescribeAclsResponse:
         """There are none, and nobody to keep them."""
-        return response_class(ApiKey.DESCRIBE_ACLS)(
-            throttle_time_ms=0,
+        return DescribeAclsResponse(
             error_code=ErrorCode.SECURITY_DISABLED,
             error_message=_NO_AUTHORIZER,
             resources=[],
         )
 
-    def create_acls(self, request: Request, message: Any) -> Any:
+    def create_acls(self, request: Request, message: CreateAclsRequest) -> CreateAclsResponse:
         """One refusal for each ACL."""
-        response = response_class(ApiKey.CREATE_ACLS)
+        response = CreateAclsResponse
         refused = response.AclCreationResult(
             error_code=ErrorCode.SECURITY_DISABLED, error_message=_NO_AUTHORIZER
         )
-        return response(throttle_time_ms=0, results=[refused for _ in message.creations])
+        return response(results=[refused for _ in message.creations])
 
-    def delete_acls(self, request: Request, message: Any) -> Any:
+    def delete_acls(self, request: Request, message: DeleteAclsRequest) -> DeleteAclsResponse:
         """One refusal for each filter."""
-        response = response_class(ApiKey.DELETE_ACLS)
+        response = DeleteAclsResponse
         refused = response.DeleteAclsFilterResult(
             error_code=ErrorCode.SECURITY_DISABLED, error_message=_NO_AUTHORIZER, matching_acls=[]
         )
-        return response(throttle_time_ms=0, filter_results=[refused for _ in message.filters])
+        return response(filter_results=[refused for _ in message.filters])

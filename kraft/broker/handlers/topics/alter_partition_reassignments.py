@@ -6,11 +6,11 @@ The answer leaves when this broker's metadata shows what was begun, so that List
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.alter_partition_reassignments import (
+    AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
@@ -20,15 +20,18 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
 )
 
+_Partition = AlterPartitionReassignmentsResponse.ReassignableTopicResponse.ReassignablePartitionResponse
+
 
 class AlterPartitionReassignmentsHandler:
-    """See the module."""
+    """Handles AlterPartitionReassignments requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ALTER_PARTITION_REASSIGNMENTS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(
+        self, request: Request, message: AlterPartitionReassignmentsRequest
+    ) -> AlterPartitionReassignmentsResponse:
         context = self._context
         wanted = tuple(
             Reassignment(
@@ -43,8 +46,7 @@ class AlterPartitionReassignmentsHandler:
             reply = await context.controller.call(command, timeout)
             assert isinstance(reply, AlterPartitionReassignmentsReply)
         except KafkaError as error:
-            return self._response(
-                throttle_time_ms=0,
+            return AlterPartitionReassignmentsResponse(
                 allow_replication_factor_change=command.allow_replication_factor_change,
                 error_code=error.code,
                 error_message=error.message or None,
@@ -54,19 +56,20 @@ class AlterPartitionReassignmentsHandler:
         await context.metadata.wait_until(lambda image: image.offset >= offset, timeout)
         return self._answer(command, reply)
 
-    def _answer(self, command: AlterPartitionReassignments, reply: AlterPartitionReassignmentsReply) -> Any:
-        make = self._response.ReassignableTopicResponse
-        topics: dict[str, list[Any]] = {}
+    def _answer(
+        self, command: AlterPartitionReassignments, reply: AlterPartitionReassignmentsReply
+    ) -> AlterPartitionReassignmentsResponse:
+        make = AlterPartitionReassignmentsResponse.ReassignableTopicResponse
+        topics: dict[str, list[_Partition]] = {}
         for each in reply.partitions:
             topics.setdefault(each.topic, []).append(
-                make.ReassignablePartitionResponse(
+                _Partition(
                     partition_index=each.partition,
                     error_code=each.error_code,
                     error_message=each.error_message,
                 )
             )
-        return self._response(
-            throttle_time_ms=0,
+        return AlterPartitionReassignmentsResponse(
             allow_replication_factor_change=command.allow_replication_factor_change,
             error_code=ErrorCode.NONE,
             error_message=None,

@@ -6,35 +6,33 @@ alone. One that lies elsewhere is not moved: OPERATION_NOT_ATTEMPTED.
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.alter_replica_log_dirs import (
+    AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
+_Partition = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult.AlterReplicaLogDirPartitionResult
+
 
 class AlterReplicaLogDirsHandler:
-    """See the module."""
+    """Handles AlterReplicaLogDirs requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ALTER_REPLICA_LOG_DIRS)
 
-    def __call__(self, request: Request, message: Any) -> Any:
-        make = self._response.AlterReplicaLogDirTopicResult
-        topics: dict[str, list[Any]] = {}
+    def __call__(self, request: Request, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse:
+        make = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult
+        topics: dict[str, list[_Partition]] = {}
         for directory in message.dirs:
             for topic in directory.topics:
                 results = topics.setdefault(topic.name, [])
                 for index in topic.partitions:
                     code = self._place(directory.path, topic.name, index)
-                    results.append(
-                        make.AlterReplicaLogDirPartitionResult(partition_index=index, error_code=code)
-                    )
-        return self._response(
-            throttle_time_ms=0,
+                    results.append(_Partition(partition_index=index, error_code=code))
+        return AlterReplicaLogDirsResponse(
             results=[make(topic_name=name, partitions=results) for name, results in topics.items()],
         )
 

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
@@ -22,13 +20,12 @@ from metadata.image import MetadataImage
 
 
 class CreatePartitionsHandler:
-    """See the module."""
+    """Handles CreatePartitions requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.CREATE_PARTITIONS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: CreatePartitionsRequest) -> CreatePartitionsResponse:
         counts = Counter(topic.name for topic in message.topics)
         once = [topic for topic in message.topics if counts[topic.name] == 1]
         topics = tuple(await self._context.turns.each(_new_partitions, once))
@@ -52,15 +49,15 @@ class CreatePartitionsHandler:
             wanted = {topic.name: topic.count for topic in topics if topic.name in grown}
             await self._context.metadata.wait_until(lambda image: _has_all(image, wanted), timeout)
         results = [
-            self._response.CreatePartitionsTopicResult(
+            CreatePartitionsResponse.CreatePartitionsTopicResult(
                 name=result.name, error_code=result.error_code, error_message=result.error_message
             )
             for result in (*repeated, *reply.topics)
         ]
-        return self._response(throttle_time_ms=0, results=results)
+        return CreatePartitionsResponse(results=results)
 
 
-def _new_partitions(topic: Any) -> NewPartitions:
+def _new_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> NewPartitions:
     if topic.assignments is None:
         return NewPartitions(topic.name, topic.count)
     assignments = tuple(ReplicaAssignment(-1, tuple(each.broker_ids)) for each in topic.assignments)

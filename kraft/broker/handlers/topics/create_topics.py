@@ -7,14 +7,11 @@ finds them.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
-from uuid import UUID
 
 from msgspec.structs import replace
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
@@ -27,17 +24,17 @@ from metadata.controller.commands.all_commands import (
     ReplicaAssignment,
 )
 
-_NO_ID = UUID(int=0)
+_AskedTopic = CreateTopicsRequest.CreatableTopic
+_Result = CreateTopicsResponse.CreatableTopicResult
 
 
 class CreateTopicsHandler:
-    """See the module."""
+    """Handles CreateTopics requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.CREATE_TOPICS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: CreateTopicsRequest) -> CreateTopicsResponse:
         counts = Counter(topic.name for topic in message.topics)
         once = [topic for topic in message.topics if counts[topic.name] == 1]
         results = [
@@ -48,10 +45,10 @@ class CreateTopicsHandler:
         if once:
             results += await self._create(once, message.validate_only, request_timeout(message.timeout_ms))
         topics = await self._context.turns.each(self._result, results)
-        return self._response(throttle_time_ms=0, topics=topics)
+        return CreateTopicsResponse(topics=topics)
 
     async def _create(
-        self, topics: list[Any], validate_only: bool, timeout: float
+        self, topics: list[_AskedTopic], validate_only: bool, timeout: float
     ) -> list[CreateTopicResult]:
         new = await self._context.turns.each(_new_topic, topics)
         command = CreateTopics(tuple(new), validate_only)
@@ -66,10 +63,9 @@ class CreateTopicsHandler:
         )
         return [replace(result, configs=reply.configs_of(result)) for result in reply.topics]
 
-    def _result(self, result: CreateTopicResult) -> Any:
-        make = self._response.CreatableTopicResult
+    def _result(self, result: CreateTopicResult) -> _Result:
         configs = [
-            make.CreatableTopicConfigs(
+            _Result.CreatableTopicConfigs(
                 name=config.name,
                 value=None if config.sensitive else config.value,
                 read_only=config.read_only,
@@ -78,9 +74,9 @@ class CreateTopicsHandler:
             )
             for config in result.configs
         ]
-        return make(
+        return _Result(
             name=result.name,
-            topic_id=result.topic_id or _NO_ID,
+            topic_id=result.topic_id,
             error_code=result.error_code,
             error_message=result.error_message,
             topic_config_error_code=0,
@@ -90,7 +86,7 @@ class CreateTopicsHandler:
         )
 
 
-def _new_topic(topic: Any) -> NewTopic:
+def _new_topic(topic: _AskedTopic) -> NewTopic:
     return NewTopic(
         name=topic.name,
         num_partitions=topic.num_partitions,

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from uuid import UUID
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.all_commands import DeleteTopicResult, DeleteTopics, DeleteTopicsReply
-
-_NO_ID = UUID(int=0)
 
 
 class _Named(NamedTuple):
@@ -25,13 +22,12 @@ class _Named(NamedTuple):
 
 
 class DeleteTopicsHandler:
-    """See the module."""
+    """Handles DeleteTopics requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DELETE_TOPICS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: DeleteTopicsRequest) -> DeleteTopicsResponse:
         asked = Counter(_Named(state.name, state.topic_id) for state in message.topics or ())
         judged = {each: _why_not(each, count) for each, count in asked.items()}
         refused = [
@@ -60,15 +56,15 @@ class DeleteTopicsHandler:
             lambda image: not any(topic_id in image.topics.by_id for topic_id in gone if topic_id), timeout
         )
         results = [
-            self._response.DeletableTopicResult(
+            DeleteTopicsResponse.DeletableTopicResult(
                 name=result.name,
-                topic_id=result.topic_id or _NO_ID,
+                topic_id=result.topic_id,
                 error_code=result.error_code,
                 error_message=result.error_message,
             )
             for result in (*refused, *reply.topics)
         ]
-        return self._response(throttle_time_ms=0, responses=results)
+        return DeleteTopicsResponse(responses=results)
 
 
 def _why_not(named: _Named, count: int) -> str | None:

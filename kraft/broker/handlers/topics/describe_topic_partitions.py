@@ -7,13 +7,12 @@ ones, stand for no eligible leader replicas: Java's admin client does not surviv
 
 from __future__ import annotations
 
-from typing import Any
-from uuid import UUID
-
-from kafkawire.apis import ApiKey
 from kafkawire.authorized_operations import ON_TOPIC, bits
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.describe_topic_partitions import (
+    DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.cluster.metadata import offline_replicas
 from kraft.broker.handlers.topic_names import why_missing
@@ -21,18 +20,21 @@ from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from metadata.image import MetadataImage, PartitionImage
 
+_Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
+_Partition = _Topic.DescribeTopicPartitionsResponsePartition
+
 MAX_PARTITIONS = 2000
-_NO_ID = UUID(int=0)
 
 
 class DescribeTopicPartitionsHandler:
-    """See the module."""
+    """Handles DescribeTopicPartitions requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_TOPIC_PARTITIONS)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(
+        self, request: Request, message: DescribeTopicPartitionsRequest
+    ) -> Steps[DescribeTopicPartitionsResponse]:
         image = self._context.metadata.image
         names = sorted({topic.name for topic in message.topics}) or sorted(image.topics.by_name)
         first_index = 0
@@ -48,39 +50,36 @@ class DescribeTopicPartitionsHandler:
         cursor = None
         for name in names:
             if room <= 0:
-                cursor = self._response.Cursor(topic_name=name, partition_index=0)
+                cursor = DescribeTopicPartitionsResponse.Cursor(topic_name=name, partition_index=0)
                 break
             described, told, more = self._topic(image, name, first_index, room)
             yield
             topics.append(described)
             room -= told
             if more is not None:
-                cursor = self._response.Cursor(topic_name=name, partition_index=more)
+                cursor = DescribeTopicPartitionsResponse.Cursor(topic_name=name, partition_index=more)
                 break
             first_index = 0
-        return self._response(throttle_time_ms=0, topics=topics, next_cursor=cursor)
+        return DescribeTopicPartitionsResponse(topics=topics, next_cursor=cursor)
 
-    def _refuse(self, message: Any) -> Any:
+    def _refuse(self, message: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
         """The answer to a cursor that points to nothing that is asked for."""
         topics = [self._failed(topic.name, ErrorCode.INVALID_REQUEST) for topic in message.topics]
-        return self._response(throttle_time_ms=0, topics=topics, next_cursor=None)
+        return DescribeTopicPartitionsResponse(topics=topics, next_cursor=None)
 
-    def _failed(self, name: str, code: ErrorCode) -> Any:
-        return self._response.DescribeTopicPartitionsResponseTopic(
-            error_code=code, name=name, topic_id=_NO_ID, is_internal=False, partitions=[]
-        )
+    def _failed(self, name: str, code: ErrorCode) -> _Topic:
+        return _Topic(error_code=code, name=name, topic_id=None, is_internal=False, partitions=[])
 
-    def _topic(self, image: MetadataImage, name: str, first: int, room: int) -> tuple[Any, int, int | None]:
+    def _topic(
+        self, image: MetadataImage, name: str, first: int, room: int
+    ) -> tuple[_Topic, int, int | None]:
         """The topic's partitions from `first` on, how many, and where the next page begins."""
-        make = self._response.DescribeTopicPartitionsResponseTopic
         topic = image.topics.get(name)
         if topic is None:
             return self._failed(name, why_missing(name)), 0, None
         last = min(len(topic.partitions), first + room)
-        partitions = [
-            self._partition(make, image, index, topic.partitions[index]) for index in range(first, last)
-        ]
-        described = make(
+        partitions = [self._partition(image, index, topic.partitions[index]) for index in range(first, last)]
+        described = _Topic(
             error_code=0,
             name=name,
             topic_id=topic.topic_id,
@@ -90,8 +89,8 @@ class DescribeTopicPartitionsHandler:
         )
         return described, len(partitions), last if last < len(topic.partitions) else None
 
-    def _partition(self, make: Any, image: MetadataImage, index: int, partition: PartitionImage) -> Any:
-        return make.DescribeTopicPartitionsResponsePartition(
+    def _partition(self, image: MetadataImage, index: int, partition: PartitionImage) -> _Partition:
+        return _Partition(
             error_code=0 if partition.has_leader else ErrorCode.LEADER_NOT_AVAILABLE,
             partition_index=index,
             leader_id=partition.leader,

@@ -6,11 +6,8 @@ Without partitions all that need an election have one. The answer leaves when th
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
@@ -22,15 +19,16 @@ from metadata.controller.commands.partition_commands import (
     RequestedPartition,
 )
 
+_Partition = ElectLeadersResponse.ReplicaElectionResult.PartitionResult
+
 
 class ElectLeadersHandler:
-    """See the module."""
+    """Handles ElectLeaders requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ELECT_LEADERS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: ElectLeadersRequest) -> ElectLeadersResponse:
         partitions = None
         if message.topic_partitions is not None:
             partitions = tuple(
@@ -61,17 +59,16 @@ class ElectLeadersHandler:
         await context.metadata.wait_until(lambda image: image.offset >= reply.offset, timeout)
         return reply.partitions
 
-    def _answer(self, code: ErrorCode, results: tuple[ElectLeaderResult, ...]) -> Any:
-        make = self._response.ReplicaElectionResult
-        topics: dict[str, list[Any]] = {}
+    def _answer(self, code: ErrorCode, results: tuple[ElectLeaderResult, ...]) -> ElectLeadersResponse:
+        make = ElectLeadersResponse.ReplicaElectionResult
+        topics: dict[str, list[_Partition]] = {}
         for each in results:
             topics.setdefault(each.topic, []).append(
-                make.PartitionResult(
+                _Partition(
                     partition_id=each.partition, error_code=each.error_code, error_message=each.error_message
                 )
             )
-        return self._response(
-            throttle_time_ms=0,
+        return ElectLeadersResponse(
             error_code=code,
             replica_election_results=[
                 make(topic=topic, partition_result=partitions) for topic, partitions in topics.items()

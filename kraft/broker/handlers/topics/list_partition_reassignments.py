@@ -7,54 +7,59 @@ Without topics all are listed. What does not exist or does not move is left out.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
-from kafkawire.apis import ApiKey
-from kafkawire.messages import response_class
+from kafkawire.protocol.topics.list_partition_reassignments import (
+    ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from metadata.image import MetadataImage, TopicImage
 
+_Topic = ListPartitionReassignmentsResponse.OngoingTopicReassignment
+
 
 class ListPartitionReassignmentsHandler:
-    """See the module."""
+    """Handles ListPartitionReassignments requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.LIST_PARTITION_REASSIGNMENTS)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(
+        self, request: Request, message: ListPartitionReassignmentsRequest
+    ) -> Steps[ListPartitionReassignmentsResponse]:
         image = self._context.metadata.image
         topics = []
         for topic, indexes in _asked(image, message.topics):
             topics.append(self._topic(topic, indexes))
             yield
-        return self._response(
-            throttle_time_ms=0,
+        return ListPartitionReassignmentsResponse(
             error_code=0,
             error_message=None,
             topics=[topic for topic in topics if topic.partitions],
         )
 
-    def _topic(self, topic: TopicImage, indexes: Sequence[int]) -> Any:
-        make = self._response.OngoingTopicReassignment
+    def _topic(self, topic: TopicImage, indexes: Sequence[int]) -> _Topic:
         moving = []
         for index in indexes:
             partition = topic.partition(index)
             if partition is not None and (partition.adding or partition.removing):
                 moving.append(
-                    make.OngoingPartitionReassignment(
+                    _Topic.OngoingPartitionReassignment(
                         partition_index=index,
                         replicas=list(partition.replicas),
                         adding_replicas=list(partition.adding),
                         removing_replicas=list(partition.removing),
                     )
                 )
-        return make(name=topic.name, partitions=moving)
+        return _Topic(name=topic.name, partitions=moving)
 
 
-def _asked(image: MetadataImage, topics: Any) -> list[tuple[TopicImage, Sequence[int]]]:
+def _asked(
+    image: MetadataImage,
+    topics: list[ListPartitionReassignmentsRequest.ListPartitionReassignmentsTopics] | None,
+) -> list[tuple[TopicImage, Sequence[int]]]:
     if topics is None:
         return [(topic, range(len(topic.partitions))) for topic in image.topics]
     return [

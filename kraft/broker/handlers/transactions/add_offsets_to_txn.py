@@ -2,35 +2,32 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
-from kafkawire.transaction_messages import known_code
+from kafkawire.protocol.transactions.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
+from kafkawire.versions.transactions import known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from metadata.image import CONSUMER_OFFSETS
 
 
 class AddOffsetsToTxnHandler:
-    """See the module."""
+    """Handles AddOffsetsToTxn requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ADD_OFFSETS_TO_TXN)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse:
         code = ErrorCode.NONE
         try:
             await self._add(message)
         except KafkaError as error:
             code = known_code(ApiKey.ADD_OFFSETS_TO_TXN, request.version, error.code)
-        return self._response(throttle_time_ms=0, error_code=code)
+        return AddOffsetsToTxnResponse(error_code=code)
 
-    async def _add(self, message: Any) -> None:
+    async def _add(self, message: AddOffsetsToTxnRequest) -> None:
         if not message.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
         # The group's coordinator is asked for with the offsets, which may be after this.

@@ -7,15 +7,16 @@ OPERATION_NOT_ATTEMPTED. Where the coordinator does not know a partition yet, it
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions
 from kafkawire.aliases import PartitionName
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
-from kafkawire.transaction_messages import known_code
+from kafkawire.protocol.transactions.add_partitions_to_txn import (
+    AddPartitionsToTxnRequest,
+    AddPartitionsToTxnResponse,
+)
+from kafkawire.versions.transactions import known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.transaction_verification import KNOWN_TIMEOUT
 from kraft.broker.network.dispatch import Request
@@ -23,20 +24,21 @@ from metadata.image import INTERNAL_TOPICS, MetadataImage
 
 
 class AddPartitionsToTxnHandler:
-    """See the module."""
+    """Handles AddPartitionsToTxn requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.ADD_PARTITIONS_TO_TXN)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(
+        self, request: Request, message: AddPartitionsToTxnRequest
+    ) -> AddPartitionsToTxnResponse:
         partitions = [
             (topic.name, index) for topic in message.v3_and_below_topics for index in topic.partitions
         ]
         return self._answer(message, await self._codes(request, message, partitions))
 
     async def _codes(
-        self, request: Request, message: Any, partitions: list[PartitionName]
+        self, request: Request, message: AddPartitionsToTxnRequest, partitions: list[PartitionName]
     ) -> dict[PartitionName, ErrorCode]:
         def knows_all(_: MetadataImage) -> bool:
             topics = self._context.replicas.topics
@@ -71,8 +73,10 @@ class AddPartitionsToTxnHandler:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _answer(self, message: Any, codes: dict[PartitionName, ErrorCode]) -> Any:
-        make = self._response.AddPartitionsToTxnTopicResult
+    def _answer(
+        self, message: AddPartitionsToTxnRequest, codes: dict[PartitionName, ErrorCode]
+    ) -> AddPartitionsToTxnResponse:
+        make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
         topics = [
             make(
                 name=topic.name,
@@ -85,4 +89,4 @@ class AddPartitionsToTxnHandler:
             )
             for topic in message.v3_and_below_topics
         ]
-        return self._response(throttle_time_ms=0, results_by_topic_v3_and_below=topics)
+        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topics)

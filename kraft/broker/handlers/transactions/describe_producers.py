@@ -5,55 +5,59 @@ Followers answer as well: who compares what they say with the leader's finds a r
 
 from __future__ import annotations
 
-from typing import Any
-
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.transactions.describe_producers import (
+    DescribeProducersRequest,
+    DescribeProducersResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from metadata.controller.topics.topic_names import check_name
 from replication.partition import LocalReplica
 
+_Partition = DescribeProducersResponse.TopicResponse.PartitionResponse
+_Producer = _Partition.ProducerState
+
 
 class DescribeProducersHandler:
-    """See the module."""
+    """Handles DescribeProducers requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.DESCRIBE_PRODUCERS)
 
-    def __call__(self, request: Request, message: Any) -> Steps[Any]:
+    def __call__(
+        self, request: Request, message: DescribeProducersRequest
+    ) -> Steps[DescribeProducersResponse]:
         topics = []
         for topic in message.topics:
-            make = self._response.TopicResponse
+            make = DescribeProducersResponse.TopicResponse
             partitions = []
             for index in topic.partition_indexes:
-                partitions.append((yield from self._answer(make, topic.name, index)))
+                partitions.append((yield from self._answer(topic.name, index)))
                 yield
             topics.append(make(name=topic.name, partitions=partitions))
-        return self._response(throttle_time_ms=0, topics=topics)
+        return DescribeProducersResponse(topics=topics)
 
-    def _answer(self, make: Any, topic: str, index: int) -> Steps[Any]:
+    def _answer(self, topic: str, index: int) -> Steps[_Partition]:
         code, text = ErrorCode.NONE, None
-        producers: list[Any] = []
+        producers: list[_Producer] = []
         try:
             check_name(topic)
             partition = self._context.replicas.find(topic, index)
-            producers = yield from self._producers(make.PartitionResponse, partition)
+            producers = yield from self._producers(partition)
         except KafkaError as error:
             code, text = error.code, error.message or None
-        return make.PartitionResponse(
+        return _Partition(
             partition_index=index, error_code=code, error_message=text, active_producers=producers
         )
 
-    def _producers(self, make: Any, partition: LocalReplica) -> Steps[list[Any]]:
+    def _producers(self, partition: LocalReplica) -> Steps[list[_Producer]]:
         told = []
         for producer in tuple(partition.log.producers):
             start = producer.transaction_start
             told.append(
-                make.ProducerState(
+                _Producer(
                     producer_id=producer.producer_id,
                     producer_epoch=producer.epoch,
                     last_sequence=producer.last_sequence,

@@ -6,15 +6,15 @@ are told afterwards. From version 5 on it says under which epoch the producer go
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
 from coordinator.transaction.commands import EndTransaction
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.transactions.end_txn import EndTxnRequest, EndTxnResponse
 from kafkawire.records import ControlType
-from kafkawire.transaction_messages import end_bumps_epoch, known_code
+from kafkawire.versions.transactions import end_bumps_epoch, known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
@@ -22,13 +22,12 @@ _NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, -1)
 
 
 class EndTxnHandler:
-    """See the module."""
+    """Handles EndTxn requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.END_TXN)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: EndTxnRequest) -> EndTxnResponse:
         code = ErrorCode.NONE
         producer = _NOBODY
         try:
@@ -42,8 +41,7 @@ class EndTxnHandler:
             )
         except KafkaError as error:
             code = known_code(ApiKey.END_TXN, request.version, error.code)
-        return self._response(
-            throttle_time_ms=0,
+        return EndTxnResponse(
             error_code=code,
             producer_id=producer.producer_id,
             producer_epoch=producer.producer_epoch,

@@ -6,54 +6,51 @@ coordinator of that id answers, which keeps the id and raises its epoch each tim
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from typing import Any, Final
+from typing import Final
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
 from coordinator.transaction.commands import InitProducer
 from coordinator.transaction.states import NO_EPOCH
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
-from kafkawire.transaction_messages import known_code
+from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
+from kafkawire.versions.transactions import known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.producer_ids import ProducerIds
-from kraft.broker.network.dispatch import Request
+from kraft.broker.network.dispatch import Eventually, Request
 
 _NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, NO_EPOCH)
 
 
 class InitProducerIdHandler:
-    """See the module."""
+    """Handles InitProducerId requests."""
 
     def __init__(self, context: BrokerContext, producer_ids: ProducerIds) -> None:
         self._context = context
         self._producer_ids = producer_ids
-        self._response = response_class(ApiKey.INIT_PRODUCER_ID)
 
-    def __call__(self, request: Request, message: Any) -> Any | Awaitable[Any]:
+    def __call__(
+        self, request: Request, message: InitProducerIdRequest
+    ) -> Eventually[InitProducerIdResponse]:
         expected = TransactionOwner(message.producer_id, message.producer_epoch)
         if expected != _NOBODY and NO_PRODUCER_ID in (expected.producer_id, expected.producer_epoch):
             return self._answer(_NOBODY, ErrorCode.INVALID_REQUEST)
         if message.transactional_id is not None:
-            return self._transactional(request, message, expected)
+            previous = None if expected == _NOBODY else expected
+            command = InitProducer(message.transactional_id, message.transaction_timeout_ms, previous)
+            return self._transactional(request, command)
         producer_id = self._producer_ids.take()
         if producer_id is not None:
             return self._answer(TransactionOwner(producer_id, 0), ErrorCode.NONE)
         return self._answer_later()
 
-    async def _answer_later(self) -> Any:
+    async def _answer_later(self) -> InitProducerIdResponse:
         try:
             return self._answer(TransactionOwner(await self._producer_ids.next(), 0), ErrorCode.NONE)
         except KafkaError as error:
             return self._answer(_NOBODY, _retriable(error.code))
 
-    async def _transactional(self, request: Request, message: Any, expected: TransactionOwner) -> Any:
-        command = InitProducer(
-            message.transactional_id,
-            message.transaction_timeout_ms,
-            None if expected == _NOBODY else expected,
-        )
+    async def _transactional(self, request: Request, command: InitProducer) -> InitProducerIdResponse:
         try:
             producer = await self._context.transactions.coordinator.init_producer(command)
         except KafkaError as error:
@@ -61,9 +58,8 @@ class InitProducerIdHandler:
             return self._answer(_NOBODY, code)
         return self._answer(producer, ErrorCode.NONE)
 
-    def _answer(self, producer: TransactionOwner, code: ErrorCode) -> Any:
-        return self._response(
-            throttle_time_ms=0,
+    def _answer(self, producer: TransactionOwner, code: ErrorCode) -> InitProducerIdResponse:
+        return InitProducerIdResponse(
             error_code=code,
             producer_id=producer.producer_id,
             producer_epoch=producer.producer_epoch,

@@ -3,14 +3,16 @@ from version 1, by a pattern of the id from version 2 (KIP-664, KIP-994, KIP-115
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from coordinator.patterns import compiled
 from coordinator.transaction.commands import Listed, ListFilter
 from coordinator.transaction.states import TransactionStatus
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
+from kafkawire.protocol.transactions.list_transactions import (
+    ListTransactionsRequest,
+    ListTransactionsResponse,
+)
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
@@ -19,13 +21,12 @@ _BY_NAME: Final = {status.title: status for status in TransactionStatus}
 
 
 class ListTransactionsHandler:
-    """See the module."""
+    """Handles ListTransactions requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.LIST_TRANSACTIONS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: ListTransactionsRequest) -> ListTransactionsResponse:
         names = message.state_filters or ()
         unknown = [each for each in names if each not in _BY_NAME]
         wanted = ListFilter(
@@ -43,18 +44,17 @@ class ListTransactionsHandler:
                 found = [each for each in found if pattern.fullmatch(each.transactional_id)]
         except KafkaError as error:
             code = error.code
-        return self._response(
-            throttle_time_ms=0,
+        return ListTransactionsResponse(
             error_code=code,
             unknown_state_filters=unknown,
             transaction_states=await self._context.turns.finish(self._listed(found), request.connection),
         )
 
-    def _listed(self, found: list[Listed]) -> Steps[list[Any]]:
+    def _listed(self, found: list[Listed]) -> Steps[list[ListTransactionsResponse.TransactionState]]:
         listed = []
         for each in found:
             listed.append(
-                self._response.TransactionState(
+                ListTransactionsResponse.TransactionState(
                     transactional_id=each.transactional_id,
                     producer_id=each.producer_id,
                     transaction_state=each.status.title,

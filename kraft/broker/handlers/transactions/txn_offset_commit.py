@@ -7,14 +7,13 @@ version 5 on it has them added (KIP-890).
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from coordinator.decision import TransactionOwner
 from coordinator.group.commands import CommitOffsets, NewOffset
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.messages import response_class
-from kafkawire.transaction_messages import (
+from kafkawire.protocol.transactions.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
+from kafkawire.versions.transactions import (
     abortable_offset_commit,
     known_offset_commit_code,
     offset_commit_adds_offsets,
@@ -32,13 +31,12 @@ repeat the request, and not to look for another coordinator of the group."""
 
 
 class TxnOffsetCommitHandler:
-    """See the module."""
+    """Handles TxnOffsetCommit requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.TXN_OFFSET_COMMIT)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
         known = self._context.replicas.topics
         offsets = tuple(
             NewOffset(
@@ -56,7 +54,7 @@ class TxnOffsetCommitHandler:
             codes = iter(await self._commit(request, message, offsets) if offsets else ())
         except KafkaError as error:
             codes = iter((known_offset_commit_code(request.version, error.code),) * len(offsets))
-        make = self._response.TxnOffsetCommitResponseTopic
+        make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
         topics = []
         for topic in message.topics:
             partitions = [
@@ -69,10 +67,10 @@ class TxnOffsetCommitHandler:
                 for part in topic.partitions
             ]
             topics.append(make(name=topic.name, partitions=partitions))
-        return self._response(throttle_time_ms=0, topics=topics)
+        return TxnOffsetCommitResponse(topics=topics)
 
     async def _commit(
-        self, request: Request, message: Any, offsets: tuple[NewOffset, ...]
+        self, request: Request, message: TxnOffsetCommitRequest, offsets: tuple[NewOffset, ...]
     ) -> tuple[ErrorCode, ...]:
         if not message.transactional_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST)
@@ -98,7 +96,9 @@ class TxnOffsetCommitHandler:
         )
         return codes
 
-    async def _verify(self, request: Request, message: Any, producer: TransactionOwner) -> None:
+    async def _verify(
+        self, request: Request, message: TxnOffsetCommitRequest, producer: TransactionOwner
+    ) -> None:
         index = self._context.groups.partition_of(message.group_id)
         partition = self._context.replicas.get(CONSUMER_OFFSETS, index)
         if partition is None:

@@ -6,29 +6,28 @@ admin client sends to abort a transaction that nobody else will end (KIP-664).
 
 from __future__ import annotations
 
-from typing import Any
-
 from coordinator.decision import TransactionOwner
 from coordinator.transaction.marker_queue import Marker
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.messages import response_class
+from kafkawire.protocol.transactions.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kafkawire.records import ControlType
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
+
+_AskedMarker = WriteTxnMarkersRequest.WritableTxnMarker
+_Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
 
 _EPOCH_OF_ITS_OWN = 2
 """The `transaction.version` from which each transaction has one."""
 
 
 class WriteTxnMarkersHandler:
-    """See the module."""
+    """Handles WriteTxnMarkers requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._response = response_class(ApiKey.WRITE_TXN_MARKERS)
 
-    async def __call__(self, request: Request, message: Any) -> Any:
+    async def __call__(self, request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
         markers = [_marker(each) for each in message.markers]
         if any(_is_nobodys(marker) for marker in markers):
             # As in Kafka, which fails to build such a marker and answers so for the whole request.
@@ -39,11 +38,10 @@ class WriteTxnMarkersHandler:
         for asked, marker, codes in zip(message.markers, markers, answers, strict=True):
             code_of = dict(zip(marker.partitions, codes, strict=True))
             results.append(self._result(asked, code_of))
-        return self._response(markers=results)
+        return WriteTxnMarkersResponse(markers=results)
 
-    def _result(self, asked: Any, code_of: dict[tuple[str, int], ErrorCode]) -> Any:
-        make = self._response.WritableTxnMarkerResult
-        make_topic = make.WritableTxnMarkerTopicResult
+    def _result(self, asked: _AskedMarker, code_of: dict[tuple[str, int], ErrorCode]) -> _Result:
+        make_topic = _Result.WritableTxnMarkerTopicResult
         make_partition = make_topic.WritableTxnMarkerPartitionResult
         topics = [
             make_topic(
@@ -55,7 +53,7 @@ class WriteTxnMarkersHandler:
             )
             for topic in asked.topics
         ]
-        return make(producer_id=asked.producer_id, topics=topics)
+        return _Result(producer_id=asked.producer_id, topics=topics)
 
 
 def _is_nobodys(marker: Marker) -> bool:
@@ -63,7 +61,7 @@ def _is_nobodys(marker: Marker) -> bool:
     return marker.producer.producer_id < 0 or marker.producer.producer_epoch < 0
 
 
-def _marker(asked: Any) -> Marker:
+def _marker(asked: _AskedMarker) -> Marker:
     """The marker that is asked for; a partition that is named twice gets it once."""
     named = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
     return Marker(

@@ -11,8 +11,8 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
-from kafkawire.offset_positions import EARLIEST
 from kafkawire.records import headers
+from kafkawire.versions.offset_positions import EARLIEST
 
 Batch = Callable[..., bytes]
 NEW_SESSION = (0, 0)

@@ -14,8 +14,8 @@ import pytest
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.fetch import FetchResult
+from kafkawire.frequent.produce_client import encode_produce_request
 from kafkawire.produce import ProducePartition, ProduceRequest
-from kafkawire.produce_client import encode_produce_request
 from kafkawire.records import build_batch, headers, records
 
 TIMEOUT = 15.0

@@ -1,0 +1,1 @@
+"""Record batches of format 2: building, reading and rewriting."""

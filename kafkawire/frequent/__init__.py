@@ -1,0 +1,1 @@
+"""Hand-written codecs of the most frequent requests. They use flat tuples and do not copy records."""

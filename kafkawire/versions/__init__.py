@@ -1,0 +1,1 @@
+"""Differences in behaviour between API versions, so that no handler compares version numbers."""
