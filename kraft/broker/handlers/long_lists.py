@@ -1,5 +1,4 @@
-"""Answers what a request asks of many groups or ids a few at a time, so that other clients are served in
-between."""
+"""Processes the groups or ids of a request a few at a time, so that other clients are served meanwhile."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ AT_ONCE: Final = 20
 async def answer_each(
     items: Sequence[T], answer: Callable[[T], Awaitable[R]], client: Client | None = None
 ) -> list[R]:
-    """The answer to each item, in their order. The work is given up when the client has left."""
+    """Compute the result of each item, in order. The work is cancelled when the client disconnects."""
     answers: list[R] = []
     for start in range(0, len(items), AT_ONCE):
         if client is not None and client.closed:

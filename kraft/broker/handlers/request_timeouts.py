@@ -1,4 +1,4 @@
-"""How long a broker works on a request that a client gave a time for."""
+"""Bounds the timeouts that clients put into requests."""
 
 from __future__ import annotations
 

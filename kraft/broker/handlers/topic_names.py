@@ -11,15 +11,14 @@ from metadata.image import TopicImage, TopicsImage
 
 
 def find_topic(topics: TopicsImage, name: str, topic_id: UUID | None, *, by_id: bool) -> TopicImage | None:
-    """The topic that a request means; None if there is none such. `topic` has the fields `name` and
-    `topic_id`."""
+    """Find a topic by its id if `by_id`, else by its name; None if the topic is unknown."""
     if not by_id:
         return topics.get(name)
     return None if topic_id is None else topics.by_id.get(topic_id)
 
 
 def are_same(names: Iterable[str], before: TopicsImage, now: TopicsImage) -> bool:
-    """Whether topics that were there are there still, and no later ones of the same names."""
+    """Whether the named topics still exist and have not been recreated."""
     if before is now:
         return True
     for name in set(names):
@@ -30,7 +29,7 @@ def are_same(names: Iterable[str], before: TopicsImage, now: TopicsImage) -> boo
 
 
 def why_missing(name: str) -> ErrorCode:
-    """What a client is told of a topic that is not there: also whether one could have this name."""
+    """The error code for an unknown topic name, which may also be an invalid name."""
     try:
         check_name(name)
     except KafkaError as error:
@@ -39,5 +38,5 @@ def why_missing(name: str) -> ErrorCode:
 
 
 def why_unknown(*, by_id: bool) -> ErrorCode:
-    """What a client is told of a topic that is not there."""
+    """The error code for an unknown topic."""
     return ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

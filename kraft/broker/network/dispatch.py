@@ -1,4 +1,4 @@
-"""From a frame to its handler and back: the API table decides, one file in `handlers` answers."""
+"""Routes each request frame to its handler in `handlers`, and encodes the response."""
 
 from __future__ import annotations
 
@@ -28,8 +28,10 @@ _EVENTS = Events("listener")
 
 
 class Request(NamedTuple):
-    """One request as a handler sees it. `body` is a view into the connection's buffer: it is gone when the
-    handler returns or awaits."""
+    """A request as a handler sees it.
+
+    `body` is a view into the connection's buffer, valid until the handler returns or awaits.
+    """
 
     connection: ClientConnection
     header: RequestHeader
@@ -44,11 +46,10 @@ ResponseT = TypeVar("ResponseT", bound=Message)
 Eventually: TypeAlias = ResponseT | Awaitable[ResponseT] | Steps[ResponseT]
 """A response, an awaitable of a response, or steps that return a response (see `Turns`)."""
 MessageHandler = Callable[[Request, Any], Eventually[Message]]
-"""Takes a decoded request; returns the response message, or an awaitable of it. A handler whose work grows
-with the request is a generator that returns the response, see `Turns`."""
+"""Takes the decoded request of its API. A handler whose work grows with the request returns steps."""
 
 FrameHandler = Callable[[Request], Sequence[ResponsePart] | None]
-"""Takes the request as bytes; returns the response as bytes, or None if it answers later or never."""
+"""Takes the request as bytes. Returns the response as bytes, or None to respond later or never."""
 
 
 class Dispatcher:
@@ -70,8 +71,7 @@ class Dispatcher:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
-        """Answer one frame (see `Dispatch`). A frame that is no request closes its connection, as Kafka
-        does."""
+        """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka."""
         try:
             header = parse_request_header(frame)
             api = APIS.get(header.api_key)
@@ -94,8 +94,11 @@ class Dispatcher:
         return None
 
     def _failed(self, connection: ClientConnection, error: BaseException) -> None:
-        """The disk's failure is the node's. A mistake of ours is this request's alone: a client that can
-        provoke it must not be able to stop the broker with it."""
+        """Close the connection of a failed request.
+
+        Only a disk failure stops the node: a client that can provoke a bug must not be able to stop the
+        broker.
+        """
         if isinstance(error, StorageError):
             self._on_storage_failure(error)
         else:
@@ -123,7 +126,7 @@ class Dispatcher:
         return [encode_response(api.key, request.version, request.header.correlation_id, result)]
 
     async def _respond_to_long(self, api: Api, request: Request) -> Message:
-        """As `_handle_message`, for a request that takes long to decode."""
+        """Decode a long request in steps, and call its handler."""
         steps = decode_request_in_steps(api.key, request.version, request.body)
         message = await self._turns.finish(steps, request.connection)
         result = self._message_handlers[api.key](request, message)
@@ -152,7 +155,7 @@ class Dispatcher:
             self._failed(request.connection, error)
 
     async def close(self) -> None:
-        """Give up on requests that are still being answered."""
+        """Cancel all requests in progress."""
         self._turns.close()
         for task in tuple(self._tasks):
             task.cancel()
@@ -161,8 +164,7 @@ class Dispatcher:
 
 
 def _unsupported_api_versions(correlation_id: int) -> bytes:
-    """The one answer that every client understands: version 0, error 35, and the range of ApiVersions
-    itself."""
+    """The response that every client can read: version 0, error 35, and the range of ApiVersions."""
     api = APIS[ApiKey.API_VERSIONS]
     response = ApiVersionsResponse
     return encode_response(

@@ -1,4 +1,4 @@
-"""Requests about the cluster: brokers, quorum, features, and which requests there are."""
+"""Requests about the cluster: brokers, quorum, features and API versions."""
 
 from __future__ import annotations
 

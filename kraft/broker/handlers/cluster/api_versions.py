@@ -1,7 +1,7 @@
-"""ApiVersions (key 18): which requests in which versions this broker answers. Versions 0-4.
+"""ApiVersions (key 18): the requests and versions that this broker serves. Versions 0-4.
 
-May come twice on one connection. From version 3 the client says what software it is; a name that is not one
-is refused with INVALID_REQUEST (KIP-511).
+A connection may send it twice. From version 3 the client names its software; an invalid name gets
+INVALID_REQUEST (KIP-511).
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from kraft.broker.network.dispatch import Request
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 _CORRELATION = slice(4, 8)
-"""Where the correlation id stands in a response's frame."""
+"""The position of the correlation id in a response frame."""
 
 
 def api_versions(request: Request) -> Sequence[bytes]:
-    """The API table, as the client may know it."""
+    """Respond with the API table."""
     message = decode_request(ApiKey.API_VERSIONS, request.version, request.body)
     correlation_id = request.header.correlation_id
     name, version = message.client_software_name, message.client_software_version
@@ -39,7 +39,7 @@ def api_versions(request: Request) -> Sequence[bytes]:
 
 @cache
 def _table(version: int) -> bytes:
-    """The whole response in one version of the API; every connection asks for it first."""
+    """The encoded response of one version, cached because every connection asks for it."""
     response = ApiVersionsResponse
     keys = [
         response.ApiVersion(api_key=api.key, min_version=api.advertised_min, max_version=api.max_version)

@@ -1,5 +1,7 @@
-"""DescribeCluster (key 60): the cluster's id and brokers. Versions 0-2, from version 2 with brokers that are
-fenced if they are asked for (KIP-700, KIP-919, KIP-1073)."""
+"""DescribeCluster (key 60): the cluster's id and brokers.
+
+Versions 0-2; version 2 can include fenced brokers (KIP-700, KIP-919, KIP-1073).
+"""
 
 from __future__ import annotations
 

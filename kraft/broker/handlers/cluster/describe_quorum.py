@@ -1,7 +1,6 @@
-"""DescribeQuorum (key 55): who votes on the metadata log and how far everyone is. Versions 0-2 (KIP-595,
-KIP-836).
+"""DescribeQuorum (key 55): the voters of the metadata log and each node's progress.
 
-The active controller knows; it is asked.
+Versions 0-2 (KIP-595, KIP-836). The broker asks the active controller.
 """
 
 from __future__ import annotations

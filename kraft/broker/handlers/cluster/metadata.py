@@ -1,9 +1,9 @@
-"""Metadata (key 3): brokers, topics, and who leads what. Versions 0-13.
+"""Metadata (key 3): brokers, topics and partition leaders. Versions 0-13.
 
-Topics are asked for by name or by id; None asks for all, an empty list for none. Where there is an id the
-name beside it means nothing: Kafka's Java client leaves it empty instead of null. With
-`auto.create.topics.enable` a topic that is not there is created first, unless the client forbids it; the
-answer waits a moment for its leaders.
+Topics are requested by name or id; None means all topics, an empty list means none. A name beside an id is
+ignored, because Kafka's Java client sends an empty name instead of null. With `auto.create.topics.enable`, an
+unknown topic is created unless the client forbids it. The response then waits briefly for the topic's
+leaders.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _Partition = _Topic.MetadataResponsePartition
 
 CREATION_TIMEOUT = 5.0
 CREATED_TOGETHER = 200
-"""Topics that the controller is asked for at once."""
+"""Topics in one command to the controller."""
 CREATED_AT_MOST = 2000
-"""Topics that one request creates. For the others the client asks again."""
+"""Topics that one request may create. The client retries for the rest."""
 MANY = 200
-"""Topics from which on a request is looked at in steps."""
+"""Number of topics above which a request is processed in steps."""
 LEADERS_TIMEOUT = 2.0
 """Seconds to wait for an automatically created topic to be known here with its leaders."""
 
@@ -60,7 +60,7 @@ class MetadataHandler:
         return self._answer(request, message, {})
 
     async def _answer_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
-        """As `__call__`, in steps."""
+        """Handle a request for many topics in steps."""
         found = await self._context.turns.each(partial(self._name_to_create, message), message.topics or ())
         names = [name for name in found if name]
         if names:
@@ -68,7 +68,7 @@ class MetadataHandler:
         return await self._look_and_answer(request, message)
 
     def _refuse(self, message: MetadataRequest) -> MetadataResponse:
-        """The answer to a version that cannot be asked by id."""
+        """Reject topic ids in a version that does not support them."""
         topics = [
             self._unknown(asked.name or "", asked.topic_id, ErrorCode.INVALID_REQUEST)
             for asked in message.topics or ()
@@ -76,7 +76,7 @@ class MetadataHandler:
         return MetadataResponse(brokers=[], cluster_id=None, controller_id=-1, topics=topics)
 
     def _leaders_elsewhere(self, message: MetadataRequest) -> set[int]:
-        """Other brokers that lead what is asked for, or may do so where that is much."""
+        """Other brokers that lead requested partitions; for many topics, all other unfenced brokers."""
         image = self._context.metadata.image
         topics = image.topics
         if len(topics if message.topics is None else message.topics) > MANY:
@@ -116,7 +116,7 @@ class MetadataHandler:
         return await self._context.turns.finish(steps, request.connection)
 
     async def _create_internal(self, names: Iterable[str]) -> dict[str, ErrorCode]:
-        """They are made in the cluster's own way, whoever asks for them first."""
+        """Create internal topics with their own settings, even if an ordinary client asks first."""
         errors: dict[str, ErrorCode] = {}
         for name in names:
             try:
@@ -126,7 +126,7 @@ class MetadataHandler:
         return errors
 
     async def _create(self, names: Sequence[str]) -> dict[str, ErrorCode]:
-        """Create topics, some at a time. What is not created in time is asked for again by the client."""
+        """Create topics in chunks. The client retries for topics that are not created in time."""
         once = list(dict.fromkeys(names))
         errors = dict.fromkeys(once, ErrorCode.LEADER_NOT_AVAILABLE)
         existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
@@ -153,7 +153,7 @@ class MetadataHandler:
         return errors
 
     def _new_topic(self, name: str) -> NewTopic:
-        # As in Kafka it is this broker's defaults that count here, not the controller's.
+        # As in Kafka, this broker's defaults apply, not the controller's.
         configuration = self._context.configuration
         return NewTopic(
             name, configuration.number("num.partitions"), configuration.number("default.replication.factor")
@@ -190,7 +190,7 @@ class MetadataHandler:
         return MetadataResponse(
             brokers=brokers,
             cluster_id=context.cluster_id,
-            # Clients send what is for the controller to any broker, which forwards it (KIP-590).
+            # Any broker can stand in for the controller, because brokers forward requests (KIP-590).
             controller_id=context.node_id if brokers else -1,
             topics=topics,
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
@@ -255,7 +255,7 @@ def _is_led(image: MetadataImage, name: str) -> bool:
 
 
 def offline_replicas(image: MetadataImage, partition: PartitionImage) -> list[int]:
-    """Replicas whose broker is not there to serve them."""
+    """Replicas on fenced or unregistered brokers."""
     return [
         broker_id
         for broker_id in partition.replicas

@@ -1,5 +1,4 @@
-"""UnregisterBroker (key 64): forget a broker that is gone for good, sent on to the controller. Version 0
-(KIP-631)."""
+"""UnregisterBroker (key 64): removes a broker for good; forwarded to the controller. Version 0 (KIP-631)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""UpdateFeatures (key 57): finalize features, sent on to the controller. Versions 0-2 (KIP-584, KIP-1022).
+"""UpdateFeatures (key 57): forwarded to the controller. Versions 0-2 (KIP-584, KIP-1022).
 
-All features are updated or none, so that an error is that of the whole request.
+The update is atomic, so an error applies to the whole request.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""AlterConfigs (key 33): all values of a resource at once, sent on to the controller. Versions 0-2.
+"""AlterConfigs (key 33): replaces a resource's configuration; forwarded to the controller. Versions 0-2.
 
-What is not named goes back to its default, which is why KIP-339 made IncrementalAlterConfigs.
+Omitted keys return to their defaults. IncrementalAlterConfigs avoids this (KIP-339).
 """
 
 from __future__ import annotations

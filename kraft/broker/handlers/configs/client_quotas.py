@@ -1,6 +1,6 @@
-"""DescribeClientQuotas (key 48) and AlterClientQuotas (key 49): what clients may use. Versions 0-1 (KIP-546).
+"""DescribeClientQuotas (key 48) and AlterClientQuotas (key 49). Versions 0-1 (KIP-546).
 
-Quotas are kept in the metadata and told; no broker enforces them.
+Quotas are stored in the metadata and reported; no broker enforces them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from metadata.records import QuotaEntityPart
 _Entry = DescribeClientQuotasResponse.EntryData
 
 EXACT, DEFAULT, ANY = 0, 1, 2
-"""How a component of a filter looks at an entity."""
+"""Match types of a filter component."""
 TIMEOUT = 30.0
 
 
@@ -65,7 +65,7 @@ _ANY_NAME = object()
 
 
 def _filter(components: list[DescribeClientQuotasRequest.ComponentData]) -> dict[str, object]:
-    """What is wanted of each kind of entity: a name, None for its default, or _ANY_NAME."""
+    """The filter for each entity type: a name, None for the default entity, or _ANY_NAME."""
     wanted: dict[str, object] = {}
     for each in components:
         kind = each.entity_type
@@ -100,7 +100,7 @@ def _invalid(problem: str) -> KafkaError:
 
 
 class AlterClientQuotasHandler:
-    """Sent on to the controller; the answer leaves when this broker tells of the change."""
+    """Forwards to the controller, and responds once this broker's metadata have the change."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context

@@ -1,4 +1,4 @@
-"""What AlterConfigs and IncrementalAlterConfigs have in common: one command, and one form of answer."""
+"""The controller call that AlterConfigs and IncrementalAlterConfigs share."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from metadata.controller.commands.all_commands import (
 )
 
 TIMEOUT = 30.0
-"""Seconds; the requests name none."""
+"""Seconds to wait for the controller; these requests carry no timeout."""
 
 
 async def change_configs(

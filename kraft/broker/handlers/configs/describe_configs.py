@@ -43,7 +43,7 @@ class DescribeConfigsHandler:
     def _answer(
         self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config]
     ) -> _Result:
-        """`plain` has the configs of topics that have none of their own, once they were asked for."""
+        """Describe one resource. `plain` caches the configs of topics without overrides."""
         code, text = ErrorCode.NONE, None
         configs: list[_Config] = []
         kind, asked = resource.resource_type, resource.resource_name
@@ -54,7 +54,7 @@ class DescribeConfigsHandler:
                 described = plain
             else:
                 described = self._configs(self._resolve(kind, asked), message)
-            wanted = set(resource.configuration_keys or ())  # none of them is all of them
+            wanted = set(resource.configuration_keys or ())  # an empty list means all keys
             configs = [config for name, config in described.items() if not wanted or name in wanted]
         except KafkaError as error:
             code, text = error.code, error.message or None
@@ -67,7 +67,7 @@ class DescribeConfigsHandler:
         )
 
     def _has_own_configs(self, topic: str) -> bool:
-        """Whether a topic differs from the others, or is missing."""
+        """Whether a topic has overrides, or does not exist."""
         image = self._context.metadata.image
         return topic not in image.topics or bool(image.configs.topic(topic))
 

@@ -1,4 +1,4 @@
-"""IncrementalAlterConfigs (key 44): sent on to the controller. Versions 0-1 (KIP-339)."""
+"""IncrementalAlterConfigs (key 44): forwarded to the controller. Versions 0-1 (KIP-339)."""
 
 from __future__ import annotations
 

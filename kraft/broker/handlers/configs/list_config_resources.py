@@ -1,6 +1,6 @@
-"""ListConfigResources (key 74): what can have configs. Versions 0-1 (KIP-1142).
+"""ListConfigResources (key 74): the resources that can have configs. Versions 0-1 (KIP-1142).
 
-Version 0 asks for client metrics alone, of which there are none here. An empty list asks for every kind.
+Version 0 lists client metrics only, and this broker has none. An empty list of types means all types.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ListConfigResourcesHandler:
 
 
 def _names(image: MetadataImage, kind: ConfigResourceType) -> Iterable[str]:
-    """Topics and brokers that there are; of the other kinds those that were given a config."""
+    """All topics or active brokers; of other types, the resources that have a config."""
     if kind is ConfigResourceType.TOPIC:
         return image.topics.by_name
     if kind in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER):

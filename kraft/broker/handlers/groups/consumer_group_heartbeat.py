@@ -1,6 +1,7 @@
-"""ConsumerGroupHeartbeat (key 68): a member of a KIP-848 group joins, lives, or leaves, and hears what it
-has. Versions 0-1; from version 1 on the client brings its own member id, and may subscribe with an
-expression."""
+"""ConsumerGroupHeartbeat (key 68): a KIP-848 member joins, stays or leaves, and gets its assignment.
+
+Versions 0-1. From version 1 the client generates its member id, and may subscribe by regular expression.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +50,7 @@ class ConsumerGroupHeartbeatHandler:
             message.server_assignor,
             _owned(message.topic_partitions),
             request.header.client_id or "",
-            # As Java prints an address without a name.
+            # Java's format of an address without a host name.
             f"/{request.connection.peer[0]}",
             names_itself(request.version),
         )

@@ -1,7 +1,7 @@
 """DescribeGroups (key 15): state and members of classic groups. Versions 0-6.
 
-A group that is not there is "Dead"; so is one of another kind. Version 6 says so with an error, earlier ones
-without (KIP-1043).
+An unknown group, or a group of another type, has the state "Dead". Version 6 also reports an error
+(KIP-1043).
 """
 
 from __future__ import annotations

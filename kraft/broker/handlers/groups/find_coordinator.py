@@ -1,7 +1,7 @@
-"""FindCoordinator (key 10): which broker coordinates a group or a transactional id. Versions 0-6.
+"""FindCoordinator (key 10): the coordinator of a group or a transactional id. Versions 0-6.
 
-That is the leader of the partition of an internal topic that the key belongs to. The topic is created when
-it is first asked for.
+The coordinator is the leader of the key's partition in an internal topic. The first request creates the
+topic.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _Coordinator = FindCoordinatorResponse.Coordinator
 TOPICS: Final = {0: CONSUMER_OFFSETS, 1: TRANSACTION_STATE}
 """The internal topic of each type of key: 0 a group, 1 a transactional id."""
 MANY: Final = 200
-"""Keys from which on their brokers are not looked up one by one before the answer."""
+"""Number of keys above which all coordinators are checked for liveness, instead of each key's."""
 
 
 class FindCoordinatorHandler:
@@ -52,7 +52,7 @@ class FindCoordinatorHandler:
         return await self._context.turns.finish(self._answer(request, topic, keys), request.connection)
 
     def _leaders_elsewhere(self, topic: str, keys: list[str]) -> set[int]:
-        """Other brokers that coordinate these keys, or may do so where they are many."""
+        """Other brokers that coordinate these keys; for many keys, all other coordinators."""
         if len(keys) > MANY:
             image = self._context.metadata.image.topics.get(topic)
             leaders = set() if image is None else {partition.leader for partition in image.partitions}

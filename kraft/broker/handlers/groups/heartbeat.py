@@ -1,6 +1,6 @@
-"""Heartbeat (key 12): a member lives, and hears of rebalances. Versions 0-4.
+"""Heartbeat (key 12): renews a member's session and announces rebalances. Versions 0-4.
 
-While the group is being loaded the answer is that all is well, as in Kafka: the member need not do anything.
+While the group is loading, the response has no error, as in Kafka: the member need not act.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kraft.broker.network.outgoing import ResponsePart
 
 _KEPT: Final = 16_384
 _LONGEST_KEPT: Final = 512
-"""Requests whose reading is kept, and bytes of the longest."""
+"""Bounds of the cache of decoded requests: its entries, and the bytes of a request."""
 
 
 class HeartbeatHandler:
@@ -35,8 +35,7 @@ class HeartbeatHandler:
         request.connection.heartbeat()
         read = _read_before if len(body) <= _LONGEST_KEPT else _read
         command = read(header.api_version, bytes(body))
-        # There are so many of them, and so little behind each, that a task or a future would be most of the
-        # work.
+        # Heartbeats are frequent and cheap, so a task or a future would be most of their cost.
         try:
             beat = self._groups.heartbeat(command)
         except KafkaError as error:
@@ -53,7 +52,7 @@ def _read(version: int, body: bytes) -> Heartbeat:
 
 
 _read_before = lru_cache(_KEPT)(_read)
-"""A member says the same again and again, until a generation ends."""
+"""Caches decoded heartbeats: a member sends the same bytes throughout a generation."""
 
 
 def _send(header: RequestHeader, reply: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:

@@ -1,7 +1,7 @@
-"""JoinGroup (key 11): become a member of a group, or stay one through a rebalance. Versions 0-9.
+"""JoinGroup (key 11): joins a group, or rejoins in a rebalance. Versions 0-9.
 
-The answer waits until everybody has joined, or had the time to. From version 4 on a new member is told its
-id first (MEMBER_ID_REQUIRED) and comes again with it.
+The response waits until all members have joined or the rebalance times out. From version 4 a new member first
+gets its id with MEMBER_ID_REQUIRED, and retries with that id.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class JoinGroupHandler:
             message.member_id,
             message.group_instance_id,
             request.header.client_id or "",
-            # As Java prints an address without a name.
+            # Java's format of an address without a host name.
             f"/{request.connection.peer[0]}",
             message.session_timeout_ms,
             message.rebalance_timeout_ms,

@@ -36,7 +36,7 @@ class LeaveGroupHandler:
 
 
 def _refused(command: LeaveGroup, code: ErrorCode) -> LeaveReply:
-    """Of a group that is not there nobody is a member: that is said of each."""
+    """Build the error reply. For an unknown group, each member gets UNKNOWN_MEMBER_ID."""
     if code is ErrorCode.UNKNOWN_MEMBER_ID:
         return LeaveReply(ErrorCode.NONE, tuple((each, code) for each in command.members))
     return LeaveReply(code)

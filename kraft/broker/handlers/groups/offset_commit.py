@@ -1,7 +1,7 @@
-"""OffsetCommit (key 8): note how far a group has come. Versions 2-10, by topic id in version 10.
+"""OffsetCommit (key 8): commits a group's offsets. Versions 2-10, by topic id in version 10.
 
-The answer leaves when every in-sync replica of the coordinator's partition has it. Topics and partitions that
-do not exist are refused one by one.
+The response is sent when all in-sync replicas of the coordinator's partition have the offsets. Unknown topics
+and partitions are rejected individually.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _EVENTS: Final = Events("listener")
 
 
 class _Asked(NamedTuple):
-    """A topic of the request; its name and how many partitions it has, "" and 0 if it is not there."""
+    """A requested topic with its name and partition count; "" and 0 if the topic is unknown."""
 
     topic: CommittedTopic
     name: str
@@ -61,20 +61,20 @@ class OffsetCommitHandler:
             return [_answer(request.header, topics, ())]
         command = _command(asked, topics, request.version)
         if count > AT_ONCE or len(command.offsets) < count:
-            # Nothing behind it on this connection is begun before, so that commits stay in order.
+            # Later requests on this connection wait, so that commits stay in order.
             reply = request.connection.defer(hold=True)
             task = asyncio.ensure_future(self._commit_later(request.header, asked, reply))
             self._later.add(task)
             task.add_done_callback(partial(self._ended, request.connection))
             return None
-        # It is decided here and now, so that what follows on this connection need not wait for the replicas.
+        # The commit is decided at once, so later requests need not wait for its replication.
         done = self._submit(command)
         reply = request.connection.defer(hold=False)
         done.add_done_callback(partial(_send, request.header, topics, count, reply))
         return None
 
     def _find(self, asked: OffsetCommitRequest, version: int) -> list[_Asked]:
-        # Others may have told the client of topics whose logs are not open here yet.
+        # Include topics whose logs are not open here yet: other brokers may already serve them.
         known, by_id = self._context.replicas.topics, names_topics_by_id(version)
         return [_find(known, topic, by_id=by_id) for topic in asked.topics]
 
@@ -84,16 +84,18 @@ class OffsetCommitHandler:
     async def _commit_later(
         self, header: RequestHeader, asked: OffsetCommitRequest, reply: ResponseSlot
     ) -> None:
-        """Commit offsets of partitions that this broker does not know yet, or very many: others are served
-        between the parts, each of which fits into a batch."""
+        """Commit very many offsets, or offsets of partitions that this broker does not know yet.
+
+        Each part fits into a batch, and other clients are served between the parts.
+        """
         metadata, replicas, version = self._context.metadata, self._context.replicas, header.api_version
         count = sum(len(topic.partitions) for topic in asked.topics)
 
         def knows_all(_: MetadataImage) -> bool:
             return sum(1 for _ in _offsets(self._find(asked, version))) == count
 
-        # The partition's leader, from which the client has the records, may have heard of it first. Some
-        # clients end when they are told that it does not exist.
+        # The partition's leader may have newer metadata than this broker. Some clients treat an unknown
+        # partition as fatal.
         if not knows_all(metadata.image):
             await metadata.wait_until(knows_all, KNOWN_TIMEOUT)
         known, topics = replicas.topics, self._find(asked, version)
@@ -161,7 +163,7 @@ def _send(
 
 
 def _answer(header: RequestHeader, topics: Sequence[_Asked], codes: Sequence[ErrorCode]) -> bytes:
-    """`codes` are of the partitions that are there, in their order."""
+    """Encode the response. `codes` belong to the existing partitions, in request order."""
     unknown = why_unknown(by_id=names_topics_by_id(header.api_version))
     remaining = iter(codes)
     answered = []

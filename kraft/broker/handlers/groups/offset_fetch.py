@@ -1,8 +1,7 @@
-"""OffsetFetch (key 9): how far groups have come. Versions 1-10, from version 8 several groups at
-once, by topic id in version 10.
+"""OffsetFetch (key 9): the committed offsets of groups.
 
-What is told is committed: replicated to every in-sync replica. Offsets of open transactions are held back
-from those who ask for stable ones (UNSTABLE_OFFSET_COMMIT).
+Versions 1-10: several groups from version 8, topic ids in version 10. Only offsets that all in-sync replicas
+have are returned. With `require_stable`, pending offsets of a transaction give UNSTABLE_OFFSET_COMMIT.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ MOST_AT_ONCE: Final = 2000
 """Partitions that the coordinator is asked for at once."""
 
 Asked = tuple[tuple[str, tuple[int, ...]], ...]
-"""Names of topics, and numbers of partitions."""
+"""Topic names with partition indexes."""
 
 
 class OffsetFetchHandler:
@@ -76,7 +75,7 @@ class OffsetFetchHandler:
         return _Group(group_id=command.group_id, error_code=code, topics=answered)
 
     async def _found(self, command: FetchOffsets) -> list[tuple[str, tuple[FetchedOffset, ...]]]:
-        """The offsets, from the coordinator in parts. Raises KafkaError."""
+        """Fetch the offsets from the coordinator in parts. Raises KafkaError."""
         asked = command.topics
         if asked is None:
             group_id = command.group_id
@@ -94,7 +93,7 @@ class OffsetFetchHandler:
     def _topics(
         self, found: Sequence[tuple[str, tuple[FetchedOffset, ...]]], *, by_id: bool
     ) -> Steps[list[_Topic]]:
-        """The topics of the answer, but for those that have no id any more where they would need one."""
+        """Build the response's topics. With `by_id`, deleted topics are omitted."""
         answered = []
         for name, offsets in found:
             topic = self._replicas.topics.get(name) if by_id else None
@@ -133,7 +132,7 @@ class OffsetFetchHandler:
 
 
 def _parts(asked: Asked) -> Iterator[Asked]:
-    """The topics in parts of about MOST_AT_ONCE partitions, one at least."""
+    """Split the topics into one or more parts of about MOST_AT_ONCE partitions."""
     part: list[tuple[str, tuple[int, ...]]] = []
     count = 0
     for name, partitions in asked:

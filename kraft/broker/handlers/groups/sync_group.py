@@ -1,5 +1,7 @@
-"""SyncGroup (key 14): ask for the assignment of a member; the leader brings all of them. Versions 0-5, from
-version 5 on with the protocol that the member knows of."""
+"""SyncGroup (key 14): returns a member's assignment, which the group's leader provides.
+
+Versions 0-5; version 5 also names the protocol that the member expects.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""DeleteRecords (key 21): let a partition start later. Versions 0-2 (KIP-107).
+"""DeleteRecords (key 21): advances a partition's log start offset. Versions 0-2 (KIP-107).
 
-The answer leaves when every live replica starts there, or when the time that the client gives is over.
+The response is sent when every live replica has advanced, or when the request times out.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from replication.partition import LocalReplica
 _Partition = DeleteRecordsResponse.DeleteRecordsTopicResult.DeleteRecordsPartitionResult
 
 LOOK_INTERVAL = 0.5
-"""Seconds between two looks, since nobody tells that a replica is not to be waited for any more."""
+"""Seconds between checks. Polling is needed because a dying replica triggers no notification."""
 MANY = 50
-"""Partitions from which on a request is worked on in steps."""
+"""Number of partitions above which a request is processed in steps."""
 _UNKNOWN = -1
 
 
 class _Deletion(msgspec.Struct):
-    """What becomes of one partition. `partition` is None when nothing is to be waited for."""
+    """The progress of one partition. `partition` is None after an error."""
 
     topic: str
     index: int
@@ -40,7 +40,7 @@ class _Deletion(msgspec.Struct):
     partition: LocalReplica | None = None
 
     def look(self) -> bool:
-        """See how far the replicas are; True when there is nothing left to wait for."""
+        """Update the low watermark; return True when the deletion is complete or has failed."""
         if self.partition is None:
             return True
         try:
@@ -63,8 +63,7 @@ class _Waiting:
         self._news.set()
 
     async def wait(self, timeout: float) -> None:
-        """Return when all replicas have followed; what has not after `timeout` seconds gets
-        REQUEST_TIMED_OUT."""
+        """Wait for all replicas. Partitions that lag after `timeout` seconds get REQUEST_TIMED_OUT."""
         watched = [each.partition for each in self._deletions if each.partition is not None]
         for partition in watched:
             partition.watchers[self] = None
@@ -93,7 +92,7 @@ class DeleteRecordsHandler:
         self._context = context
 
     def __call__(self, request: Request, message: DeleteRecordsRequest) -> Eventually[DeleteRecordsResponse]:
-        # As in Kafka the last offset counts that is named for a partition.
+        # As in Kafka, the last entry of a repeated partition wins.
         offsets = {
             (topic.name, asked.partition_index): asked.offset
             for topic in message.topics
@@ -109,7 +108,7 @@ class DeleteRecordsHandler:
     async def _delete_many(
         self, offsets: Mapping[tuple[str, int], int], timeout: float
     ) -> DeleteRecordsResponse:
-        """As `__call__`, in steps. What was begun ends, whether the client stays or not."""
+        """Delete in steps. The work continues if the client disconnects."""
         deletions = await self._context.turns.each(
             lambda each: self._delete(*each[0], each[1]), offsets.items()
         )

@@ -1,9 +1,8 @@
-"""ListOffsets (key 2): where a partition begins and ends, and what offset a time has. Versions 1-11.
+"""ListOffsets (key 2): a partition's start, end, or offset for a timestamp. Versions 1-11.
 
-Timestamps below zero ask for positions: -1 the end, -2 the start, -3 the record with the largest timestamp
-(KIP-734), -4 the local start and -5 the end of tiered storage (KIP-405): without tiers the start, and
-nothing. UNSUPPORTED_VERSION answers a position that the request's version does not know, INVALID_REQUEST a
-partition that it names more than once.
+Negative timestamps mean positions: -1 the end, -2 the start, -3 the largest timestamp (KIP-734). Without
+tiered storage, -4 (local start) is the start and -5 (tiered end) finds nothing (KIP-405). A position that the
+request's version lacks gets UNSUPPORTED_VERSION. A repeated partition gets INVALID_REQUEST.
 """
 
 from __future__ import annotations

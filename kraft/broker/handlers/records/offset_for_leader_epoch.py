@@ -1,6 +1,6 @@
-"""OffsetForLeaderEpoch (key 23): where a leader epoch ended. Versions 2-4.
+"""OffsetForLeaderEpoch (key 23): the end offset of a leader epoch. Versions 2-4.
 
-Consumers ask after a leader change, to notice that records which they have read were truncated (KIP-320).
+Consumers ask after a leader change, to detect the truncation of records that they have read (KIP-320).
 """
 
 from __future__ import annotations

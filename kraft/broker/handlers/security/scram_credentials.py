@@ -1,7 +1,6 @@
-"""DescribeUserScramCredentials (key 50) and AlterUserScramCredentials (key 51): whose passwords there are.
-Version 0 (KIP-554).
+"""DescribeUserScramCredentials (key 50) and AlterUserScramCredentials (key 51). Version 0 (KIP-554).
 
-Credentials are kept in the metadata; no listener asks for them.
+Credentials are stored in the metadata; no listener uses them.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ TIMEOUT = 30.0
 
 
 class DescribeUserScramCredentialsHandler:
-    """Of the users that are named, or of all. Neither salts nor keys are told."""
+    """Describes the named users, or all users. Salts and keys are never returned."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
@@ -69,7 +68,7 @@ class DescribeUserScramCredentialsHandler:
 
 
 class AlterUserScramCredentialsHandler:
-    """Sent on to the controller; the answer leaves when this broker tells of the change."""
+    """Forwards to the controller, and responds once this broker's metadata have the change."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context

@@ -1,8 +1,8 @@
-"""What a broker without an authorizer and without SASL answers to those who ask for either.
+"""The responses of a broker without SASL and without an authorizer.
 
-SaslHandshake (key 17, versions 0-1) and SaslAuthenticate (key 36, versions 0-2) come where nothing is to be
-authenticated: ILLEGAL_SASL_STATE, and the connection stays. DescribeAcls, CreateAcls and DeleteAcls (keys 29
-to 31, versions 1-3): SECURITY_DISABLED, for there is nobody who would obey them.
+- SaslHandshake (key 17, versions 0-1) and SaslAuthenticate (key 36, versions 0-2) get ILLEGAL_SASL_STATE. The
+  connection stays open.
+- DescribeAcls, CreateAcls and DeleteAcls (keys 29 to 31, versions 1-3) get SECURITY_DISABLED.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _NO_AUTHORIZER: Final = "No Authorizer is configured."
 
 
 class WithoutSecurity:
-    """Its methods are handlers."""
+    """Handles SASL and ACL requests, with a method for each."""
 
     def sasl_handshake(self, request: Request, message: SaslHandshakeRequest) -> SaslHandshakeResponse:
         """No mechanism is enabled."""
@@ -30,7 +30,7 @@ class WithoutSecurity:
     def sasl_authenticate(
         self, request: Request, message: SaslAuthenticateRequest
     ) -> SaslAuthenticateResponse:
-        """Nobody has to."""
+        """Reject the request: no listener authenticates clients."""
         return SaslAuthenticateResponse(
             error_code=ErrorCode.ILLEGAL_SASL_STATE,
             error_message="SaslAuthenticate request received after successful authentication",
@@ -39,7 +39,7 @@ class WithoutSecurity:
         )
 
     def describe_acls(self, request: Request, message: DescribeAclsRequest) -> DescribeAclsResponse:
-        """There are none, and nobody to keep them."""
+        """Reject the request: there is no authorizer."""
         return DescribeAclsResponse(
             error_code=ErrorCode.SECURITY_DISABLED,
             error_message=_NO_AUTHORIZER,
@@ -47,7 +47,7 @@ class WithoutSecurity:
         )
 
     def create_acls(self, request: Request, message: CreateAclsRequest) -> CreateAclsResponse:
-        """One refusal for each ACL."""
+        """Reject each ACL."""
         response = CreateAclsResponse
         refused = response.AclCreationResult(
             error_code=ErrorCode.SECURITY_DISABLED, error_message=_NO_AUTHORIZER
@@ -55,7 +55,7 @@ class WithoutSecurity:
         return response(results=[refused for _ in message.creations])
 
     def delete_acls(self, request: Request, message: DeleteAclsRequest) -> DeleteAclsResponse:
-        """One refusal for each filter."""
+        """Reject each filter."""
         response = DeleteAclsResponse
         refused = response.DeleteAclsFilterResult(
             error_code=ErrorCode.SECURITY_DISABLED, error_message=_NO_AUTHORIZER, matching_acls=[]

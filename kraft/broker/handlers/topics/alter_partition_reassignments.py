@@ -1,7 +1,6 @@
-"""AlterPartitionReassignments (key 45): move partitions to other brokers, sent on to the controller. Versions
-0-1 (KIP-455, KIP-860).
+"""AlterPartitionReassignments (key 45): forwarded to the controller. Versions 0-1 (KIP-455, KIP-860).
 
-The answer leaves when this broker's metadata shows what was begun, so that ListPartitionReassignments does.
+The response waits until this broker's metadata have the change, so ListPartitionReassignments shows it.
 """
 
 from __future__ import annotations

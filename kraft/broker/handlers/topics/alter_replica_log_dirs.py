@@ -1,7 +1,7 @@
-"""AlterReplicaLogDirs (key 34): in which log directory a replica is to lie. Versions 1-2 (KIP-113).
+"""AlterReplicaLogDirs (key 34): chooses a replica's log directory. Versions 1-2 (KIP-113).
 
-A replica that is still to come here will be put where it is asked for; one that lies there already is left
-alone. One that lies elsewhere is not moved: OPERATION_NOT_ATTEMPTED.
+A future replica is created in the requested directory. An existing replica is not moved: if it is in another
+directory, the result is OPERATION_NOT_ATTEMPTED.
 """
 
 from __future__ import annotations

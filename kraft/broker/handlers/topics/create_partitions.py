@@ -1,4 +1,4 @@
-"""CreatePartitions (key 37): sent on to the controller. Versions 0-3."""
+"""CreatePartitions (key 37): forwarded to the controller. Versions 0-3."""
 
 from __future__ import annotations
 

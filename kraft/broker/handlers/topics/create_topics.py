@@ -1,7 +1,6 @@
-"""CreateTopics (key 19): sent on to the controller. Versions 2-7.
+"""CreateTopics (key 19): forwarded to the controller. Versions 2-7.
 
-The answer leaves when the topics are committed and known here, so that a client which asks this broker next
-finds them.
+The response waits until this broker's metadata have the topics, so the client's next request finds them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DeleteTopics (key 20): sent on to the controller. Versions 1-6, by name and from version 6 by id."""
+"""DeleteTopics (key 20): forwarded to the controller. Versions 1-6, by name and from version 6 by id."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from metadata.controller.commands.all_commands import DeleteTopicResult, DeleteT
 
 
 class _Named(NamedTuple):
-    """A topic as the request has it: by one of the two, if it makes sense."""
+    """A requested topic. A valid request has either the name or the id."""
 
     name: str | None
     topic_id: UUID | None
@@ -68,7 +68,7 @@ class DeleteTopicsHandler:
 
 
 def _why_not(named: _Named, count: int) -> str | None:
-    """What is wrong with a topic that a request names so, `count` times; None if nothing is."""
+    """The reason to reject a topic that the request names `count` times, or None."""
     if named.name is None and named.topic_id is None:
         return "Neither topic name nor id were specified."
     if named.name is not None and named.topic_id is not None:

@@ -1,8 +1,7 @@
-"""DescribeTopicPartitions (key 75): topics in pages, with their eligible leader replicas. Version 0
-(KIP-966).
+"""DescribeTopicPartitions (key 75): pages of topics, with eligible leader replicas. Version 0 (KIP-966).
 
-Topics come in the order of their names; a cursor says where the next page begins. Empty lists, never null
-ones, stand for no eligible leader replicas: Java's admin client does not survive null.
+Topics are sorted by name, and a cursor marks the next page. The lists of eligible leader replicas are never
+null, because null crashes Java's admin client.
 """
 
 from __future__ import annotations
@@ -63,7 +62,7 @@ class DescribeTopicPartitionsHandler:
         return DescribeTopicPartitionsResponse(topics=topics, next_cursor=cursor)
 
     def _refuse(self, message: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
-        """The answer to a cursor that points to nothing that is asked for."""
+        """Reject a cursor that points outside the requested topics."""
         topics = [self._failed(topic.name, ErrorCode.INVALID_REQUEST) for topic in message.topics]
         return DescribeTopicPartitionsResponse(topics=topics, next_cursor=None)
 
@@ -73,7 +72,7 @@ class DescribeTopicPartitionsHandler:
     def _topic(
         self, image: MetadataImage, name: str, first: int, room: int
     ) -> tuple[_Topic, int, int | None]:
-        """The topic's partitions from `first` on, how many, and where the next page begins."""
+        """Describe partitions from `first` on. Also returns their count and the next page's first index."""
         topic = image.topics.get(name)
         if topic is None:
             return self._failed(name, why_missing(name)), 0, None

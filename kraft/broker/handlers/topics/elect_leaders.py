@@ -1,7 +1,7 @@
-"""ElectLeaders (key 43): preferred leaders, or leaders at any price; sent on to the controller. Versions 0-2
-(KIP-183, KIP-460).
+"""ElectLeaders (key 43): preferred or unclean elections; forwarded to the controller.
 
-Without partitions all that need an election have one. The answer leaves when the leaders are known here.
+Versions 0-2 (KIP-183, KIP-460). A null list means all partitions that need an election. The response waits
+until this broker's metadata have the new leaders.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""ListPartitionReassignments (key 46): which partitions are moving, as this broker's metadata has it. Version
-0 (KIP-455).
+"""ListPartitionReassignments (key 46): reassignments in this broker's metadata. Version 0 (KIP-455).
 
-Without topics all are listed. What does not exist or does not move is left out.
+A null list means all topics. Unknown partitions and partitions without a reassignment are omitted.
 """
 
 from __future__ import annotations

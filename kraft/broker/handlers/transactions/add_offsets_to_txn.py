@@ -30,7 +30,7 @@ class AddOffsetsToTxnHandler:
     async def _add(self, message: AddOffsetsToTxnRequest) -> None:
         if not message.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
-        # The group's coordinator is asked for with the offsets, which may be after this.
+        # The client may not have looked up the group's coordinator yet, which would create the topic.
         await self._context.internal_topics.ensure(CONSUMER_OFFSETS)
         index = self._context.groups.partition_of(message.group_id)
         if index < 0:

@@ -1,8 +1,8 @@
-"""AddPartitionsToTxn (key 24): make partitions part of a transaction before writing there. Versions 0-3; what
-Kafka's brokers ask each other in later ones goes from node to node here.
+"""AddPartitionsToTxn (key 24): adds partitions to a transaction before the first write. Versions 0-3.
 
-All or none: if one partition does not exist, or is of an internal topic, the others are
-OPERATION_NOT_ATTEMPTED. Where the coordinator does not know a partition yet, its metadata are waited for.
+Kafka's brokers use later versions among themselves; these brokers use their own links. The request is atomic:
+if one partition is unknown or internal, the others get OPERATION_NOT_ATTEMPTED. The coordinator first waits
+for the metadata of unknown partitions.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ class AddPartitionsToTxnHandler:
             topics = self._context.replicas.topics
             return all(topics.partition(*each) is not None for each in partitions)
 
-        # Whoever told the producer of a new topic may have heard of it first. Some clients give the whole
-        # transaction up when they are told that a partition does not exist.
+        # The producer may have learned of a new topic from a broker with newer metadata. Some clients abandon
+        # the transaction when a partition is reported unknown.
         if not knows_all(self._context.metadata.image):
             await self._context.metadata.wait_until(knows_all, KNOWN_TIMEOUT)
         reasons = {each: self._reason_against(each) for each in partitions}
@@ -64,8 +64,10 @@ class AddPartitionsToTxnHandler:
         return dict.fromkeys(partitions, ErrorCode.NONE)
 
     def _reason_against(self, partition: PartitionName) -> ErrorCode:
-        """NONE for a partition that a client may write to. A marker in an internal topic would be written
-        behind its coordinator's back."""
+        """NONE if a client may write to the partition.
+
+        Internal topics are forbidden, because a marker there would bypass the topic's coordinator.
+        """
         name, index = partition
         if name in INTERNAL_TOPICS:
             return ErrorCode.TOPIC_AUTHORIZATION_FAILED

@@ -1,6 +1,6 @@
-"""DescribeProducers (key 61): which idempotent producers a replica remembers. Version 0 (KIP-664).
+"""DescribeProducers (key 61): the idempotent producers that a replica knows. Version 0 (KIP-664).
 
-Followers answer as well: who compares what they say with the leader's finds a replica that went astray.
+Followers respond too, so an operator can compare them with the leader.
 """
 
 from __future__ import annotations

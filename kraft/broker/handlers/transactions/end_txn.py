@@ -1,7 +1,7 @@
-"""EndTxn (key 26): commit or abort. Versions 0-5.
+"""EndTxn (key 26): commits or aborts a transaction. Versions 0-5.
 
-The answer leaves when the fate is sealed, which is when the coordinator's replicas have it; the partitions
-are told afterwards. From version 5 on it says under which epoch the producer goes on (KIP-890).
+The response is sent when the coordinator's replicas have the decision; markers are written afterwards. From
+version 5 the response has the producer's next epoch (KIP-890).
 """
 
 from __future__ import annotations

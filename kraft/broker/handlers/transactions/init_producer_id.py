@@ -1,7 +1,7 @@
-"""InitProducerId (key 22): an id under which a producer numbers its batches. Versions 0-5.
+"""InitProducerId (key 22): assigns a producer id. Versions 0-5.
 
-Ids come in blocks from the controller, so that most answers need nobody else. With a transactional id the
-coordinator of that id answers, which keeps the id and raises its epoch each time (KIP-98, KIP-360).
+The controller allocates ids in blocks, so the broker can usually respond alone. For a transactional id, the
+coordinator keeps the producer id and bumps its epoch (KIP-98, KIP-360).
 """
 
 from __future__ import annotations
@@ -67,5 +67,5 @@ class InitProducerIdHandler:
 
 
 def _retriable(code: ErrorCode) -> ErrorCode:
-    """No controller gave an id. The client's own retry is what Kafka relies on here as well."""
+    """Map a failed id allocation to a retriable error, as Kafka does."""
     return code if code.retriable else ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

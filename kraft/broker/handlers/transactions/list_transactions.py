@@ -36,7 +36,7 @@ class ListTransactionsHandler:
         )
         code, found = ErrorCode.NONE, list[Listed]()
         try:
-            # Before it is asked whether anything is coordinated here: a bad pattern is bad everywhere.
+            # Compile first, so that a broker without transactions also rejects an invalid pattern.
             pattern = compiled(message.transactional_id_pattern) if message.transactional_id_pattern else None
             if wanted.states or not names:
                 found = await self._context.transactions.coordinator.listing(wanted)

@@ -1,8 +1,7 @@
-"""TxnOffsetCommit (key 28): offsets of a group that count once the producer's transaction is committed.
-Versions 0-5.
+"""TxnOffsetCommit (key 28): commits a group's offsets within a transaction. Versions 0-5.
 
-Asked of the group's coordinator, which asks the transaction's whether the offsets were added to it; from
-version 5 on it has them added (KIP-890).
+The group coordinator verifies with the transaction coordinator that the offsets were added to the
+transaction. From version 5 the group coordinator adds them itself (KIP-890).
 """
 
 from __future__ import annotations
@@ -26,8 +25,10 @@ from metadata.image import CONSUMER_OFFSETS
 _UNREACHED: Final = frozenset(
     {ErrorCode.NETWORK_EXCEPTION, ErrorCode.NOT_COORDINATOR, ErrorCode.CONCURRENT_TRANSACTIONS}
 )
-"""Where the transaction's coordinator was not reached, or is not ready for the next one: clients are to
-repeat the request, and not to look for another coordinator of the group."""
+"""Errors of an unreachable or busy transaction coordinator.
+
+The client must retry without looking for another group coordinator.
+"""
 
 
 class TxnOffsetCommitHandler:
@@ -89,8 +90,8 @@ class TxnOffsetCommitHandler:
         known = self._context.replicas.topics
         await self._verify(request, message, producer)
         if not are_same((each.topic for each in offsets), known, self._context.replicas.topics):
-            raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)  # asked again, it says which are gone
-        # No await in between: what was verified is written before a marker can come.
+            raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)  # the retry reports which topics are gone
+        # No await since the verification, so the offsets are written before any marker.
         codes: tuple[ErrorCode, ...] = await self._context.groups.submit(
             command.group_id, lambda shard, *now: shard.commit(command, *now)
         )

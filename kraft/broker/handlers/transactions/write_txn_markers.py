@@ -1,7 +1,7 @@
-"""WriteTxnMarkers (key 27): end transactions in the partitions that this broker leads. Versions 1-2.
+"""WriteTxnMarkers (key 27): ends transactions in partitions that this broker leads. Versions 1-2.
 
-Brokers of ours send markers to each other by `kraft.broker.coordination.transaction_markers`; this is what an
-admin client sends to abort a transaction that nobody else will end (KIP-664).
+Admin clients send this request to abort a hanging transaction (KIP-664). Brokers exchange markers through
+`kraft.broker.coordination.transaction_markers`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _AskedMarker = WriteTxnMarkersRequest.WritableTxnMarker
 _Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
 
 _EPOCH_OF_ITS_OWN = 2
-"""The `transaction.version` from which each transaction has one."""
+"""The `transaction.version` from which each transaction has its own epoch."""
 
 
 class WriteTxnMarkersHandler:
@@ -30,7 +30,7 @@ class WriteTxnMarkersHandler:
     async def __call__(self, request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
         markers = [_marker(each) for each in message.markers]
         if any(_is_nobodys(marker) for marker in markers):
-            # As in Kafka, which fails to build such a marker and answers so for the whole request.
+            # Kafka also fails the whole request for such a marker.
             answers = [[ErrorCode.UNKNOWN_SERVER_ERROR] * len(marker.partitions) for marker in markers]
         else:
             answers = await self._context.transactions.markers.write(markers)
@@ -57,12 +57,12 @@ class WriteTxnMarkersHandler:
 
 
 def _is_nobodys(marker: Marker) -> bool:
-    """Whether the marker would end a transaction of no producer."""
+    """Whether the marker has a negative producer id or epoch."""
     return marker.producer.producer_id < 0 or marker.producer.producer_epoch < 0
 
 
 def _marker(asked: _AskedMarker) -> Marker:
-    """The marker that is asked for; a partition that is named twice gets it once."""
+    """Convert a requested marker, and drop duplicate partitions."""
     named = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
     return Marker(
         TransactionOwner(asked.producer_id, asked.producer_epoch),
