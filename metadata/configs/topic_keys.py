@@ -10,6 +10,7 @@ from metadata.configs.types import (
     Between,
     ConfigKey,
     ConfigType,
+    GzipLevel,
     OneOf,
     SomeOf,
     Synonym,
@@ -182,6 +183,21 @@ RECORDS: Final = (
         "the producer chose.",
         OneOf(COMPRESSION_TYPES),
         synonyms=(Synonym("compression.type"),),
+    ),
+    *(
+        ConfigKey(
+            f"compression.{codec}.level",
+            _INT,
+            default,
+            f"Compression level that the leader uses if `compression.type` is `{codec}`.",
+            limits,
+            synonyms=(Synonym(f"compression.{codec}.level"),),
+        )
+        for codec, default, limits in (
+            ("gzip", -1, GzipLevel()),
+            ("lz4", 9, Between(1, 17)),
+            ("zstd", 3, Between(-131_072, 22)),
+        )
     ),
     ConfigKey(
         "message.timestamp.type",

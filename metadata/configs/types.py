@@ -111,6 +111,16 @@ class PositiveOrUnlimited(msgspec.Struct, frozen=True):
         return "-1 or [1,...]"
 
 
+class GzipLevel(msgspec.Struct, frozen=True):
+    """A level from 1 to 9, or -1 for zlib's default."""
+
+    def problem(self, value: ConfigValue) -> str | None:
+        return None if value in {-1, *range(1, 10)} else "Value must be between 1 and 9 or equal to -1"
+
+    def __str__(self) -> str:
+        return "-1 or [1,9]"
+
+
 class OneOf(msgspec.Struct, frozen=True):
     """One of the given texts."""
 
