@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
-from coordinator.transaction.states import TransactionStatus, successor
+from coordinator.transaction.states import NEVER, Transaction, TransactionStatus, successor
 from kafkawire.aliases import PartitionName
 from kafkawire.records import ControlType
 
@@ -100,6 +100,15 @@ class ListFilter(msgspec.Struct, frozen=True):
     states: frozenset[TransactionStatus] = frozenset()
     producer_ids: frozenset[int] = frozenset()
     min_duration_ms: int = -1
+
+    def passes(self, transaction: Transaction, now_ms: int) -> bool:
+        """Whether the transaction is listed."""
+        duration_ms = -1 if transaction.started_ms == NEVER else now_ms - transaction.started_ms
+        return (
+            (not self.states or transaction.status in self.states)
+            and (not self.producer_ids or transaction.producer_id in self.producer_ids)
+            and (self.min_duration_ms < 0 or duration_ms > self.min_duration_ms)
+        )
 
 
 class Listed(NamedTuple):

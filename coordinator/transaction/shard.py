@@ -13,7 +13,7 @@ partition has one). Source: Kafka's `TransactionCoordinator`, KIP-98, KIP-360, K
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from coordinator.decision import (
     FOREVER,
@@ -36,9 +36,9 @@ from coordinator.transaction.commands import (
     VerifyPartitions,
 )
 from coordinator.transaction.deadlines import Deadlines
+from coordinator.transaction.epochs import EpochBump, may_bump, next_epoch
 from coordinator.transaction.formats import check_id, decode_key, decode_value, encode_key, encode_value
 from coordinator.transaction.states import (
-    NEVER,
     TRANSACTION_V2,
     CompleteAbort,
     CompleteCommit,
@@ -57,13 +57,6 @@ ENDING_SIZE: Final = 32
 that cannot be ended would hide all later records from consumers."""
 
 
-class _Bump(NamedTuple):
-    """A producer that asked for its next epoch, and what it was given: it may ask again."""
-
-    asked: TransactionOwner
-    given: TransactionOwner
-
-
 class TransactionShard:
     """See the module. `coordinator_epoch` is the leader epoch under which this broker coordinates, `room`
     says how many bytes of records fit into one decision (`size_of`)."""
@@ -77,7 +70,7 @@ class TransactionShard:
         self._transactions: dict[str, Transaction] = {}
         self._prepared: dict[str, Transaction] = {}
         # Soft, as in Kafka: a retry over a change of coordinators finds itself fenced.
-        self._bumps: dict[str, _Bump] = {}
+        self._bumps: dict[str, EpochBump] = {}
         self._timeouts = Deadlines()
         self._expires_at = 0.0
         self._inherited: list[Decided] = []
@@ -183,8 +176,8 @@ class TransactionShard:
         current, expected = transaction.producer, command.expected
         self._check_not_becoming(transaction, expected)
         bump = self._bumps.get(command.transactional_id)
-        repeats = expected is not None and bump == _Bump(expected, current)
-        if expected is not None and expected != current and not repeats:
+        repeats = expected is not None and bump == EpochBump(expected, current)
+        if expected is not None and not repeats and not may_bump(transaction, expected, bump):
             raise KafkaError(ErrorCode.PRODUCER_FENCED)
         match transaction.state:
             case PrepareCommit() | PrepareAbort():
@@ -192,15 +185,18 @@ class TransactionShard:
             case Ongoing():
                 if repeats:
                     raise KafkaError(ErrorCode.PRODUCER_FENCED)
+                if expected is not None:
+                    fenced = transaction.fenced().producer
+                    self._bumps[command.transactional_id] = EpochBump(expected, fenced, aborts=True)
                 return self._abort_fenced(transaction, now_ms)
             case NotBegun() | CompleteCommit() | CompleteAbort():
-                following = current if repeats else _following(transaction, command.spare_producer_id)
+                following = current if repeats else next_epoch(transaction, command.spare_producer_id)
         if following is None:
             return ShardDecision((), SpareWanted())
         if expected is None:
             self._bumps.pop(command.transactional_id, None)
         else:
-            self._bumps[command.transactional_id] = _Bump(expected, following)
+            self._bumps[command.transactional_id] = EpochBump(expected, following)
         return _write(transaction.initialised(following, command.timeout_ms, now_ms), following)
 
     def _first_epoch(
@@ -374,17 +370,8 @@ class TransactionShard:
         return [
             Listed(each.transactional_id, each.producer_id, each.status)
             for each in self._transactions.values()
-            if (not wanted.states or each.status in wanted.states)
-            and (not wanted.producer_ids or each.producer_id in wanted.producer_ids)
-            and (wanted.min_duration_ms < 0 or _lasts(each, now_ms) > wanted.min_duration_ms)
+            if wanted.passes(each, now_ms)
         ]
-
-
-def _following(transaction: Transaction, spare_producer_id: int) -> TransactionOwner | None:
-    """The next epoch, or another producer id when there is none left; None without a spare one."""
-    if not transaction.epochs_used_up:
-        return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
-    return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
 
 
 def _kind(state: Prepared) -> ControlType:
@@ -394,10 +381,6 @@ def _kind(state: Prepared) -> ControlType:
 def _invalid_end(transaction: Transaction, command: EndTransaction) -> KafkaError:
     asked, state = command.kind.name.lower(), transaction.status.title
     return KafkaError(ErrorCode.INVALID_TXN_STATE, f"{asked} in state {state}")
-
-
-def _lasts(transaction: Transaction, now_ms: int) -> int:
-    return -1 if transaction.started_ms == NEVER else now_ms - transaction.started_ms
 
 
 def _write(transaction: Transaction, reply: Any) -> ShardDecision[Any]:

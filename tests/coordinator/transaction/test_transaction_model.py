@@ -142,6 +142,16 @@ class Transactions(RuleBasedStateMachine):
         transactional_id, producer = who
         before = len(self.log)
         present = self.present.get(transactional_id)
+        # As in Kafka, the end of a producer's own transaction does not fence it until the next one begins.
+        last = self.open.get(transactional_id)
+        ended_itself = (
+            last is not None
+            and last.fate is not None
+            and (
+                (who in self.ends and self.ends[who][1] == present)
+                or (last.producer == producer and isinstance(self.answers.get(who), Decided))
+            )
+        )
         try:
             reply = self._init(transactional_id, producer)
         except KafkaError as error:
@@ -149,7 +159,7 @@ class Transactions(RuleBasedStateMachine):
             return self._not_now(error, ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.PRODUCER_FENCED)
         assert not isinstance(reply, SpareWanted)
         repeated = reply == present == self.answers.get(who)
-        assert producer == present or repeated, "an epoch that was fenced succeeded"
+        assert producer == present or repeated or ended_itself, "an epoch that was fenced succeeded"
         self.answers[who] = reply
         return (transactional_id, reply) if isinstance(reply, TransactionOwner) else multiple()
 

@@ -308,6 +308,27 @@ def test_starting_anew_aborts_what_the_predecessor_left_open(desk: Desk) -> None
     assert desk.init() == TransactionOwner(9, 2), "the epoch that fenced goes to nobody"
 
 
+def test_a_producer_that_bumps_its_epoch_in_a_transaction_does_not_fence_itself(desk: Desk) -> None:
+    producer = desk.init(spare=9)
+    desk.add(producer, P0)
+    aborted = desk.init(producer)
+    with refusal(ErrorCode.CONCURRENT_TRANSACTIONS):
+        desk.init(producer)
+    desk.complete(aborted)
+    assert desk.init(producer) == desk.init(producer) == TransactionOwner(9, 2)
+    desk.init()
+    with refusal(ErrorCode.PRODUCER_FENCED):
+        desk.init(producer)
+
+
+def test_a_producer_of_version_2_bumps_its_epoch_after_a_timeout(desk: Desk) -> None:
+    producer = desk.init(spare=9)
+    command = AddPartitions("pay", producer, frozenset({P0}), TRANSACTION_V2)
+    desk.take(desk.shard.add_partitions(command, desk.now, desk.now_ms))
+    desk.complete(*desk.advance(61))
+    assert desk.init(producer) == TransactionOwner(9, 2)
+
+
 def test_the_completion_of_one_transaction_is_not_that_of_the_next(desk: Desk) -> None:
     producer = desk.init(spare=9)
     desk.add(producer, P0)

@@ -1,0 +1,34 @@
+"""Rules for a producer that asks for its next epoch (KIP-360)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
+from coordinator.transaction.states import Transaction
+
+
+class EpochBump(NamedTuple):
+    """A producer that asked for its next epoch, and what it was given: it may ask again."""
+
+    asked: TransactionOwner
+    given: TransactionOwner
+    aborts: bool = False
+    """Whether `given` only aborts the producer's open transaction. The retry gets the epoch after it."""
+
+
+def may_bump(transaction: Transaction, producer: TransactionOwner, last: EpochBump | None) -> bool:
+    """Whether no successor has fenced the producer. The end of its own transaction may have used an epoch."""
+    current = transaction.producer
+    return (
+        producer == current
+        or transaction.was_ended_by(producer)
+        or last == EpochBump(producer, current, aborts=True)
+    )
+
+
+def next_epoch(transaction: Transaction, spare_producer_id: int) -> TransactionOwner | None:
+    """The next epoch, or another producer id when there is none left; None without a spare one."""
+    if not transaction.epochs_used_up:
+        return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
+    return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
