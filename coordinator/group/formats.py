@@ -287,6 +287,13 @@ def _read_member(reader: Reader, version: int) -> MemberValue:
 # -- both -----------------------------------------------------------------------------------------
 
 
+def storable(client_id: str) -> str:
+    """The client id, cut to MAX_STRING bytes. An id that is not UTF-8 grows when its request is decoded."""
+    if len(client_id) * 4 <= MAX_STRING:
+        return client_id
+    return client_id.encode()[:MAX_STRING].decode(errors="ignore")
+
+
 def _text(value: str | None) -> bytes:
     if value is None:
         return b"\xff\xff"

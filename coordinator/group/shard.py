@@ -6,6 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from coordinator.decision import LogRecord, ShardDecision, TransactionMarker
 from coordinator.group.classic.group import Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
@@ -42,6 +44,7 @@ from coordinator.group.formats import (
     OtherKey,
     decode_group,
     decode_key,
+    storable,
 )
 from coordinator.group.housekeeping import Housekeeping
 from coordinator.group.offsets import Offsets
@@ -145,6 +148,7 @@ class GroupShard:
 
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """See `ClassicGroups.join`."""
+        command = replace(command, client_id=storable(command.client_id))
         if self.consumer.has(command.group_id):
             return self.migration.join(command, now, now_ms)
         return self.classic.join(command, now, now_ms)

@@ -132,8 +132,6 @@ class ClassicGroups:
             group = ClassicGroup(command.group_id, since_ms=now_ms)
         if isinstance(group.state, Removed):
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        if len(group.pending) > _MAX_PENDING:
-            raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         too_large = group.least_size_with(command) > self.room()
         if too_large or group.is_full(command.member_id, self.config.max_size):
             return self._turned_out(group, command.member_id, now, now_ms)
@@ -180,6 +178,8 @@ class ClassicGroups:
         instance_id = command.instance_id
         member_id = f"{(instance_id or command.client_id)[:_CLIENT_ID_KEPT]}-{self._new_id()}"
         if instance_id is None and command.requires_member_id:
+            if len(group.pending) > _MAX_PENDING:
+                raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
             group.pending.add(member_id)
             self.rebalancing.timers.put((group.group_id, member_id), now + command.session_timeout_ms / 1000)
             return JoinReply(ErrorCode.MEMBER_ID_REQUIRED, member_id)

@@ -13,6 +13,7 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_FOR_NOW, ConsumerMember, Progress
 from coordinator.group.consumer.topics import KnownTopics
+from coordinator.group.formats import storable
 from coordinator.patterns import compiled
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -114,7 +115,7 @@ def updated(member: ConsumerMember, command: ConsumerHeartbeat) -> ConsumerMembe
         member.member_id,
         member.instance_id if command.instance_id is None else command.instance_id,
         member.rack_id if command.rack_id is None else command.rack_id,
-        command.client_id,
+        storable(command.client_id),
         command.client_host,
         topics,
         member.regex if command.regex is None else command.regex or None,

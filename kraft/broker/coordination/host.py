@@ -277,9 +277,15 @@ class Host(Generic[S]):
             self._records.append((timestamp, each.key, each.value))
             offset, self._end = self._end, self._end + 1
             transactional = producer is not None
-            self.shard.replay(
-                LogRecord(each.key, each.value, timestamp, offset, producer_id, producer_epoch, transactional)
+            record = LogRecord(
+                each.key, each.value, timestamp, offset, producer_id, producer_epoch, transactional
             )
+            try:
+                self.shard.replay(record)
+            except KafkaError as unreadable:
+                # Once in the log, the record would keep every broker from loading this partition.
+                self.fail(unreadable)
+                raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, unreadable.message) from unreadable
 
     _producer: TransactionOwner | None = None
 

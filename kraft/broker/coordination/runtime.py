@@ -331,10 +331,8 @@ class CoordinatorRuntime(Generic[S]):
         started = self._world.clock.monotonic()
         try:
             shard = self._make_shard(index, loading.epoch)
-            steps = replay_log(partition, shard)
-            while await self._take_step(steps):
-                if self._places.get(index) is not loading or not _leads(partition, loading.epoch):
-                    return False
+            if not await self._take_steps(loading, replay_log(partition, shard)):
+                return False
         except (KafkaError, StorageError) as failure:
             self._events.error("load.failed", partition=index, failure=failure)
             if isinstance(failure, StorageError):
@@ -349,14 +347,21 @@ class CoordinatorRuntime(Generic[S]):
         self._activate(loading, shard)
         return False
 
-    async def _take_step(self, steps: Iterator[None]) -> bool:
-        """Take one step in one pass of the event loop, however many partitions are being loaded. False if it
-        was the last."""
-        async with self._step:
-            for _ in steps:
+    async def _take_steps(self, loading: _Loading, steps: Iterator[None]) -> bool:
+        """Take one step in each pass of the event loop, however many partitions are being loaded.
+
+        Returns False if the leadership changed meanwhile: the log may have been truncated or closed.
+        """
+        partition = loading.partition
+        while True:
+            async with self._step:
+                if self._places.get(partition.index) is not loading or not _leads(partition, loading.epoch):
+                    return False
+                try:
+                    next(steps)
+                except StopIteration:
+                    return True
                 await asyncio.sleep(0)
-                return True
-        return False
 
     def close(self) -> None:
         """Give up every shard: the broker stops."""

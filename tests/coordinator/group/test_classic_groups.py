@@ -513,3 +513,12 @@ def test_a_group_with_very_many_offsets_is_deleted_in_parts(groups: Any) -> None
     replies = [groups.do(groups.shard.delete, "g").reply for _ in range(2)]
     assert replies == [False, True]
     assert list(groups.shard.offsets.of("g")) == []
+
+
+def test_a_client_that_asks_for_member_ids_in_a_loop_locks_no_member_out(groups: Any) -> None:
+    member_id, generation = groups.settle()
+    while groups.join().reply is not ErrorCode.GROUP_MAX_SIZE_REACHED:
+        pass
+    joining = groups.join(member_id)
+    groups.pass_time(11)
+    assert joining.reply.generation == generation + 1

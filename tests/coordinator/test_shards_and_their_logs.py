@@ -1,0 +1,83 @@
+"""A shard holds exactly what its log holds, and the log can always be loaded again."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from coordinator.decision import LogRecord, ShardDecision
+from coordinator.group.commands import CommitOffsets, NewOffset
+from coordinator.group.config import GroupConfig
+from coordinator.group.shard import GroupShard
+from coordinator.transaction.commands import TransactionSettings
+from coordinator.transaction.formats import encode_key
+from coordinator.transaction.shard import TransactionShard
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.records import build_batch
+from kraft.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
+from logstore.log import Origin
+from tests.background import running
+
+NOT_UTF_8 = (b"\xe4" * 20_000).decode(errors="replace")
+"""A client id as the request header reads it: three times as long as on the wire."""
+
+
+def fail(failure: BaseException) -> None:
+    raise failure
+
+
+async def let_pass(passes: int) -> None:
+    for _ in range(passes):
+        await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("passes", range(12))
+async def test_a_load_that_an_election_overtakes_is_dropped(
+    make_replica: Any, clock: Any, passes: int
+) -> None:
+    replicas = [make_replica("states", index=index) for index in range(3)]
+    for replica in replicas:
+        replica.lead()
+        batch = build_batch([(clock.wall_ms(), encode_key("pay"), None)])
+        replica.partition.append(batch, -1, clock.monotonic(), clock.wall_ms(), Origin.COORDINATOR)
+    world = RuntimeWorld(clock, lambda: [each.partition for each in replicas], fail)
+    runtime = CoordinatorRuntime(
+        "states", lambda _, epoch: TransactionShard(TransactionSettings(), epoch), world
+    )
+    runtime.reconcile()
+    async with running(runtime.run()):
+        await let_pass(passes)
+        replicas[0].lead()
+        runtime.reconcile()
+        await let_pass(40)
+        assert await runtime.observe(0, lambda shard, *_: shard.coordinator_epoch) == replicas[0].epoch
+
+
+async def test_a_record_that_cannot_be_replayed_is_not_written(make_replica: Any, clock: Any) -> None:
+    replica = make_replica("offsets")
+    replica.lead()
+    world = RuntimeWorld(clock, lambda: [replica.partition], fail)
+    runtime = CoordinatorRuntime("offsets", lambda *_: GroupShard(GroupConfig(), str), world)
+    runtime.reconcile()
+    commit = CommitOffsets("g", (NewOffset("t", 0, 7),))
+    async with running(runtime.run()):
+        await runtime.submit(0, lambda shard, *now: shard.commit(commit, *now))
+        with pytest.raises(KafkaError):
+            await runtime.submit(0, lambda *_: ShardDecision((LogRecord(b"\x00", b""),), None))
+        await let_pass(20)
+        assert replica.partition.log.end_offset == 1
+        assert await runtime.observe(0, lambda shard, *_: shard.offsets.has("g"))
+
+
+def test_a_consumer_with_an_overlong_client_id_is_stored(groups: Any) -> None:
+    assert groups.come("a", client_id=NOT_UTF_8).epoch == 1
+    groups.reload()
+    assert groups.beat("a", 1, client_id=NOT_UTF_8).epoch == 1
+
+
+def test_a_classic_member_with_an_overlong_client_id_is_stored(groups: Any) -> None:
+    member_id, generation = groups.settle(client_id=NOT_UTF_8)
+    groups.reload()
+    assert groups.heartbeat(member_id, generation) is ErrorCode.NONE
