@@ -84,11 +84,14 @@ class SendQueue:
                 data = self._queue.popleft()
                 self._queued -= len(data)
                 await self._send(data)
+            # The done callback runs a turn later: a message queued until then would never be sent.
+            self._draining = None
         except ConnectionError:
             self.close()
 
     def _drain_ended(self, task: asyncio.Task[None]) -> None:
-        self._draining = None
+        if self._draining is task:
+            self._draining = None
         if not task.cancelled():
             task.result()
 

@@ -98,3 +98,19 @@ async def test_closing_while_full_ends_the_waiting() -> None:
     outbox.close()
     await outbox.drained()
     assert not outbox.post(b"b")
+
+
+async def test_a_message_posted_just_as_the_queue_empties_is_sent() -> None:
+    socket = Socket()
+    outbox = SendQueue(socket.send, 100, lambda: None)
+    socket.full = True
+    outbox.post(b"first")
+    await asyncio.sleep(0)
+    socket.full = False
+    socket.room()
+    later = [b"a", b"b", b"c", b"d"]
+    for data in later:
+        assert outbox.post(data)
+        await asyncio.sleep(0)
+    await outbox.drained()
+    assert socket.written == [b"first", *later]
