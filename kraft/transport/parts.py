@@ -110,11 +110,11 @@ class PartsSender:
 class _Growing:
     """A message of which parts have come."""
 
-    __slots__ = ("buffer", "moved", "received")
+    __slots__ = ("buffer", "moved", "size")
 
     def __init__(self, size: int) -> None:
-        self.buffer = bytearray(size)  # the kernel gives the memory as it is written to
-        self.received = 0
+        self.buffer = bytearray()
+        self.size = size
         self.moved = True
 
 
@@ -135,11 +135,10 @@ class Assembly:
             if len(self._growing) >= self._limits.calls_per_link:
                 raise ProtocolError(f"more than {self._limits.calls_per_link} messages in parts at once")
             growing = self._growing[part.id] = _Growing(size)
-        end = growing.received + len(part.payload)
-        if size != len(growing.buffer) or end > size or not part.payload:
+        end = len(growing.buffer) + len(part.payload)
+        if size != growing.size or end > size or not part.payload:
             raise ProtocolError("a part that does not fit its message")
-        growing.buffer[growing.received : end] = part.payload
-        growing.received = end
+        growing.buffer += part.payload
         growing.moved = True
         if end < size:
             return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import tracemalloc
 from typing import Any
 
 import aiohttp
@@ -184,3 +185,14 @@ def test_there_is_a_limit_to_unfinished_messages() -> None:
         assembly.take(Message(Kind.PART, 2, 10, None, b"x"))
     assembly.forget(0)
     assert assembly.take(Message(Kind.PART, 2, 10, None, b"x")) is None
+
+
+def test_the_first_part_does_not_allocate_the_whole_message() -> None:
+    """Clearing the memory of a large record at once would hold the event loop."""
+    tracemalloc.start()
+    try:
+        Assembly(Limits()).take(Message(Kind.PART, 0, 100_000_000, None, b"x"))
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 10_000_000
