@@ -14,6 +14,8 @@ from typing import Final
 
 KEPT_SHARE: Final = 4
 """Clients leave a quarter of the limit to logs and to links between nodes."""
+HTTP_SHARE: Final = 16
+"""Unauthenticated connections to the node's HTTP port may take a sixteenth of the limit."""
 COUNTED_FOR: Final = 1.0
 """Seconds until open files are counted again."""
 _MACOS_OPEN_MAX: Final = 10240
@@ -42,6 +44,24 @@ def count() -> int:
     return len(os.listdir("/dev/fd")) - 1  # without the one for listing
 
 
+def duplicate_for_client(descriptor: int) -> int:
+    """Duplicate a client's descriptor. Returns -1 if the duplicate would take a file kept for logs."""
+    try:
+        duplicate = os.dup(descriptor)
+    except OSError:
+        return -1
+    # The system gives out the lowest free number, so the highest numbers stay free.
+    if duplicate < _limit_for_clients():
+        return duplicate
+    os.close(duplicate)
+    return -1
+
+
+def _limit_for_clients() -> int:
+    most = limit()
+    return most - most // KEPT_SHARE
+
+
 class FilesForClients:
     """Says whether one more connection leaves enough files to everybody else. `now` gives monotonic
     seconds."""
@@ -62,9 +82,8 @@ class FilesForClients:
 
     @staticmethod
     def _count_what_is_left() -> int:
-        most = limit()
         try:
-            free = most - most // KEPT_SHARE - count()
+            free = _limit_for_clients() - count()
         except OSError:
             return 0
         # The files of logs may grow before the next count.

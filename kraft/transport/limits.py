@@ -58,6 +58,10 @@ class Limits(msgspec.Struct, frozen=True):
     pending_handshakes: int = 1024
     """Challenges and sessions that wait for their next step. The oldest gives way to a new one."""
 
+    anonymous_connections: int = 1024
+    """Connections that have not authenticated, such as health checks; at most a sixteenth of the open-file
+    limit. The oldest is closed for a new one."""
+
     dead_after: float = 3.0
     """Silence after which a link is closed. Bytes that arrive are a sign of life, whole messages or not."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import signal
 from collections.abc import AsyncIterator, Callable
 from typing import Any
@@ -314,3 +315,23 @@ async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
     assert loopback.mistakes == []
     assert len(server.links) == 1
     assert peer.connected
+
+
+async def test_idle_http_connections_are_bounded_and_links_stay(loopback: Any) -> None:
+    """A monitor that leaks keep-alive connections must not take the descriptors that logs need."""
+    server = loopback.server(limits=Limits(anonymous_connections=3))
+    port = await server.start("127.0.0.1", 0)
+    await loopback.connect(port)
+    (link,) = server.links
+    readers = []
+    async with asyncio.timeout(10), contextlib.AsyncExitStack() as stack:
+        for _ in range(5):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            stack.callback(writer.close)
+            writer.write(b"HEAD /health HTTP/1.1\r\nHost: x\r\n\r\n")
+            await reader.readuntil(b"\r\n\r\n")
+            readers.append(reader)
+        assert [await reader.read() for reader in readers[:2]] == [b"", b""]
+        assert not any(reader.at_eof() for reader in readers[2:])
+        await loopback.connect(port)
+    assert not link.closed

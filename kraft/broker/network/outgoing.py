@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from kraft.process.open_files import duplicate_for_client
 from kraft.process.sending import MORE_FOLLOWS, send_file
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
@@ -109,12 +110,21 @@ class Outgoing:
             first = self._queue[0]
             if is_direct and _is_for_sendfile(first):
                 sent = self._send_file(first)
+            elif isinstance(first, bytes) and len(first) > PIECE:
+                sent = self._hand_over(first)
             else:
                 sent = self._send_piece(is_direct=is_direct)
             if sent is None:
                 return
             left -= sent
         self._stop_watching()
+
+    def _hand_over(self, data: bytes) -> int:
+        """Give the rest of a large response to the transport, whose buffer `UnreadAnswers` bounds."""
+        rest = memoryview(data)[self._sent :]
+        self._advance(len(rest))
+        self._transport.write(rest)
+        return len(rest)
 
     def _send_piece(self, *, is_direct: bool) -> int | None:
         """Read and send some of what comes next. Returns what that cost, None if there is nothing to do
@@ -211,9 +221,8 @@ class Outgoing:
         """Go on when the socket takes more. False if there is no descriptor for that."""
         if self._watched < 0:
             assert self.socket is not None
-            try:
-                self._watched = os.dup(self.socket.fileno())
-            except OSError:
+            self._watched = duplicate_for_client(self.socket.fileno())
+            if self._watched < 0:
                 return False
             self._loop.add_writer(self._watched, self._continue)
         return True

@@ -16,6 +16,7 @@ from aiohttp.typedefs import Middleware
 from kafkawire.errors import KafkaError
 from kraft.clock import SystemClock
 from kraft.events import Events
+from kraft.process import open_files
 from kraft.transport import bulk, handshake
 from kraft.transport.errors import AuthenticationError, ProtocolError
 from kraft.transport.handshake import Gatekeeper, Identity
@@ -77,6 +78,7 @@ class NodeServer:
         self._ssl_context = ssl_context
         self._links: dict[bytes, Link] = {}
         self._silent: set[asyncio.BaseProtocol] = set()
+        self._authenticated: set[asyncio.BaseProtocol] = set()
         self._runner: web.AppRunner | None = None
         self._server: asyncio.Server | None = None
         self._events = Events("transport", node=node_id)
@@ -133,10 +135,20 @@ class NodeServer:
         """A protocol for one more connection, which has a deadline for its first request."""
         assert self._runner is not None
         assert self._runner.server is not None
+        self._make_room(self._runner.server.connections)
         protocol = self._runner.server()
         self._silent.add(protocol)
         asyncio.get_running_loop().call_later(self._limits.handshake_seconds, self._close_if_silent, protocol)
         return protocol
+
+    def _make_room(self, connections: list[web.RequestHandler]) -> None:
+        """Close the oldest unauthenticated connections, so that one more stays within the limit."""
+        self._authenticated.intersection_update(connections)
+        anonymous = [each for each in reversed(connections) if each not in self._authenticated]
+        most = min(self._limits.anonymous_connections, open_files.limit() // open_files.HTTP_SHARE)
+        for protocol in anonymous[most - 1 :]:
+            if protocol.transport is not None:
+                protocol.transport.abort()
 
     def _close_if_silent(self, protocol: web.RequestHandler) -> None:
         if protocol in self._silent:
@@ -194,6 +206,7 @@ class NodeServer:
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
         session = self._gatekeeper.open(request.headers.get("Authorization", ""), self._clock.monotonic())
+        self._authenticated.add(request.protocol)
         socket: web.WebSocketResponse = web.WebSocketResponse(
             compress=False,
             max_msg_size=self._limits.frame_for(session.client.incarnation),
@@ -247,6 +260,7 @@ class NodeServer:
             raise AuthenticationError("a bulk call of a session that has no link")
         body = await self._body(request, self._limits.max_frame)
         link.session.verify(request.path, counter, proof, body)
+        self._authenticated.add(request.protocol)
         outcome = await self._outcome(link, request.match_info["method"], decode_value(body))
         if link.closed:
             return web.Response(status=401, text="the session has ended")

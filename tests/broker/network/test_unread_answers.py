@@ -4,6 +4,8 @@ Over real sockets."""
 from __future__ import annotations
 
 import asyncio
+import os
+import resource
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
@@ -15,9 +17,10 @@ from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import PIECE, ResponsePart
 from kraft.broker.network.unread_answers import READ_AT_LEAST, UnreadAnswers
 from logstore.disk.storage import File, LocalStorage
-from logstore.segments.slices import LogSlice
+from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
 SMALL = 1000
+LARGE = 20_000_000
 COUNT = 20_000
 
 Client = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -134,3 +137,32 @@ async def test_all_unread_answers_together_are_bounded() -> None:
     assert [each.aborted for each in (reads, stuck, smaller, last)] == [False, True, True, False]
     for each in (reads, stuck, smaller, last):
         unread.end(each)
+
+
+@pytest.mark.parametrize("pieces", [[bytes(LARGE)], [b"small", bytes(LARGE)], [bytes(LARGE), EMPTY_SLICE]])
+async def test_responses_that_leave_together_count_as_unread(connect: Connect, listeners: Listeners) -> None:
+    await connect()
+    await until_stuck(listeners, 1)
+    (connection,) = listeners.connections
+    assert connection.unread > LARGE // 4
+
+
+async def test_slow_consumers_leave_descriptors_to_logs(connect: Connect, listeners: Listeners) -> None:
+    """Waiting for a full socket takes a second descriptor, unless descriptors are scarce."""
+    reader, writer = await connect()
+    await until_stuck(listeners, 1)
+    (connection,) = listeners.connections
+    writer.transport.resume_reading()  # type: ignore[attr-defined]
+    size = 4 + COUNT * (SMALL + 1)
+    response = await reader.readexactly(size)
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    lowest_free = os.dup(connection.fileno())
+    os.close(lowest_free)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest_free + 1, limits[1]))
+    try:
+        writer.write(b"\x00\x00\x00\x01?")
+        await until_stuck(listeners, 1)
+        os.close(os.dup(connection.fileno()))  # a log could still open a segment
+        assert await reader.readexactly(size) == response
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
