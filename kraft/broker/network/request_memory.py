@@ -84,6 +84,7 @@ class RequestMemory:
         if size:
             self._taken[receiver] = size
         if size < before:
+            self._progress.pop(receiver, None)  # the next request starts from zero
             self._serve_waiting()
 
     def wait(self, receiver: Receiver) -> None:

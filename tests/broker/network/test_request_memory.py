@@ -186,3 +186,14 @@ async def test_who_waits_for_each_other_goes_on() -> None:
         else:
             memory.wait(each)
     assert served == receivers[-1:]
+
+
+async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one() -> None:
+    memory = RequestMemory(LARGE)
+    producer = Slow(LARGE)
+    for _ in range(3):
+        assert memory.take(producer, LARGE)
+        memory.wait(Slow(LARGE))
+        memory.look()
+        memory.set(producer, 0)
+    assert not producer.aborted
