@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
@@ -12,6 +13,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch, stamp
 from logstore.log import EpochEnd
 from replication.partition import LocalReplica
+from tests.counted_calls import calls_of
 from tests.produce_requests import CLOCK, OwnHandler, give_to, led_partition
 
 
@@ -47,3 +49,16 @@ async def test_a_batch_that_the_next_leader_lacks_is_not_acknowledged(
         packed.fetched_by(2, 1, 1, 1, -1, CLOCK.monotonic())
         results = await answer.results()
     assert [result.error_code for result in results] == [ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NONE]
+
+
+async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> None:
+    async def calls(count: int) -> int:
+        partitions = [led_partition(f"t{number}") for number in range(count)]
+        answer = OwnHandler(*partitions).send(*[(each.topic, batch(1)) for each in partitions])
+        while not partitions[-1].acknowledgements:  # noqa: ASYNC110 - it is the loop that has to go round
+            await asyncio.sleep(0)
+        counts = [calls_of(partial(give_to, each, 2, epoch=2)) for each in partitions]
+        assert {each.error_code for each in await answer.results()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
+        return min(counts)
+
+    assert await calls(200) == await calls(5)

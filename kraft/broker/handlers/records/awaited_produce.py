@@ -35,6 +35,7 @@ class AwaitedProduce:
         "_correlation_id",
         "_deadline",
         "_left",
+        "_positions",
         "_reply",
         "_responses",
         "_results",
@@ -52,6 +53,8 @@ class AwaitedProduce:
         self._left = 0
         self._reply: ResponseSlot | None = None
         self._results = results
+        self._positions: dict[tuple[TopicRef, int], list[int]] | None = None
+        """Positions in the results by partition; built at the first failure."""
 
     def on(self, partition: LocalReplica, next_offset: int, role: ReplicaRole) -> None:
         """Wait for everything below `next_offset`, unless it is committed already. `role` is that in which
@@ -79,7 +82,10 @@ class AwaitedProduce:
             )
 
     def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
-        refs = (partition.topic, partition.key[0])
-        for position, (topic, index, *_) in enumerate(self._results):
-            if index == partition.index and topic in refs:
-                self._results[position] = self._responses.failed(topic, index, error, None)
+        if self._positions is None:
+            self._positions = {}
+            for position, result in enumerate(self._results):
+                self._positions.setdefault((result.topic, result.partition), []).append(position)
+        for topic in (partition.topic, partition.key[0]):
+            for position in self._positions.pop((topic, partition.index), ()):
+                self._results[position] = self._responses.failed(topic, partition.index, error, None)
