@@ -119,8 +119,8 @@ class Neighbours:
             await peer.call(PING, None, timeout=PING_TIMEOUT)
         except PeerUnavailable:
             self._lost(peer.peer_id)
-        except PeerTimeout:
-            return
+        except (PeerTimeout, KafkaError):
+            return  # the broker is slow, or has not seen our registration yet
 
     async def close(self) -> None:
         """Close every link."""

@@ -9,7 +9,8 @@ from uuid import UUID
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.broker.peers.neighbours import Neighbours
+from kraft.broker.peers.neighbours import PING, Neighbours
+from kraft.transport import NodeServer
 from kraft.transport.client.client import Peer
 from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.messages import CallResult
@@ -85,3 +86,25 @@ def test_only_the_registered_process_of_a_broker_is_answered() -> None:
     with pytest.raises(KafkaError) as refused:
         ask(2, "copy")
     assert refused.value.code is ErrorCode.STALE_BROKER_EPOCH
+
+
+async def test_a_broker_that_refuses_a_ping_is_alive() -> None:
+    """The broker has not seen our registration yet. That must not fail a client's Metadata request."""
+
+    def refuse(_link: Link, _value: object) -> CallResult:
+        raise KafkaError(ErrorCode.STALE_BROKER_EPOCH)
+
+    server = NodeServer(2, "cluster", b"secret")
+    server.handlers.handle(PING, refuse)
+    port = await server.start("127.0.0.1", 0)
+    up = asyncio.Event()
+    peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", port), on_up=up.set)
+    neighbours = Neighbours(1, lambda *_: peer, 0.5, lambda: 0.0)
+    neighbours.meet(registered(EMPTY_IMAGE, 2, port))
+    try:
+        await asyncio.wait_for(up.wait(), 60)
+        await neighbours.look_at([2])
+        assert neighbours.lost_at(2) is None
+    finally:
+        await neighbours.close()
+        await server.close()
