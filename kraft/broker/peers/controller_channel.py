@@ -10,12 +10,21 @@ from typing import Any
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError, PeerTimeout
+from kraft.transport.limits import DEFAULT_LIMITS
 from metadata.calls import COMMAND_PREFIX, DESCRIBE_QUORUM, QuorumDescription, leader_named_by
-from metadata.controller.commands.all_commands import COMMANDS, Command, Reply
+from metadata.controller.commands.all_commands import (
+    COMMANDS,
+    AlterPartition,
+    BrokerHeartbeat,
+    Command,
+    Reply,
+)
 from metadata.serde import from_wire, to_wire
 
 RETRY_PAUSE = 0.02
 """Seconds between two rounds through the controllers while none of them is active."""
+MAX_FORWARDED = DEFAULT_LIMITS.calls_per_link // 4
+"""Calls in flight for clients. The controller closes a link with too many calls, and may fence its broker."""
 
 
 class ControllerChannel:
@@ -31,6 +40,7 @@ class ControllerChannel:
         self._silent: int | None = None
         """Who let a call wait for too long, and has not answered since: it may be paused, link and all."""
         self._monotonic = monotonic
+        self._slots = asyncio.Semaphore(MAX_FORWARDED)
         self.on_active: Callable[[int], None] = lambda _: None
         """Told of each answer of the active controller, and who that is."""
 
@@ -42,12 +52,28 @@ class ControllerChannel:
         time.
         """
         spec = COMMANDS[type(command).__name__]
-        value = await self._ask(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
+        ask = self._ask if isinstance(command, BrokerHeartbeat | AlterPartition) else self._ask_in_turn
+        value = await ask(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
         return from_wire(spec.reply, value)
 
     async def describe_quorum(self, timeout: float) -> QuorumDescription:
         """The quorum's state; raises as `call` does."""
-        return from_wire(QuorumDescription, await self._ask(DESCRIBE_QUORUM, None, timeout))
+        return from_wire(QuorumDescription, await self._ask_in_turn(DESCRIBE_QUORUM, None, timeout))
+
+    async def _ask_in_turn(self, method: str, value: object, timeout: float) -> object:
+        """As `_ask`, once fewer than MAX_FORWARDED calls are in flight."""
+        deadline = self._monotonic() + timeout
+        try:
+            async with asyncio.timeout(timeout):
+                await self._slots.acquire()
+        except TimeoutError:
+            raise KafkaError(
+                ErrorCode.REQUEST_TIMED_OUT, "too many requests wait for the controller"
+            ) from None
+        try:
+            return await self._ask(method, value, deadline - self._monotonic())
+        finally:
+            self._slots.release()
 
     async def _ask(self, method: str, value: Any, timeout: float) -> Any:
         deadline = self._monotonic() + timeout
