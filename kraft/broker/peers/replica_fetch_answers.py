@@ -32,6 +32,8 @@ class FetchServer:
         self._sessions = ReplicaSessions(first_session_id)
         self._on_storage_failure = on_storage_failure
         self._waits: dict[int, _Wait] = {}
+        self._nudged: dict[int, object] = {}
+        """Session epoch of each follower's last nudge. A nudge can overtake a bulk fetch."""
 
     def fetch(self, link: Link, value: Any) -> CallResult | asyncio.Future[CallResult]:
         """Handle `FETCH`: answer at once if there is anything to send, else when there is or the wait is
@@ -40,10 +42,11 @@ class FetchServer:
         if request.replica_id != link.peer_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
         session = self._sessions.receive(request, self._replicas.up_to_date, self._clock.monotonic())
-        collected = self.collect(session, request.max_bytes, patient=request.wait_ms > 0)
+        may_wait = self._nudged.pop(link.peer_id, None) != request.session_epoch and request.wait_ms > 0
+        collected = self.collect(session, request.max_bytes, patient=may_wait)
         if collected is not None:
             return _reply(*collected)
-        if request.wait_ms <= 0:
+        if not may_wait:
             return _nothing(session)
         previous = self._waits.pop(request.replica_id, None)
         if previous is not None:
@@ -64,8 +67,9 @@ class FetchServer:
             self._on_storage_failure(error)
             raise
 
-    def nudge(self, link: Link, value: Any) -> None:  # noqa: ARG002 - there is nothing to say
-        """Handle `NUDGE`."""
+    def nudge(self, link: Link, session_epoch: object) -> None:
+        """Handle `NUDGE` for the fetch with this session epoch."""
+        self._nudged[link.peer_id] = session_epoch
         wait = self._waits.pop(link.peer_id, None)
         if wait is not None:
             wait.finish()

@@ -55,7 +55,8 @@ class FollowerLoops:
         self._settings = settings
         self._on_storage_failure = on_storage_failure
         self._wakes: dict[int, asyncio.Event] = {}
-        self._waiting: dict[int, bool] = {}
+        self._to_nudge: dict[int, int] = {}
+        """Session epoch of the fetch in flight to each leader, until that fetch is nudged."""
         self._group: asyncio.TaskGroup | None = None
         self._events = Events("fetcher")
 
@@ -73,8 +74,9 @@ class FollowerLoops:
             wake = self._wakes[fetcher.leader_id] = asyncio.Event()
             self._group.create_task(self._follow(fetcher, wake))
         wake.set()
-        if self._waiting.get(fetcher.leader_id) and (peer := self._peer_of(fetcher.leader_id)) is not None:
-            peer.notify(NUDGE, None)
+        session_epoch = self._to_nudge.pop(fetcher.leader_id, None)
+        if session_epoch is not None and (peer := self._peer_of(fetcher.leader_id)) is not None:
+            peer.notify(NUDGE, session_epoch)
 
     async def _follow(self, fetcher: LeaderFetcher, wake: asyncio.Event) -> None:
         leader_id = fetcher.leader_id
@@ -118,12 +120,12 @@ class FollowerLoops:
             round(settings.wait * 1000),
             settings.max_bytes,
         )
-        self._waiting[fetcher.leader_id] = True
+        self._to_nudge[fetcher.leader_id] = request.session_epoch
         try:
             timeout = settings.wait + settings.timeout
             response = await peer.call(FETCH, request.to_wire(), timeout=timeout, bulk=bulk)
         finally:
-            self._waiting[fetcher.leader_id] = False
+            self._to_nudge.pop(fetcher.leader_id, None)
         payload = memoryview(response.payload)
         fetcher.apply(ReplicaFetchReply.from_wire(response.value), payload, self._clock.monotonic())
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from

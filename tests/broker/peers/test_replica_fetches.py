@@ -92,3 +92,14 @@ async def test_what_can_be_read_is_sent_at_once_or_when_it_comes() -> None:
     for reply in (answer, await waiting):
         assert sum(records.size for records in reply.payload if isinstance(records, LogSlice)) > 0
     assert leading.failures == []
+
+
+async def test_a_nudge_that_overtakes_its_fetch_ends_the_wait() -> None:
+    """A bulk fetch travels on another connection than the nudge."""
+    leading = Leading()
+    leading.server.nudge(leading.link, 1)
+    assert isinstance(leading.fetch(RECORDS), CallResult)
+    leading.server.nudge(leading.link, 7)
+    waiting = leading.fetch(RECORDS)
+    assert isinstance(waiting, asyncio.Future), "the nudge was for another fetch"
+    waiting.cancel()
