@@ -86,3 +86,21 @@ def test_none_are_kept() -> None:
     sessions = ClientSessions(0, first_id=7)
     assert sessions.open(request(0, 0), now=0.0).session_id == 0
     assert len(sessions) == 0
+
+
+def test_the_partitions_of_all_sessions_are_bounded() -> None:
+    """A consumer of many partitions that keeps crashing leaves a session behind each time."""
+    sessions = ClientSessions(1000, first_id=7, max_partitions=100)
+    assert [sessions.open(request(0, 0, size=40), now=0.0).session_id for _ in range(3)] == [7, 8, 0]
+    assert sessions.open(request(0, 0, size=100), now=EVICTION_AFTER).session_id == 9
+    assert len(sessions) == 1
+
+
+def test_a_session_that_grows_beyond_the_bound_is_evicted() -> None:
+    sessions = ClientSessions(1000, first_id=7, max_partitions=100)
+    sessions.open(request(0, 0), now=0.0)
+    more = FetchRequest(-1, 0, 1, 1000, 0, 7, 1, request(0, 0, size=101).partitions, [], "")
+    with pytest.raises(KafkaError) as gone:
+        sessions.open(more, now=0.0)
+    assert gone.value.code is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    assert sessions.open(request(0, 0, size=100), now=0.0).session_id == 8

@@ -21,6 +21,8 @@ from metadata.image import TopicsImage
 
 EVICTION_AFTER = 120.0
 """Seconds (Kafka's MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS)."""
+MAX_CACHED_PARTITIONS = 500_000
+"""Partitions of all sessions together. Sessions outlive their clients, and each partition takes memory."""
 SESSIONLESS = 0
 OPENING_EPOCH = 0
 CLOSING_EPOCH = -1
@@ -99,8 +101,10 @@ class ClientSessions:
     """All sessions of one broker. Ids count from `first_id` on, which differs from start to start: none may
     come again soon."""
 
-    def __init__(self, max_sessions: int, first_id: int) -> None:
+    def __init__(self, max_sessions: int, first_id: int, max_partitions: int = MAX_CACHED_PARTITIONS) -> None:
         self._max = max_sessions
+        self._room = max_partitions
+        """Partitions that may still be cached."""
         self._next_id = max(1, first_id % (2**31 - 1))
         self._sessions: dict[int, ClientSession] = {}
         self._by_size: list[tuple[int, int]] = []
@@ -128,7 +132,12 @@ class ClientSessions:
             raise KafkaError(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if fetch.topic_ids != session.topic_ids:
             raise KafkaError(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
+        self._room += session.size
         session.amend(fetch)
+        self._room -= session.size
+        if self._room < 0:
+            self._drop(fetch.session_id)
+            raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if not session.size:
             self._drop(fetch.session_id)
             return ClientSession(fetch)
@@ -144,8 +153,13 @@ class ClientSessions:
     def _has_room(self, size: int, now: float) -> bool:
         """Whether there is a place for one more of so many partitions, if need be that of the one that was
         idle longest or of one that is smaller."""
-        if len(self._sessions) < self._max:
-            return True
+        while len(self._sessions) >= self._max or size > self._room:
+            if not self._evict_for(size, now):
+                return False
+        return True
+
+    def _evict_for(self, size: int, now: float) -> bool:
+        """Evict an idle session, or an old one with fewer partitions. Returns False if there is neither."""
         idle = next(iter(self._sessions.values()), None)
         if idle is None:
             return False
@@ -161,6 +175,7 @@ class ClientSessions:
         """Forget a session, if there is one of that id."""
         session = self._sessions.pop(session_id, None)
         if session is not None:
+            self._room += session.size
             self._unlist(session)
 
     def _unlist(self, session: ClientSession) -> None:
@@ -172,5 +187,6 @@ class ClientSessions:
         """Give it an id of its own."""
         session.session_id = self._next_id
         self._next_id = 1 if self._next_id == 2**31 - 1 else self._next_id + 1
+        self._room -= session.size
         session.created = session.last_used = now
         self._sessions[session.session_id] = session
