@@ -7,6 +7,7 @@ those: a broker with thousands of idle partitions does nothing for them.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import chain, islice
 
 import msgspec
 
@@ -24,6 +25,11 @@ from replication.log_starts import heard_log_start
 from replication.partition import LocalReplica
 
 Lookup = Callable[[TopicIdPartition], LocalReplica | None]
+
+MOST_PARTITIONS = 200
+"""Partitions read for one response. The follower appends to all of them in one turn of its event loop."""
+MOST_MISFITS = 8
+"""A response counts as full after this many partitions whose next batch did not fit."""
 
 
 class _Fetching(msgspec.Struct):
@@ -47,11 +53,16 @@ class ReplicaSession:
         self.wake: Callable[[], None] | None = None
         self._fetching: dict[TopicIdPartition, _Fetching] = {}
         self._news: dict[TopicIdPartition, None] = {}
+        self._backlog: dict[TopicIdPartition, None] = {}
+        """Partitions in which the follower lacks committed records. No producer waits for them, so they queue
+        apart from `_news`."""
+        self._backlog_first = False
         self._errors: list[FetchedPartition] = []
 
     def notify(self, partition: LocalReplica) -> None:
         """There may be more to send of `partition`, or its role changed (see `Watcher`)."""
-        self._news[partition.key] = None
+        if partition.key not in self._backlog:
+            self._news[partition.key] = None
         if self.wake is not None:
             self.wake()
 
@@ -61,6 +72,7 @@ class ReplicaSession:
             fetching.partition.watchers.pop(self, None)
         self._fetching.clear()
         self._news.clear()
+        self._backlog.clear()
 
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> None:
         """Amend the session and take every new fetch offset as the follower's acknowledgement."""
@@ -113,7 +125,15 @@ class ReplicaSession:
             partition.watchers[self] = None
         if 0 <= asked.log_start < partition.log.start_offset:
             known.sent_log_start = asked.log_start
-        if (
+        self._enqueue(key, known)
+
+    def _enqueue(self, key: TopicIdPartition, known: _Fetching) -> None:
+        """Queue a partition for the next responses if the follower lacks anything."""
+        partition, asked = known.partition, known.asked
+        if asked.offset < partition.high_watermark:
+            self._news.pop(key, None)
+            self._backlog[key] = None
+        elif key not in self._backlog and (
             partition.log.end_offset > asked.offset
             or partition.high_watermark != known.sent_high_watermark
             or partition.log.start_offset != known.sent_log_start
@@ -140,7 +160,19 @@ class ReplicaSession:
         fetching = self._fetching.pop(key, None)
         if fetching is not None:
             fetching.partition.watchers.pop(self, None)
+        self._dequeue(key)
+
+    def _dequeue(self, key: TopicIdPartition) -> None:
         self._news.pop(key, None)
+        self._backlog.pop(key, None)
+
+    def _next_keys(self) -> tuple[TopicIdPartition, ...]:
+        """The partitions to read for one response. The two queues take turns at going first."""
+        if not self._backlog:
+            return tuple(islice(self._news, MOST_PARTITIONS))
+        self._backlog_first = not self._backlog_first
+        keys = chain(self._backlog, self._news) if self._backlog_first else chain(self._news, self._backlog)
+        return tuple(islice(keys, MOST_PARTITIONS))
 
     def collect(self, max_bytes: int, *, patient: bool) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """The answer if there is anything to say, else None.
@@ -153,12 +185,14 @@ class ReplicaSession:
         told: list[tuple[_Fetching, FetchedPartition]] = []
         slices: list[LogSlice] = []
         room = max(max_bytes, 1)
-        for key in tuple(self._news):
-            if room <= 0:
+        keys = self._next_keys()
+        misfits = 0
+        for key in keys:
+            if room <= 0 or misfits == MOST_MISFITS:
                 break
             fetching = self._fetching.get(key)
             if fetching is None or fetching.unanswered:
-                del self._news[key]
+                self._dequeue(key)
                 continue
             try:
                 entry, records = self._look_at(fetching, room, at_least_one=not slices)
@@ -166,16 +200,18 @@ class ReplicaSession:
                 entries.append(self._failed(fetching, error.code))
                 continue
             if not records.size and slices and fetching.partition.log.end_offset > fetching.asked.offset:
-                continue  # its next batch did not fit
+                misfits += 1
+                continue
             told.append((fetching, entry))
             if records.size:
                 slices.append(records)
                 room -= records.size
-        if not entries and not slices and (patient or not any(self._is_news(*each) for each in told)):
+        is_due = entries or slices or len(keys) == MOST_PARTITIONS  # records may be queued behind these keys
+        if not is_due and (patient or not any(self._is_news(*each) for each in told)):
             return None
         self._errors = []
         for fetching, entry in told:
-            del self._news[entry.key]
+            self._dequeue(entry.key)
             if entry.size or self._is_news(fetching, entry):
                 entries.append(entry)
                 fetching.sent_high_watermark = entry.high_watermark

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from replication.fetches import fetcher
+from replication.fetches import fetcher, sessions
+from tests.counted_calls import calls_of
 
 
 def test_a_request_asks_for_a_bounded_number_of_partitions_and_the_rest_follows(
@@ -33,3 +34,55 @@ def test_when_a_link_is_back_what_is_in_use_is_asked_for_first(make_bench: Calla
     bench.fetch(2, 1, times=2)
     bench.lose_connection(2, 1)
     assert [each.partition for each in bench.fetch(2, 1).request.changed] == [4, 0, 1, 2, 3]
+
+
+def lagging(bench: Any, count: int) -> None:
+    """Broker 2 is in sync on the last partition, and two batches behind on `count` others."""
+    bench.create(*[(1, 2)] * (count + 1))
+    bench.fence(2)
+    bench.hear()
+    for index in [*range(count)] * 2:
+        bench.produce(1, bytes(1000), index=index)
+    bench.unfence(2)
+    bench.hear()
+    bench.fetch(2, 1, max_bytes=1)
+    bench.alter(1)
+    bench.hear()
+    assert 2 in bench.state(count).isr
+
+
+def test_producers_do_not_wait_for_other_partitions_to_catch_up(make_bench: Callable[..., Any]) -> None:
+    bench = make_bench()
+    lagging(bench, 20)
+    for _ in range(20):
+        appended = bench.produce(1, bytes(1000), index=20)
+        bench.fetch(2, 1, times=3, max_bytes=1500)
+        assert bench.partition(1, 20).high_watermark == appended.last_offset + 1
+
+
+def test_busy_partitions_do_not_starve_those_that_catch_up(make_bench: Callable[..., Any]) -> None:
+    bench = make_bench()
+    lagging(bench, 5)
+    for _ in range(20):
+        bench.produce(1, bytes(1000), index=5)
+        bench.fetch(2, 1, max_bytes=1500)
+    assert [bench.partition(2, index).log.end_offset for index in range(5)] == [2] * 5
+
+
+def test_a_full_response_costs_the_same_however_many_partitions_lag(make_bench: Callable[..., Any]) -> None:
+    def calls(count: int) -> int:
+        bench = make_bench()
+        lagging(bench, count)
+        return calls_of(lambda: bench.fetch(2, 1, max_bytes=1500))
+
+    assert calls(200) < 1.5 * calls(20)
+
+
+def test_a_response_has_a_bounded_number_of_partitions(make_bench: Callable[..., Any]) -> None:
+    bench = make_bench()
+    count = sessions.MOST_PARTITIONS + 2
+    bench.create(*[(1, 2, 3)] * count)
+    bench.fetch(2, 1, times=3)
+    for index in range(count):
+        bench.produce(1, index=index)
+    assert [len(bench.fetch(2, 1).reply.partitions) for _ in range(3)] == [sessions.MOST_PARTITIONS, 2, 0]
