@@ -12,6 +12,7 @@ from chaos.cluster.machines.nodes import Machine, NodeProcess, is_the_worlds
 from chaos.cluster.machines.streams import Streams
 from chaos.cluster.plan import Plan
 from chaos.replication.invariants import ViolationError
+from chaos.simulation.batches import corrupt
 from chaos.simulation.mourning import Mourning
 from chaos.simulation.trace import Trace
 from metadata.image import MetadataImage
@@ -374,18 +375,11 @@ class Faults:
         return self._rot(victim, was_killed=True)
 
     def _rot(self, victim: Machine, *, was_killed: bool) -> str | None:
-        """Flip a bit of any batch that is noticed: recovery goes by checksums alone, which do not cover a
-        batch's bytes 0 to 7 and 12 to 15, its base offset and leader epoch. What is not recovered has to fit
-        what lies around it, but behind the newest batch there is nothing."""
         batches = victim.stored_batches()
         if not batches:
             return None
-        batch = self._rng.choice(batches)
-        unnoticed = {*range(8), *range(12, 16)} if was_killed else set(range(8 if batch.is_newest else 0))
-        byte = self._rng.choice([each for each in range(batch.size) if each not in unnoticed])
-        bit = (batch.position + byte) * 8 + self._rng.randrange(8)
-        victim.storage.flip_bit(batch.path, bit)
-        return f"{victim.node_id} {batch.path} {bit}"
+        place = corrupt(victim.storage, self._rng.choice(batches), self._rng, was_killed=was_killed)
+        return f"{victim.node_id} {place}"
 
     def _clock_step(self) -> str:
         machine = self._rng.choice(list(self._machines.values()))

@@ -16,18 +16,19 @@ from chaos.replication.fetching import FetchServer, FollowerLoops
 from chaos.replication.process import Surroundings
 from chaos.replication.upkeep import IsrUpdates, Syncs
 from chaos.replication.world import ControllerNode, Links, SimulatedSettings
+from chaos.simulation.batches import corrupt, stored_batches
 from chaos.simulation.trace import Trace
-from chaos.simulation.virtual_time import EventQueue, SimulatedClock
+from chaos.simulation.virtual_time import EPOCH_MS, EventQueue, SimulatedClock
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.disks.log_directories import LogDirectories
+from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity, registration
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from metadata.controller.commands.all_commands import (
     BrokerDisconnected,
     BrokerHeartbeat,
     BrokerHeartbeatReply,
-    RegisterBroker,
     RegisterBrokerReply,
     Reply,
 )
@@ -103,13 +104,36 @@ class Machine:
     def __init__(self, broker_id: int, cluster: Cluster) -> None:
         self.broker_id = broker_id
         self.cluster = cluster
-        self.storage = MemoryStorage(cluster.rng)
-        self.storage.make_directory("data")
+        self.replace_disk()
         self.process: BrokerProcess | None = None
         self.power_was_lost = False
         """Whether the last process died that way."""
         self.lossy_incarnation: UUID | None = None
         """The incarnation that last lost its power, so that its logs may have lost their ends."""
+
+    def replace_disk(self) -> None:
+        """Install an empty disk with a new directory id. No process may be running."""
+        self.storage = MemoryStorage(self.cluster.rng)
+        self.storage.make_directory("data")
+        self.directory_id = UUID(int=self.cluster.rng.getrandbits(128))
+
+    def crash_and_rot(self) -> None:
+        """Cut the power, and corrupt a batch past its log's recovery point, so that recovery truncates there.
+
+        Corruption before the recovery point needs repair from a peer, which only the cluster layer runs.
+        """
+        logs = [] if self.process is None else [partition.log for partition in self.process.replicas]
+        self.crash(power_lost=True)
+        batches = [
+            batch
+            for log in logs
+            for batch in stored_batches(self.storage, log.directory)
+            if batch.base_offset >= log.recovery_point
+        ]
+        if batches:
+            rng = self.cluster.rng
+            place = corrupt(self.storage, rng.choice(batches), rng, was_killed=True)
+            self.cluster.trace.note("rot", self.broker_id, place)
 
     def start(self) -> None:
         """Start a process unless one runs."""
@@ -160,6 +184,7 @@ class BrokerProcess:
         self.broker_epoch = -1
         self.after_power_cut = machine.power_was_lost
         self.alive = True
+        self.disk_stall = 0.0
         self.image: MetadataImage | None = None
         self._latest: MetadataImage | None = None
         self._leaving = False
@@ -228,16 +253,14 @@ class BrokerProcess:
     def _register(self) -> None:
         if self.broker_epoch >= 0:
             return
-        registration = RegisterBroker(
-            self.broker_id,
-            self.incarnation,
-            "cluster",
-            (Endpoint("PLAINTEXT", f"b{self.broker_id}", 9092),),
-            PeerEndpoint(f"b{self.broker_id}", 9093),
-            previous_broker_epoch=self.directories.clean_epoch,
+        host = f"b{self.broker_id}"
+        command = registration(
+            BrokerIdentity(self.broker_id, "cluster", self.incarnation, None, (self.machine.directory_id,)),
+            BrokerAddresses((Endpoint("PLAINTEXT", host, 9092),), PeerEndpoint(host, 9093)),
+            self.directories,
         )
         self.cluster.controller.ask(
-            self.broker_id, registration, lambda outcome: self.enter(self._registered, outcome)
+            self.broker_id, command, lambda outcome: self.enter(self._registered, outcome)
         )
         self.later(REGISTER_TIMEOUT, self._register)
 
@@ -301,6 +324,7 @@ class BrokerProcess:
         if image is None or self.broker_epoch < 0 or image.offset < self.broker_epoch:
             return
         first = self.image is None
+        self.directories.memory.learn(image)
         self.serving.forget_missing(image)
         self.replicas.apply(image, self.now)
         self.image = image
@@ -322,4 +346,6 @@ class BrokerProcess:
         if self._ticks % CHECKPOINT_EVERY == 0:
             self.directories.checkpoint_high_watermarks(self.replicas)
             self.directories.checkpoint_recovery_points(self.replicas)
+            for partition in self.replicas:
+                partition.log.expire_producers(EPOCH_MS)
         self.later(TICK, self._tick)

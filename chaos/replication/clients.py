@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from chaos.replication.world import TOPIC
+from chaos.replication.world import MAX_MESSAGE_BYTES, TOPIC
+from chaos.simulation.batches import without_time
 from chaos.simulation.virtual_time import EPOCH_MS
+from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.builder import build_batch
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.partition import LocalReplica
@@ -24,6 +27,8 @@ WINDOW = 3
 any sequence from it."""
 SMALL_SEGMENT = 100_000
 MAX_READ = 2000
+FULL_VALUE = MAX_MESSAGE_BYTES - 70
+"""Bytes of a value that fills a batch. The headers of batch and record take the rest."""
 
 
 class Produced(NamedTuple):
@@ -50,13 +55,34 @@ class _Waiting:
         self._answer(Produced(error, self._first))
 
 
+def _find(process: BrokerProcess, key: TopicIdPartition) -> LocalReplica:
+    """The broker's replica. Raises KafkaError, also if its topic has the right name and another id."""
+    partition = process.replicas.find(TOPIC, key[1])
+    if partition.key != key:
+        raise KafkaError(ErrorCode.UNKNOWN_TOPIC_ID)
+    return partition
+
+
+@lru_cache(maxsize=4096)
+def _batch(client_id: int, sequence: int, *, idempotent: bool, full: bool, old: bool) -> bytes:
+    value = b"%d:%d" % (client_id, sequence)
+    batch = build_batch(
+        [(EPOCH_MS, None, value.ljust(FULL_VALUE) if full else value)],
+        producer_id=client_id if idempotent else -1,
+        producer_epoch=0 if idempotent else -1,
+        base_sequence=sequence if idempotent else -1,
+    )
+    assert not full or len(batch) == MAX_MESSAGE_BYTES
+    return bytes(without_time(batch) if old else batch)
+
+
 def produce(
-    process: BrokerProcess, index: int, batch: bytes, acks: int, answer: Callable[[Produced], None]
+    process: BrokerProcess, key: TopicIdPartition, batch: bytes, acks: int, answer: Callable[[Produced], None]
 ) -> None:
     """What `kraft.broker.handlers.records.produce` does with one batch."""
     now = process.now
     try:
-        partition = process.replicas.find(TOPIC, index)
+        partition = _find(process, key)
         appended = partition.append(memoryview(bytearray(batch)), acks, now, EPOCH_MS)
     except KafkaError as error:
         answer(Produced(error.code, -1))
@@ -75,10 +101,12 @@ class Producer:
     """Writes `total` batches to one partition: with acks=all as an idempotent producer, else without a
     sequence."""
 
-    def __init__(self, cluster: Cluster, client_id: int, index: int, acks: int, total: int) -> None:
+    def __init__(
+        self, cluster: Cluster, client_id: int, key: TopicIdPartition, acks: int, total: int
+    ) -> None:
         self._cluster = cluster
         self._client_id = client_id
-        self._index = index
+        self._key = key
         self._acks = acks
         self._total = total
         self._acknowledged = 0
@@ -86,6 +114,7 @@ class Producer:
         self._done_early: set[int] = set()
         self._attempt = 0
         self._leader = 1
+        self.running = True
 
     @property
     def done(self) -> bool:
@@ -100,18 +129,19 @@ class Producer:
         return WINDOW if self._acks == ALL and self._acknowledged and not one else 1
 
     def _pump(self) -> None:
-        while self._sent < self._total and self._sent - self._acknowledged < self._window():
+        while self.running and self._sent < self._total and self._sent - self._acknowledged < self._window():
             self._send(self._sent)
             self._sent += 1
 
     def _send(self, sequence: int) -> None:
         cluster = self._cluster
-        idempotent = self._acks == ALL
-        batch = build_batch(
-            [(EPOCH_MS, None, b"%d:%d" % (self._client_id, sequence))],
-            producer_id=self._client_id if idempotent else -1,
-            producer_epoch=0 if idempotent else -1,
-            base_sequence=sequence if idempotent else -1,
+        shape = cluster.settings.shape
+        batch = _batch(
+            self._client_id,
+            sequence,
+            idempotent=self._acks == ALL,
+            full=shape.full_batches,
+            old=shape.old_producers,
         )
         attempt = self._attempt
         leader_id = self._leader
@@ -137,7 +167,7 @@ class Producer:
         if process is None:
             answer(Produced(ErrorCode.NETWORK_EXCEPTION, -1))
         else:
-            process.enter(produce, process, self._index, batch, self._acks, answer)
+            process.enter(produce, process, self._key, batch, self._acks, answer)
 
     def _answered(self, attempt: int, sequence: int, produced: Produced) -> None:
         if attempt != self._attempt or sequence < self._acknowledged:
@@ -166,7 +196,7 @@ class Producer:
         )
 
     def _retry(self) -> None:
-        self._leader = believed_leader(self._cluster, self._index)
+        self._leader = believed_leader(self._cluster, self._key[1])
         self._sent = self._acknowledged
         self._pump()
 
@@ -185,16 +215,16 @@ def believed_leader(cluster: Cluster, index: int) -> int:
 class Consumer:
     """Reads one partition from its beginning; now and then asks where it ends."""
 
-    def __init__(self, cluster: Cluster, client_id: int, index: int) -> None:
+    def __init__(self, cluster: Cluster, client_id: int, key: TopicIdPartition) -> None:
         self._cluster = cluster
         self._client_id = client_id
-        self._index = index
+        self._key = key
         self._position = 0
         self.running = True
 
     def begin(self) -> None:
         cluster = self._cluster
-        leader_id = believed_leader(cluster, self._index)
+        leader_id = believed_leader(cluster, self._key[1])
         cluster.links.send(self._client_id, leader_id, self._arrive, leader_id)
         if self.running:
             cluster.queue.call_at(cluster.queue.time() + 0.1 + 0.3 * cluster.rng.random(), self.begin)
@@ -207,7 +237,7 @@ class Consumer:
     def _look(self, process: BrokerProcess) -> None:
         invariants = self._cluster.invariants
         try:
-            partition = process.replicas.find(TOPIC, self._index)
+            partition = _find(process, self._key)
             if self._cluster.rng.random() < 0.4:
                 end = partition.latest_offset(read_committed=False)
                 invariants.told_end(partition, end)

@@ -27,6 +27,12 @@ class Climate:
     take_over: float | None
     reconfigure: float | None
     elect: float | None
+    late_metadata: float | None
+    slow_disk: float | None
+    replace_disk: float | None
+    rot: float | None
+    recreate: float | None
+    """The topic is deleted, and created again under the same name."""
 
 
 def draw_climate(rng: random.Random) -> Climate:
@@ -49,6 +55,11 @@ def draw_climate(rng: random.Random) -> Climate:
         take_over=every(0.5, 4.0, 0.6),
         reconfigure=every(0.4, 3.0, 0.7),
         elect=every(0.2, 2.0, 0.6),
+        late_metadata=every(0.4, 3.0, 0.6),
+        slow_disk=every(0.4, 3.0, 0.6),
+        replace_disk=every(0.3, 2.0, 0.7),
+        rot=every(0.3, 2.0, 0.7),
+        recreate=every(1.0, 4.0, 0.85),
     )
 
 
@@ -67,4 +78,7 @@ def draw_shape(rng: random.Random) -> Shape:
         loss=rng.choice((0.0, 0.0, 0.02, 0.1)),
         segment_bytes=rng.choice((300, 1 << 20)),
         fetch_bytes=rng.choice((100, 1 << 20)),
+        idle_partitions=40 if rng.random() < 0.005 else 0,
+        old_producers=rng.random() < 0.2,
+        full_batches=rng.random() < 0.1,
     )

@@ -35,6 +35,8 @@ class Process(Protocol):
     directories: LogDirectories
     outbox: PendingWork[LocalReplica]
     replicas: Replicas
+    disk_stall: float
+    """Seconds added to every sync."""
 
     @property
     def cluster(self) -> Surroundings: ...

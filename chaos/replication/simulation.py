@@ -9,6 +9,7 @@ acknowledged in it.
 from __future__ import annotations
 
 import random
+from itertools import count
 from typing import NamedTuple
 from uuid import UUID
 
@@ -19,18 +20,24 @@ from chaos.replication.invariants import ReplicationInvariants, ViolationError
 from chaos.replication.world import (
     CONTROLLER,
     FIRST_CLIENT,
+    TOPIC,
     ControllerNode,
     Links,
     SimulatedSettings,
 )
 from chaos.simulation.convergence import problems
 from chaos.simulation.mourning import Mourning
+from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
 from chaos.simulation.virtual_time import Chances, EventQueue
+from kafkawire.errors import KafkaError
+from logstore.disk.storage import StorageError
 
 CALM_BOUND = 20.0
 """Seconds, virtual, in which a mended cluster has to converge."""
 MAX_EVENTS = 100_000
+DISK_STALLS = (0.0, 0.1, 0.5, 2.0)
+"""Seconds added to every sync of a slow disk."""
 
 
 class HistoryResult(NamedTuple):
@@ -47,13 +54,13 @@ class HistoryResult(NamedTuple):
 class History:
     """One seed, from empty disks to equal logs."""
 
-    def __init__(self, seed: int, *, printed: bool = False) -> None:
+    def __init__(self, seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> None:
         rng = self._rng = random.Random(seed)
         self.events = 0
         self._queue = EventQueue()
         self._chances = Chances(self._queue, rng)
-        self._climate = draw_climate(rng)
-        self._shape = draw_shape(rng)
+        self._climate = override(draw_climate(rng), scenario.climate)
+        self._shape = override(draw_shape(rng), scenario.shape)
         self.trace = Trace(self._queue, printed=printed)
         self.trace.note(self._shape, self._climate)
         links = Links(self._queue, rng, self._shape.latency, self._shape.loss)
@@ -65,18 +72,14 @@ class History:
             self._cluster.machines[broker_id] = Machine(broker_id, self._cluster)
         controller.on_image = self.invariants.image_changed
         self._mourning = Mourning(self._shape.min_isr, lambda: self._cluster.image, self._running)
+        self._client_ids = count(FIRST_CLIENT)
         self._producers: list[Producer] = []
         self._consumers: list[Consumer] = []
 
     def run(self) -> None:
         """Raises ViolationError, or whatever a core raises."""
         controller, climate = self._cluster.controller, self._climate
-        for machine in self._machines:
-            machine.start()
-        self._controller_tick()
-        while len(controller.image.active_brokers()) < len(self._machines):
-            self._step(self._queue.time() + 10.0)
-        controller.create_topic()
+        self._start_cluster()
         self._start_clients()
         end = self._queue.time() + climate.length
         for mean, action in (
@@ -87,12 +90,25 @@ class History:
             (climate.take_over, controller.take_over),
             (climate.reconfigure, self._reconfigure),
             (climate.elect, controller.elect_preferred),
+            (climate.late_metadata, self._delay_metadata),
+            (climate.slow_disk, self._slow_disk),
+            (climate.replace_disk, self._replace_disk),
+            (climate.rot, self._rot),
+            (climate.recreate, self._recreate_topic),
         ):
             self._chances.repeat(mean, end, action)
         while self._step(end):
             pass
         self._mend()
         self._converge()
+
+    def _start_cluster(self) -> None:
+        for machine in self._machines:
+            machine.start()
+        self._controller_tick()
+        while len(self._cluster.image.active_brokers()) < len(self._machines):
+            self._step(self._queue.time() + 10.0)
+        self._cluster.controller.create_topic()
 
     @property
     def _machines(self) -> list[Machine]:
@@ -109,14 +125,14 @@ class History:
         self._queue.call_at(self._queue.time() + 0.1, self._controller_tick)
 
     def _start_clients(self) -> None:
-        client = FIRST_CLIENT
+        topic = self._cluster.image.topics.get(TOPIC)
+        assert topic is not None
         for index in range(self._shape.partitions):
+            key = (topic.topic_id.bytes, index)
             for acks in (ALL, ALL, LEADER_ONLY):
-                count = self._rng.randint(5, 20)
-                self._producers.append(Producer(self._cluster, client, index, acks, count))
-                client += 1
-            self._consumers.append(Consumer(self._cluster, client, index))
-            client += 1
+                batches = self._rng.randint(5, 20)
+                self._producers.append(Producer(self._cluster, next(self._client_ids), key, acks, batches))
+            self._consumers.append(Consumer(self._cluster, next(self._client_ids), key))
         begins = [each.begin for each in self._producers] + [each.begin for each in self._consumers]
         for begin in begins:
             self._queue.call_at(self._queue.time() + self._rng.random(), begin)
@@ -172,8 +188,58 @@ class History:
             patience = self._rng.choice((0.2, 1.0, 3.0))
             machine.process.enter(machine.process.leave, patience)
 
+    def _delay_metadata(self) -> None:
+        broker_id = self._rng.choice(self._machines).broker_id
+        self.trace.note("late-metadata", broker_id)
+        self._cluster.controller.lagging.add(broker_id)
+        self._chances.after(self._climate.cut_for, self._cluster.controller.lagging.discard, broker_id)
+
+    def _slow_disk(self) -> None:
+        process = self._rng.choice(self._machines).process
+        if process is not None:
+            process.disk_stall = self._rng.choice(DISK_STALLS)
+            self.trace.note("slow-disk", process.broker_id, process.disk_stall)
+
+    def _expendable_machine(self) -> Machine | None:
+        """A machine that may lose data. No other machine fails until it has caught up."""
+        machine = self._rng.choice(self._machines)
+        if (
+            self._min_isr_changes
+            or self._mourning.goes_on()
+            or not self._mourning.may_lose_power(machine.broker_id)
+        ):
+            return None
+        self._mourning.begin()
+        return machine
+
+    def _replace_disk(self) -> None:
+        if machine := self._expendable_machine():
+            machine.crash(power_lost=True)
+            machine.replace_disk()
+            self.trace.note("replace-disk", machine.broker_id)
+
+    def _rot(self) -> None:
+        if machine := self._expendable_machine():
+            machine.crash_and_rot()
+
+    def _recreate_topic(self) -> None:
+        if len(self._cluster.image.active_brokers()) <= self._shape.brokers - self._shape.replicas:
+            return  # the controller refuses a partition without an active replica
+        self.trace.note("recreate")
+        self._cluster.controller.delete_topic()
+        self._cluster.controller.create_topic()
+        while self._producers:
+            self._producers.pop().running = False
+        while self._consumers:
+            self._consumers.pop().running = False
+        self._start_clients()
+
+    @property
+    def _min_isr_changes(self) -> bool:
+        return self._climate.reconfigure is not None and (self._shape.flush or self._shape.min_isr == 1)
+
     def _reconfigure(self) -> None:
-        if self._shape.flush or self._shape.min_isr == 1:
+        if self._min_isr_changes:
             # Else what a power cut may take would depend on when each broker heard of it.
             value = self._rng.randint(1, self._shape.replicas)
             self.trace.note("min.insync.replicas", value)
@@ -184,9 +250,11 @@ class History:
     def _mend(self) -> None:
         self.trace.note("mend")
         self._cluster.links.heal()
+        self._cluster.controller.lagging.clear()
         for machine in self._machines:
             machine.start()
             if machine.process is not None:
+                machine.process.disk_stall = 0.0
                 machine.process.resume()
 
     def _converge(self) -> None:
@@ -205,13 +273,22 @@ class History:
         return [*waiting, *problems(self._cluster, self.invariants)]
 
 
-def run_history(seed: int, *, printed: bool = False) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> HistoryResult:
     """Run one history; a violated invariant, or an error out of a core, is its problem."""
-    history = History(seed, printed=printed)
+    history = History(seed, scenario, printed=printed)
     problem = None
     try:
         history.run()
-    except (ViolationError, AssertionError, LookupError, ValueError, TypeError, AttributeError) as error:
+    except (
+        ViolationError,
+        AssertionError,
+        LookupError,
+        ValueError,
+        TypeError,
+        AttributeError,
+        KafkaError,
+        StorageError,
+    ) as error:
         if printed:
             raise
         problem = f"{type(error).__name__}: {error}"

@@ -105,7 +105,7 @@ class Syncs:
         files += [file for partition in partitions for file in partition.log.files_to_sync()]
         longest = SYNC_TAKES if self._process.cluster.links.rough else SYNC_TAKES / 30
         takes = longest * self._process.cluster.rng.random() ** 2
-        self._process.later(takes, self._synced, ends, files)
+        self._process.later(takes + self._process.disk_stall, self._synced, ends, files)
 
     def _synced(self, ends: dict[LocalReplica, int], files: list[Syncable]) -> None:
         for file in files:

@@ -21,6 +21,7 @@ from metadata.controller.commands.all_commands import (
     ConfigAlteration,
     ConfigEntry,
     CreateTopics,
+    DeleteTopics,
     ElectionType,
     ElectLeaders,
     IncrementalAlterConfigs,
@@ -39,6 +40,8 @@ CONTROLLER = 0
 FIRST_CLIENT = 100
 TOPIC = "t"
 SESSION_TIMEOUT = 1.0
+MAX_MESSAGE_BYTES = 300
+"""The topic's `max.message.bytes`: as large as the smallest segment, and larger than the smallest fetch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,12 @@ class Shape:
     """The part of messages between nodes that gets lost."""
     segment_bytes: int
     fetch_bytes: int
+    idle_partitions: int
+    """Further partitions without clients. They share fetch sessions and ISR changes with the others."""
+    old_producers: bool
+    """Batch headers carry no `max_timestamp`."""
+    full_batches: bool
+    """Every batch has exactly `MAX_MESSAGE_BYTES`."""
 
 
 class Links:
@@ -164,6 +173,8 @@ class ControllerNode:
         self._images: list[MetadataImage] = [self._controller.image]
         self._fed: dict[Subscriber, int] = {}
         self._feeding: set[Subscriber] = set()
+        self.lagging: set[int] = set()
+        """Brokers that receive no metadata, although their requests are answered."""
 
     @property
     def image(self) -> MetadataImage:
@@ -204,12 +215,15 @@ class ControllerNode:
             ReplicaAssignment(
                 number, tuple((number + each) % shape.brokers + 1 for each in range(shape.replicas))
             )
-            for number in range(shape.partitions)
+            for number in range(shape.partitions + shape.idle_partitions)
         )
         configs = [ConfigEntry("min.insync.replicas", str(shape.min_isr))]
         if shape.flush:
             configs.append(ConfigEntry("flush.messages", "1"))
         self.tell(CreateTopics((NewTopic(TOPIC, assignments=assignments, configs=tuple(configs)),)))
+
+    def delete_topic(self) -> None:
+        self.tell(DeleteTopics((TOPIC,)))
 
     def set_min_isr(self, value: int) -> None:
         change = ConfigAlteration("min.insync.replicas", AlterConfigOp.SET, str(value))
@@ -251,7 +265,7 @@ class ControllerNode:
         last = len(self._images) - 1
         if self._fed[process] == last:
             return
-        if not self._links.passes(CONTROLLER, process.broker_id):
+        if process.broker_id in self.lagging or not self._links.passes(CONTROLLER, process.broker_id):
             self._feed_later(process, 0.1)
             return
         number = last
@@ -273,7 +287,9 @@ class SimulatedSettings:
 
     def __post_init__(self) -> None:
         self.log = LogConfig(
-            segment_bytes=self.shape.segment_bytes, flush_messages=1 if self.shape.flush else 2**63 - 1
+            max_message_bytes=MAX_MESSAGE_BYTES,
+            segment_bytes=self.shape.segment_bytes,
+            flush_messages=1 if self.shape.flush else 2**63 - 1,
         )
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:

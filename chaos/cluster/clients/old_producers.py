@@ -7,9 +7,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from crc32c import crc32c
-
 from chaos.cluster.clients.clients import Writer
+from chaos.simulation.batches import without_time
 from kafkawire.apis import ApiKey
 from kafkawire.produce import ProduceRequest
 from kraft.client.connections import Connection
@@ -23,11 +22,6 @@ ANSWER_TAKES = 0.004
 """Seconds from the request to the break: the records are there, the answer mostly is not."""
 ABSENCES = (0.0, 0.0, 1.0)
 """Seconds before a new connection."""
-
-_CRC = slice(17, 21)
-_COVERED = 21
-"""The checksum covers everything from there on."""
-_MAX_TIMESTAMP = slice(35, 43)
 
 
 class OldWriter(Writer):
@@ -61,11 +55,3 @@ def _without_times(request: ProduceRequest) -> ProduceRequest:
         for part in request.partitions
     ]
     return request._replace(partitions=parts)
-
-
-def without_time(records: memoryview) -> memoryview:
-    """The batch with the `max_timestamp` -1."""
-    batch = bytearray(records)
-    batch[_MAX_TIMESTAMP] = b"\xff" * 8
-    batch[_CRC] = crc32c(batch[_COVERED:]).to_bytes(4, "big")
-    return memoryview(batch)

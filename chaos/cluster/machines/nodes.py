@@ -7,21 +7,19 @@ and the clock that they are given.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import random
 import uuid
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 from chaos.cluster.machines.late_metadata import LateBroker
 from chaos.cluster.machines.links import Introduction, SimulatedPeer, SimulatedServer
 from chaos.cluster.machines.loops import ProcessLoop, World
 from chaos.cluster.machines.streams import End, Streams, StreamTransport
+from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
-from kafkawire.batches.header import headers
-from kafkawire.errors import KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.peers.lifecycle import BrokerSupersededError
@@ -63,15 +61,6 @@ class Site:
 def host(machine: int) -> str:
     """A machine's name."""
     return f"node-{machine}"
-
-
-class StoredBatch(NamedTuple):
-    """Where a batch lies in a file, and whether it is the last one of its log."""
-
-    path: str
-    position: int
-    size: int
-    is_newest: bool
 
 
 class Machine:
@@ -118,28 +107,10 @@ class Machine:
         self.storage.make_directory(LOG_DIR)
         self.disks += 1
 
-    def stored_batches(self) -> list[StoredBatch]:
+    def stored_batches(self) -> list[BatchOnDisk]:
         """The batches of every log."""
-        found: list[StoredBatch] = []
-        for directory in self.storage.list(LOG_DIR):
-            names = [name for name in self.storage.list(f"{LOG_DIR}/{directory}") if name.endswith(".log")]
-            of_log = [
-                StoredBatch(path, position, size, is_newest=False)
-                for path in (f"{LOG_DIR}/{directory}/{name}" for name in names)
-                for position, size in self._batches_in(path)
-            ]
-            if of_log:
-                found += [*of_log[:-1], of_log[-1]._replace(is_newest=True)]
-        return found
-
-    def _batches_in(self, path: str) -> list[tuple[int, int]]:
-        file = self.storage.open(path)
-        content = file.read_at(0, file.size())
-        batches = []
-        with contextlib.suppress(KafkaError):  # rot may have been here before
-            for position, header in headers(content):
-                batches.append((position, header.size))
-        return batches
+        logs = [f"{LOG_DIR}/{name}" for name in self.storage.list(LOG_DIR)]
+        return [batch for log in logs for batch in stored_batches(self.storage, log)]
 
 
 class NodeProcess:

@@ -1,0 +1,31 @@
+"""Steers histories towards one kind of trouble, by fixing values that the seed would otherwise draw."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from msgspec import convert, to_builtins
+
+Drawn = TypeVar("Drawn")
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """Fixed fields of a layer's `Shape` and `Climate`. The seed still draws all others, and all timing."""
+
+    shape: Mapping[str, object] = field(default_factory=dict)
+    climate: Mapping[str, object] = field(default_factory=dict)
+
+
+RANDOM = Scenario()
+"""Leaves everything to the seed."""
+
+
+def override(drawn: Drawn, fixed: Mapping[str, object]) -> Drawn:
+    """A copy of a dataclass with the fixed values. Raises ValueError for an unknown field or a wrong type."""
+    values = to_builtins(drawn)
+    if unknown := fixed.keys() - values.keys():
+        raise ValueError(f"{type(drawn).__name__} has no field {', '.join(sorted(unknown))}")
+    return convert({**values, **fixed}, type(drawn))
