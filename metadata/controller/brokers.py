@@ -212,6 +212,11 @@ def check_registration(
             ErrorCode.INVALID_REGISTRATION,
             "A broker registers with an id that is not negative and listeners of different names.",
         )
+    if command.broker_id in view.leaving:
+        raise KafkaError(
+            ErrorCode.DUPLICATE_BROKER_REGISTRATION,
+            f"The previous process of broker {command.broker_id} is still being removed from its partitions.",
+        )
     if (
         existing is not None
         and existing.incarnation != command.incarnation_id

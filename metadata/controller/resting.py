@@ -12,16 +12,16 @@ def others_can_take_over(view: View, broker_id: int) -> bool:
     Partitions that nobody else has do not count: while the disk hangs they serve nobody. A broker that has no
     others stays.
     """
-    image = view.image
-    replaced = False
-    for topic in image.topics:
-        min_isr = 0
-        for partition in topic.partitions:
-            if broker_id not in partition.replicas or len(partition.replicas) == 1:
-                continue
-            replaced = True
-            min_isr = min_isr or view.rules(topic.name).min_isr
-            others = sum(each != broker_id and image.is_active(each) for each in partition.isr)
-            if others < min(min_isr, len(partition.replicas)):
-                return False
-    return replaced
+    configured = {resource.name for resource in view.image.configs.by_resource}
+    # Partitions that are alike are checked once. The empty name stands for all topics without configs.
+    states = {
+        (partition.replicas, partition.isr, topic.name if topic.name in configured else "")
+        for topic in view.image.topics
+        for partition in topic.partitions
+        if broker_id in partition.replicas and len(partition.replicas) > 1
+    }
+    others = {each for each in view.image.brokers if each != broker_id and view.is_active(each)}
+    return bool(states) and all(
+        len(others.intersection(isr)) >= min(view.rules(topic).min_isr, len(replicas))
+        for replicas, isr, topic in states
+    )

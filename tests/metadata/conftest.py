@@ -28,6 +28,7 @@ from metadata.controller.commands.all_commands import (
     ReplicaAssignment,
     Reply,
 )
+from metadata.controller.controller import Deciding
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import BrokerImage, MetadataImage, PartitionImage, TopicImage
@@ -174,6 +175,19 @@ class Cluster:
         if reply.partitions[0].error_code not in {ErrorCode.NONE, ErrorCode.NEW_LEADER_ELECTED}:
             assert self.image is before
         return reply.partitions[0]
+
+
+def unchecked_cluster(*broker_ids: int) -> Cluster:
+    """Unfenced brokers whose images are not checked: between two steps, partitions may await an election."""
+    cluster = Cluster(ControllerConfig("cluster"))
+    cluster.controller._observe = lambda old, new: None
+    cluster.start(*broker_ids)
+    return cluster
+
+
+def begin(cluster: Cluster, command: Command) -> Deciding:
+    """A decision whose steps the test makes."""
+    return cluster.controller._controller.decide(cluster.image, command, cluster.now, 0)
 
 
 @pytest.fixture

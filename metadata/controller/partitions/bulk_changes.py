@@ -23,7 +23,7 @@ EFFORT_PER_STEP: Final = 2500
 UNLIKE: Final = 20
 ANOTHER_TOPIC: Final = 4
 """What a topic adds, whose image is replaced."""
-AT_ONCE: Final = EFFORT_PER_STEP // UNLIKE
+AT_ONCE: Final = EFFORT_PER_STEP // (1 + UNLIKE + ANOTHER_TOPIC)
 """Partitions that need no steps, however different they are."""
 
 MakeChange = Callable[[PartitionImage, TopicRules], Change]

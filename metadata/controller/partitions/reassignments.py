@@ -13,7 +13,7 @@ from metadata.controller.commands.partition_commands import (
 )
 from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
 from metadata.controller.partitions.election import Change, Election, change_partition
-from metadata.controller.partitions.former_isr import brokers_of
+from metadata.controller.partitions.former_isr import brokers_of, with_copies
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
 from metadata.controller.topics.assignment import check_replica_list
 from metadata.image import PartitionEntry, PartitionImage
@@ -88,7 +88,8 @@ def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> Partitio
     if not present.in_progress:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "No partition reassignment is in progress.")
     partition, originals = entry.partition, present.original
-    complete = {*partition.isr, *partition.elr}
+    copies = with_copies(partition.former_isr, partition.replicas, brokers_of(view))
+    complete = {*partition.isr, *partition.elr} or set(copies[:1])
     unclean = view.rules(entry.topic.name).unclean
     if complete and complete.isdisjoint(originals) and not unclean:
         raise KafkaError(

@@ -54,7 +54,7 @@ class Topics:
     def create(self, view: View, command: CreateTopics) -> DecisionSteps[CreateTopicsReply]:
         """Create each topic that can be. Raises KafkaError(POLICY_VIOLATION) when there are too many
         partitions."""
-        _check_batch(max(1, topic.num_partitions, len(topic.assignments)) for topic in command.topics)
+        _check_batch(len(topic.assignments) or max(1, _size(view, topic)[0]) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
         sizes = {topic.name: _size(view, topic) for topic in command.topics if _is_placed_here(topic)}
         view, places = yield from self._places.find(view, list(sizes.values()))

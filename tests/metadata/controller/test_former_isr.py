@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from kafkawire.errors import ErrorCode
 from metadata.controller.commands.all_commands import (
     ElectionType,
     ElectLeaders,
     RequestedPartition,
     UnregisterBroker,
 )
+from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
 from metadata.records import NO_LEADER, PartitionChangeRecord
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
@@ -150,3 +152,16 @@ def test_nobody_is_remembered_once_all_are_in_sync(cluster):
     assert cluster.partition().former_isr != ()
     cluster.alter_isr(cluster.proposal((1, 2, 3)))
     assert cluster.partition().former_isr == ()
+
+
+def test_a_reassignment_is_not_cancelled_while_only_a_new_replica_has_all_records(cluster):
+    cluster.create("t", (1,))
+    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (2, 3)),)))
+    cluster.alter_isr(cluster.proposal((1, 2)))
+    cluster.fence(1, 2)
+    come_back(cluster, 1)
+    cluster.restart(2, clean=False)
+    reply = cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, None),)))
+    assert reply.partitions[0].error_code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+    cluster.heartbeat(2)
+    assert cluster.partition().leader == 2

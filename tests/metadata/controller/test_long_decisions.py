@@ -34,7 +34,7 @@ from metadata.image import MetadataImage
 from metadata.invariants import image_violations, step_violations
 from metadata.records import Endpoint, MetadataRecord, PartitionsChangeRecord, PeerEndpoint
 from metadata.serde import encode_record, to_wire
-from tests.metadata.conftest import Cluster
+from tests.metadata.conftest import Cluster, begin, unchecked_cluster
 
 PARTITIONS = 3000
 LATER = 60.0
@@ -241,3 +241,40 @@ def test_topics_are_refused_where_no_broker_is_registered() -> None:
     reply = cluster.ask(CreateTopics((NewTopic("t", 1, 1),)), 0.0)
     assert isinstance(reply, CreateTopicsReply)
     assert reply.topics[0].error_code is ErrorCode.INVALID_REPLICATION_FACTOR
+
+
+@pytest.mark.parametrize("count", [bulk_changes.AT_ONCE, bulk_changes.AT_ONCE + 1])
+def test_all_partitions_get_a_leader_however_different_their_topics_are(count: int) -> None:
+    cluster = unchecked_cluster(1)
+    for number in range(count):
+        cluster.create(f"t{number}", (1,), min_insync_replicas=f"{number + 1}")
+    cluster.fence(1)
+    cluster.heartbeat(1)
+    assert image_violations(cluster.image) == []
+
+
+def test_two_brokers_with_stalled_disks_do_not_count_on_each_other() -> None:
+    cluster = unchecked_cluster(1, 2)
+    cluster.ask(CreateTopics((NewTopic("t", PARTITIONS, 2),)))
+    first = begin(cluster, BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset, limps=True))
+    cluster.controller.commit(first.step(cluster.image))
+    assert not cluster.heartbeat(2, limps=True).is_fenced
+
+
+def test_a_retried_registration_does_not_overtake_the_first_attempt() -> None:
+    """The first attempt would go on to take the partitions from the new process."""
+    cluster = unchecked_cluster(1)
+    cluster.ask(CreateTopics((NewTopic("t", PARTITIONS, 1),)))
+    cluster.now += LATER
+    registration = cluster.registration(1)
+    first = begin(cluster, registration)
+    commit(cluster, first)
+    assert cluster.refused(registration).code is ErrorCode.DUPLICATE_BROKER_REGISTRATION
+    while first.reply is None:
+        commit(cluster, first)
+    assert cluster.ask(registration) == first.reply
+
+
+def test_default_partitions_count_towards_the_limit_of_a_request(cluster: Cluster) -> None:
+    cluster.take_over(num_partitions=5001)
+    assert cluster.refused(CreateTopics((NewTopic("a"), NewTopic("b")))).code is ErrorCode.POLICY_VIOLATION
