@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator, Sequence
 from typing import Final, assert_never
 
 from msgspec.structs import replace
@@ -26,6 +27,7 @@ from metadata.records import (
     BrokerRegistrationChangeRecord,
     LeaderEpochFloorRecord,
     MetadataRecord,
+    NoOpRecord,
     ProducerIdsRecord,
     RegisterBrokerRecord,
     UnregisterBrokerRecord,
@@ -95,18 +97,28 @@ def stopped_cleanly(existing: BrokerImage | None, command: RegisterBroker) -> bo
     )
 
 
+def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[MetadataRecord], View, None]:
+    """Raise KafkaError(STALE_BROKER_EPOCH) for a broker that knows more metadata than the quorum has.
+
+    The error stops the broker, so a record is committed first. A controller that is behind because it was
+    deposed cannot commit, and answers NOT_CONTROLLER.
+    """
+    known = max(command.broker_epoch, command.current_metadata_offset)
+    if known > view.image.offset:
+        yield [NoOpRecord()]
+        raise KafkaError(
+            ErrorCode.STALE_BROKER_EPOCH,
+            f"the broker has applied metadata up to offset {known}, and the "
+            f"controllers, restored from an older copy, have them up to {view.image.offset}",
+        )
+
+
 def heartbeat(
     view: View, sessions: Sessions, command: BrokerHeartbeat, now: float, *, led: bool = False
 ) -> Decision[BrokerHeartbeatReply]:
     """Take note that a broker lives, and move it to the state that it wants and may have. `led`: it led
     partitions a moment ago, and others may not know yet that it does not any more."""
     broker = check_epoch(view, command.broker_id, command.broker_epoch)
-    if command.current_metadata_offset > view.image.offset:
-        raise KafkaError(
-            ErrorCode.STALE_BROKER_EPOCH,
-            f"the broker has applied metadata up to offset {command.current_metadata_offset}, and the "
-            f"controllers, restored from an older copy, have them up to {view.image.offset}",
-        )
     sessions.heard(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
     if command.limps and others_can_take_over(view, broker.broker_id):
         command = replace(command, want_fence=True)

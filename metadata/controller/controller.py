@@ -210,6 +210,7 @@ class Controller:
     def _heartbeat(
         self, view: View, command: BrokerHeartbeat, now: float
     ) -> DecisionSteps[BrokerHeartbeatReply]:
+        yield from brokers.check_not_ahead(view, command)
         broker = brokers.check_epoch(view, command.broker_id, command.broker_epoch)
         if broker.active and command.limps and others_can_take_over(view, broker.broker_id):
             command = replace(command, want_fence=True)

@@ -77,3 +77,17 @@ async def test_a_successor_finishes_what_the_active_controller_began(monkeypatch
     assert successor.service.image.brokers[1].fenced
     assert in_sync(successor, 1) == 0
     assert in_sync(successor, 2) == PARTITIONS
+
+
+@pytest.mark.parametrize("registered_again", [False, True])
+async def test_a_deposed_controller_does_not_stop_a_broker_that_knows_more(registered_again: bool) -> None:
+    """A paused controller wakes up, and reads a heartbeat before it learns of its successor."""
+    quorum, node = await with_broker()
+    image = node.service.image
+    quorum.isolate(node)
+    if registered_again:
+        heartbeat = BrokerHeartbeat(1, image.next_offset, -1)
+    else:
+        heartbeat = BrokerHeartbeat(1, image.brokers[1].epoch, image.next_offset)
+    with pytest.raises(KafkaError, match="NOT_CONTROLLER"):
+        await quorum.answer(node.service.submit(heartbeat))

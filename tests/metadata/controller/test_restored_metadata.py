@@ -7,7 +7,7 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
-from kafkawire.errors import ErrorCode
+from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.all_commands import (
     AllocateProducerIds,
     AllocateProducerIdsReply,
@@ -57,7 +57,10 @@ def test_producer_ids_go_on_above_those_that_brokers_know(cluster):
 def test_a_broker_that_has_applied_more_than_there_is_must_begin_anew(cluster):
     """Its image has topics that these controllers never heard of, and another history may follow."""
     ahead = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset + 1)
-    assert cluster.refused(ahead).code is ErrorCode.STALE_BROKER_EPOCH
+    before = cluster.image.next_offset
+    with pytest.raises(KafkaError, match="STALE_BROKER_EPOCH"):
+        cluster.ask(ahead)
+    assert cluster.controller.log[before:] == [NoOpRecord()]
 
 
 def test_leader_epochs_go_on_above_those_in_the_logs(cluster):
