@@ -68,6 +68,9 @@ from metadata.controller.topics.topics import Topics, delete_topics
 from metadata.image import MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord
 
+BALANCE_DELAY = 30.0
+"""Seconds from an ISR change, or the election of a controller, until preferred leaders are elected."""
+
 
 class Deciding:
     """A command that is being decided, in one step or several.
@@ -116,6 +119,7 @@ class Controller:
         self._topics = Topics(random)
         self._random = random
         self._next_balance = self._after_balance(now)
+        self._balance_soon(now)
         self._leaving: set[int] = set()
         """Brokers that are being taken out of their partitions, and are still active until that is done."""
 
@@ -149,6 +153,7 @@ class Controller:
                 return (yield from self._heartbeat(view, command, now))
             case AlterPartition():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
+                self._balance_soon(now)
                 return (yield from alter_partition(view, command))
             case RegisterBroker():
                 return (yield from self._register(view, command, now))
@@ -287,6 +292,11 @@ class Controller:
     def next_deadline(self, now: float) -> float:
         """When `tick` has something to do next: `now` if it is overdue, infinity if nothing is in sight."""
         return max(now, min(self._sessions.next_deadline(), self._next_balance))
+
+    def _balance_soon(self, now: float) -> None:
+        """Bring the next round forward: a preferred leader may have rejoined an ISR."""
+        if self.config.leader_balance_interval is not None:
+            self._next_balance = min(self._next_balance, now + BALANCE_DELAY)
 
     def _after_balance(self, now: float) -> float:
         interval = self.config.leader_balance_interval

@@ -165,7 +165,8 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
 async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[World]:
     """One cluster for all tests here. What they kill is started again before the next one."""
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))
-    async with LocalCluster(plan) as nodes, Cluster(plan.bootstrap) as client:
+    settings = {"auto.leader.rebalance.enable": "false"}  # leaders move only when a test moves them
+    async with LocalCluster(plan, settings) as nodes, Cluster(plan.bootstrap) as client:
         await nodes.start()
         world = World(nodes, client)
         yield world

@@ -360,3 +360,21 @@ def test_balancing_moves_a_bounded_number_at_a_time(make_cluster):
     cluster.pass_time(0.0)
     leaders = [partition.leader for partition in cluster.image.topics.by_name["t"].partitions]
     assert leaders.count(1) == 1500
+
+
+@pytest.mark.parametrize("controller_restarts", [False, True])
+def test_leaderships_return_within_a_minute_of_a_rolling_restart(make_cluster, controller_restarts):
+    cluster = make_cluster(session_timeout=1000.0, takeover_grace=1000.0)
+    cluster.start(1, 2)
+    cluster.create("t", (1, 2))
+    cluster.fence(1)
+    cluster.heartbeat(1)
+    cluster.pass_time(100.0)  # the replica takes long to catch up
+    cluster.alter_isr(cluster.proposal((2, 1)))
+    if controller_restarts:
+        cluster.take_over()
+    wait = cluster.controller.next_deadline(cluster.now) - cluster.now
+    assert wait < 60
+    cluster.pass_time(wait)
+    assert cluster.partition().leader == 1
+    assert cluster.controller.next_deadline(cluster.now) == cluster.now + 300
