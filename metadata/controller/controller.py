@@ -175,6 +175,10 @@ class Controller:
                 return (yield from elect_leaders(view, command))
             case AlterPartitionReassignments():
                 return (yield from alter_reassignments(view, command))
+            case AlterClientQuotas():
+                return (yield from alter_quotas(view, command))
+            case AlterUserScramCredentials():
+                return (yield from alter_credentials(view, command))
             case Tick():
                 return (yield from self._tick(view, now))
             case _:
@@ -183,12 +187,7 @@ class Controller:
     def _at_once(
         self,
         view: View,
-        command: BrokerConnected
-        | BrokerDisconnected
-        | AllocateProducerIds
-        | UpdateFeatures
-        | AlterClientQuotas
-        | AlterUserScramCredentials,
+        command: BrokerConnected | BrokerDisconnected | AllocateProducerIds | UpdateFeatures,
         now: float,
     ) -> Decision[Reply]:
         """Commands that are never large."""
@@ -205,10 +204,6 @@ class Controller:
                 return allocate_producer_ids(view, command)
             case UpdateFeatures():
                 return update_features(view, command)
-            case AlterClientQuotas():
-                return alter_quotas(view, command)
-            case AlterUserScramCredentials():
-                return alter_credentials(view, command)
             case _:
                 assert_never(command)
 

@@ -43,11 +43,14 @@ may have decided meanwhile. The last step is the decision that it returns."""
 
 ITEMS_PER_STEP: Final = 200
 """Items of a command (topics, partitions, resources) that one step changes. About 10 ms."""
-MANY_ITEMS: Final = 10_000
-"""Items that one step looks at where hardly any needs a change."""
 MAX_ITEMS: Final = 10_000
 """Items that a command may have (Kafka's MAX_RECORDS_PER_USER_OP), so that its reply is bounded as well."""
 LONGEST_MESSAGE: Final = 500
+
+
+def step_is_full(done: int) -> bool:
+    """Whether a new step begins after so many items. Items that were refused or unchanged count too."""
+    return done > 0 and done % ITEMS_PER_STEP == 0
 
 
 def check_items(command: msgspec.Struct) -> None:
@@ -128,7 +131,7 @@ class View:
         self.config = config
         self.image = image
         self.leaving = leaving
-        self._defaults: TopicRules | None = None
+        self._shared_rules: dict[tuple[str | None, str | None], TopicRules] = {}
         self._rules: dict[str, TopicRules] = {}
 
     def is_active(self, broker_id: int) -> bool:
@@ -147,11 +150,10 @@ class View:
         known = self._rules.get(topic)
         if known is None:
             overrides = self.image.configs.topic(topic)
-            if not overrides and self._defaults is None:
-                self._defaults = self._resolve({})
-            known = self._resolve(overrides) if overrides else self._defaults
-            assert known is not None
-            self._rules[topic] = known
+            values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name)
+            if values not in self._shared_rules:
+                self._shared_rules[values] = self._resolve(overrides)
+            known = self._rules[topic] = self._shared_rules[values]
         return known
 
     def layers(self, overrides: Mapping[str, str]) -> ConfigLayers:

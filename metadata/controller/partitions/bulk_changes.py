@@ -8,6 +8,7 @@ out once.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
+from itertools import accumulate, chain
 from operator import itemgetter
 from typing import Final
 
@@ -96,14 +97,22 @@ PartitionPlaces = list[tuple[int, str]]
 """Partitions, each by its number and the name of its topic."""
 
 Pick = Callable[[Sequence[PartitionImage]], list[int]]
-"""Picks some of a topic's partitions by their numbers. It is asked for every topic of the cluster, so it
-should be one comprehension."""
+"""Picks partitions by their positions. It is given all partitions of the cluster, so it should be one
+comprehension."""
 
 
 def find(view: View, pick: Pick) -> PartitionPlaces:
     """The partitions that are picked. The first ones of all topics come before the last ones of a large
     topic, so that nobody waits for another's thousands."""
-    found = [(number, topic.name) for topic in view.image.topics for number in pick(topic.partitions)]
+    topics = list(view.image.topics)
+    by_topic = [topic.partitions for topic in topics]
+    starts = list(accumulate(map(len, by_topic), initial=0))
+    found = []
+    owner = 0
+    for position in pick(list(chain.from_iterable(by_topic))):
+        while position >= starts[owner + 1]:
+            owner += 1
+        found.append((position - starts[owner], topics[owner].name))
     found.sort(key=itemgetter(0))
     return found
 
@@ -124,8 +133,9 @@ def change_in_steps(
         topic = view.image.topics.get(name)
         partition = None if topic is None else topic.partition(number)
         if topic is None or partition is None or not pick((partition,)):
-            continue
-        changes.change(topic, number)
+            changes.effort += 1
+        else:
+            changes.change(topic, number)
         if changes.is_enough:
             view = yield changes.records()
             changes = begin(view)

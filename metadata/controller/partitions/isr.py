@@ -12,7 +12,7 @@ from metadata.controller.commands.all_commands import (
     AlterPartitionResult,
     IsrMember,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View
+from metadata.controller.decision import Decision, DecisionSteps, View, step_is_full
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
 from metadata.image import PartitionImage
@@ -26,8 +26,8 @@ def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterP
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}
     results = []
-    for item in command.partitions:
-        if len(records) == ITEMS_PER_STEP:
+    for number, item in enumerate(command.partitions):
+        if step_is_full(number):
             view = yield gathered(records)
             records.clear()
             changed.clear()

@@ -13,7 +13,7 @@ from metadata.controller.commands.all_commands import (
     ElectLeadersReply,
     RequestedPartition,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, MANY_ITEMS, Decision, DecisionSteps, TopicRules, View
+from metadata.controller.decision import Decision, DecisionSteps, TopicRules, View, step_is_full
 from metadata.controller.partitions.bulk_changes import AT_ONCE, BulkChanges, Pick, change_in_steps, find
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
@@ -155,7 +155,7 @@ def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeade
         if command.partitions is not None or error is not ErrorCode.ELECTION_NOT_NEEDED:
             message = _ELECTION_MESSAGES.get(error)
             results.append(ElectLeaderResult(wanted.topic, wanted.partition, error, message))
-        if len(records) == ITEMS_PER_STEP or number % MANY_ITEMS == 0:
+        if step_is_full(number):
             view = yield gathered(records)
             records.clear()
     last = gathered(records)

@@ -11,7 +11,7 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
     ReassignmentResult,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
+from metadata.controller.decision import Decision, DecisionSteps, View, brief, step_is_full
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of, with_copies
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
@@ -29,8 +29,8 @@ def alter_reassignments(
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}
     results = []
-    for wanted in command.partitions:
-        if len(records) == ITEMS_PER_STEP:
+    for number, wanted in enumerate(command.partitions):
+        if step_is_full(number):
             view = yield gathered(records)
             records.clear()
             changed.clear()

@@ -13,7 +13,7 @@ from metadata.controller.commands.client_commands import (
     QuotaAlteration,
     QuotaResult,
 )
-from metadata.controller.decision import Decision, View
+from metadata.controller.decision import Decision, Steps, View, brief, step_is_full
 from metadata.image import MetadataImage, quota_entity
 from metadata.records import ClientQuotaRecord, QuotaEntityPart
 
@@ -30,17 +30,20 @@ _CLIENT_KEYS: Final[Mapping[str, int | None]] = {
 _IP_KEYS: Final[Mapping[str, int | None]] = {"connection_creation_rate": _INT}
 
 
-def alter_quotas(view: View, command: AlterClientQuotas) -> Decision[AlterClientQuotasReply]:
+def alter_quotas(view: View, command: AlterClientQuotas) -> Steps[AlterClientQuotasReply]:
     """Change the quotas of each entity that can have them."""
     records: list[ClientQuotaRecord] = []
     results = []
     seen: set[tuple[QuotaEntityPart, ...]] = set()
-    for entry in command.entries:
+    for number, entry in enumerate(command.entries):
+        if step_is_full(number):
+            view = yield () if command.validate_only else records
+            records = []
         entity = quota_entity(entry.entity)
         try:
             records += _alter(view.image, entity, entry, repeated=entity in seen)
         except KafkaError as error:
-            results.append(QuotaResult(entry.entity, error.code, error.message))
+            results.append(QuotaResult(entry.entity, error.code, brief(error)))
         else:
             results.append(QuotaResult(entry.entity))
         seen.add(entity)

@@ -15,7 +15,7 @@ from metadata.controller.commands.client_commands import (
     ScramResult,
     ScramUpsertion,
 )
-from metadata.controller.decision import Decision, View
+from metadata.controller.decision import Decision, Steps, View, step_is_full
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import RemoveUserScramCredentialRecord, ScramMechanism, UserScramCredentialRecord
 
@@ -27,13 +27,16 @@ _HASHES: Final = {ScramMechanism.SHA_256: "sha256", ScramMechanism.SHA_512: "sha
 
 def alter_credentials(
     view: View, command: AlterUserScramCredentials
-) -> Decision[AlterUserScramCredentialsReply]:
+) -> Steps[AlterUserScramCredentialsReply]:
     """Change the credentials of each user that can be."""
     changes: list[ScramDeletion | ScramUpsertion] = [*command.deletions, *command.upsertions]
     counts = Counter(change.user for change in changes)
     records: list[UserScramCredentialRecord | RemoveUserScramCredentialRecord] = []
     results: dict[str, ScramResult] = {}
-    for change in changes:
+    for number, change in enumerate(changes):
+        if step_is_full(number):
+            view = yield records
+            records = []
         try:
             records.append(_record(view.image, change, alone=counts[change.user] == 1))
             results[change.user] = ScramResult(change.user)

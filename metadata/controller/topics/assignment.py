@@ -31,10 +31,11 @@ def check_replicas(
 ) -> None:
     """Check the replicas of partitions `first` and following, which must number `factor` each (None: as
     many as the first has). Raises KafkaError(INVALID_REPLICA_ASSIGNMENT)."""
-    for number, replicas in enumerate(partitions, first):
+    for replicas in dict.fromkeys(partitions):
         check_replica_list(image, replicas, factor)
         factor = len(replicas)
         if not any(image.is_active(broker_id) for broker_id in replicas):
+            number = first + partitions.index(replicas)
             raise _invalid(
                 f"All brokers specified in the manual partition assignment for partition {number} are fenced "
                 "or in controlled shutdown."

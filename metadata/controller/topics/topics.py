@@ -10,7 +10,7 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.configs.keys import resolve_topic, validate_topic_configs
+from metadata.configs.keys import TOPIC_KEYS, resolve, validate_topic_configs
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreatePartitionsReply,
@@ -25,7 +25,15 @@ from metadata.controller.commands.all_commands import (
     NewTopic,
     TopicConfigResult,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, RandomSource, View, brief
+from metadata.controller.decision import (
+    ITEMS_PER_STEP,
+    Decision,
+    RandomSource,
+    DecisionSteps,
+    View,
+    brief,
+    step_is_full,
+)
 from metadata.controller.topics.additions import Additions
 from metadata.controller.topics.assignment import check_replicas, numbered
 from metadata.controller.topics.placement import ReplicaIds
@@ -59,12 +67,14 @@ class Topics:
         sizes = {topic.name: _size(view, topic) for topic in command.topics if _is_placed_here(topic)}
         view, places = yield from self._places.find(view, list(sizes.values()))
         placed = dict(zip(sizes, places, strict=True))
+        if len(command.topics) > ITEMS_PER_STEP:
+            view = yield ()  # the checks and the placement were a step
         taken = TakenNames(view.image.topics.by_name)
         configs = _ShownConfigs(view)
         added = Additions(view)
         results: list[CreateTopicResult] = []
         for number, topic in enumerate(command.topics):
-            if number and number % ITEMS_PER_STEP == 0:
+            if step_is_full(number):
                 view = yield () if command.validate_only else added.records()
                 added = Additions(view)
                 created = (result.name for result in results if not result.error_code)
@@ -96,11 +106,12 @@ class Topics:
             if present is not None and topic.assignments is None and topic.count > len(present.partitions):
                 size = topic.count - len(present.partitions), present.replication_factor
                 existing = [partition.replicas for partition in present.partitions]
-                view, (placed[topic.name],) = yield from self._places.find(view, [size], existing)
+                _, (placed[topic.name],) = yield from self._places.find(view, [size], existing)
+                view = yield ()
         added = Additions(view)
         results = []
         for number, topic in enumerate(command.topics):
-            if number and number % ITEMS_PER_STEP == 0:
+            if step_is_full(number):
                 view = yield () if command.validate_only else added.records()
                 added = Additions(view)
             try:
@@ -184,28 +195,23 @@ class Topics:
 
 
 class _ShownConfigs:
-    """What clients are told of new topics' configs. It is worked out once for topics that ask for the same:
-    a thousand of them, which come together, would take longer than the quorum waits for its leader."""
+    """The configs of new topics in a response. The defaults are resolved once for all topics."""
 
     def __init__(self, view: View) -> None:
         self._view = view
-        self.defaults = self._shown({})
+        self.defaults = self._shown(TOPIC_KEYS, {})
         """What a topic has that asks for nothing."""
-        self._known: dict[frozenset[tuple[str, str]], tuple[TopicConfigResult, ...]] = {frozenset(): ()}
 
     def of(self, overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
-        """The keys whose values differ from the defaults for a topic with these overrides."""
-        asked = frozenset(overrides.items())
-        shown = self._known.get(asked)
-        if shown is None:
-            usual = frozenset(self.defaults)
-            shown = self._known[asked] = tuple(each for each in self._shown(overrides) if each not in usual)
-        return shown
+        """The configs that differ from the defaults for a topic with these overrides."""
+        return self._shown(overrides, overrides) if overrides else ()
 
-    def _shown(self, overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
+    def _shown(self, names: Iterable[str], overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
+        layers = self._view.layers(overrides)
+        resolved = (resolve(TOPIC_KEYS[name], layers) for name in names)
         return tuple(
             TopicConfigResult(each.name, each.text, False, each.source, each.key.sensitive)
-            for each in resolve_topic(self._view.layers(overrides)).values()
+            for each in resolved
         )
 
 
@@ -222,7 +228,7 @@ def delete_topics(view: View, command: DeleteTopics) -> DecisionSteps[DeleteTopi
     records: list[MetadataRecord] = []
     results = []
     for number, (name, topic_id, topic) in enumerate(found):
-        if number and number % ITEMS_PER_STEP == 0:
+        if step_is_full(number):
             view = yield records
             records = []
         if topic is None or topic.topic_id not in view.image.topics.by_id:

@@ -1,0 +1,101 @@
+"""No step of a large command is long. Work is counted in function calls, which no machine changes."""
+
+from __future__ import annotations
+
+import pytest
+
+from metadata.controller.commands.all_commands import (
+    BrokerHeartbeat,
+    Command,
+    ConfigEntry,
+    CreatePartitions,
+    CreateTopics,
+    ElectionType,
+    ElectLeaders,
+    NewPartitions,
+    NewTopic,
+    ReplicaAssignment,
+    Tick,
+)
+from metadata.controller.commands.client_commands import (
+    AlterClientQuotas,
+    AlterUserScramCredentials,
+    QuotaAlteration,
+    QuotaOp,
+    ScramUpsertion,
+)
+from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
+from metadata.records import QuotaEntityPart
+from metadata.serde import encode_record
+from tests.counted_calls import calls_of
+from tests.metadata.conftest import Cluster, begin, unchecked_cluster
+
+MAX_CALLS = 30_000
+"""10 to 20 ms."""
+MANY = range(3000)
+
+
+def longest_step(cluster: Cluster, command: Command) -> int:
+    """The most calls that it takes to decide, encode and apply one step."""
+    deciding = begin(cluster, command)
+
+    def step() -> None:
+        records = deciding.step(cluster.image)
+        for record in records:
+            encode_record(record)
+        cluster.controller.commit(records)
+
+    longest = 0
+    while deciding.reply is None:
+        longest = max(longest, calls_of(step))
+    return longest
+
+
+def with_topics(count: int, partitions: int, requests: int = 1) -> Cluster:
+    cluster = unchecked_cluster(1, 2, 3)
+    for first in range(0, requests * count, count):
+        cluster.ask(CreateTopics(tuple(NewTopic(f"t{first + n}", partitions, 3) for n in range(count))))
+    return cluster
+
+
+RATE = (QuotaOp("producer_byte_rate", 1.0),)
+COMMANDS = {
+    "topics": lambda: CreateTopics(tuple(NewTopic(f"new.{n}", 1, 3) for n in MANY)),
+    "configured topics": lambda: CreateTopics(
+        tuple(NewTopic(f"new{n}", configs=(ConfigEntry("retention.ms", f"{n}"),)) for n in range(400))
+    ),
+    "assigned partitions": lambda: CreateTopics(
+        (NewTopic("new", assignments=tuple(ReplicaAssignment(n, (1, 2, 3)) for n in range(10_000))),)
+    ),
+    "more partitions": lambda: CreatePartitions(tuple(NewPartitions(f"t{n}", 2) for n in range(1000))),
+    "idle reassignments": lambda: AlterPartitionReassignments((Reassignment("t0", 0, (1, 2, 3)),) * 3000),
+    "quotas": lambda: AlterClientQuotas(
+        tuple(QuotaAlteration((QuotaEntityPart("user", f"{n}"),), RATE) for n in MANY)
+    ),
+    "credentials": lambda: AlterUserScramCredentials(
+        (), tuple(ScramUpsertion(f"{n}", 1, 4096, b"salt", b"password") for n in MANY)
+    ),
+}
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_large_requests(name: str) -> None:
+    assert longest_step(with_topics(1000, 1), COMMANDS[name]()) < MAX_CALLS
+
+
+@pytest.mark.parametrize("topics", [1, 10_000])
+def test_fencing_with_30_000_partitions(topics: int) -> None:
+    cluster = with_topics(topics, 10_000 // topics, requests=3)
+    cluster.now += 10
+    cluster.heartbeat(2)
+    cluster.heartbeat(3)
+    assert longest_step(cluster, Tick()) < MAX_CALLS
+    assert cluster.broker(1).fenced
+    stalled = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset, limps=True)
+    assert longest_step(cluster, stalled) < MAX_CALLS
+
+
+def test_elections_that_fail() -> None:
+    cluster = with_topics(1, 5000)
+    cluster.fence(1)
+    assert longest_step(cluster, ElectLeaders(ElectionType.PREFERRED)) < MAX_CALLS
