@@ -27,6 +27,8 @@ class DecidedCommand(msgspec.Struct, frozen=True):
     name: str
     deciding: Deciding
     future: asyncio.Future[Reply]
+    urgent: bool = False
+    """Its steps do not queue behind the commands of clients, since a failover may wait for them."""
 
 
 class EncodedStep(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ import math
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import assert_never
 
 import msgspec
@@ -21,6 +22,7 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.clock import Clock
 from kraft.controller.pipeline import DecidedCommand, EncodedStep, Pipeline
+from kraft.controller.step_queue import StepQueue
 from kraft.events import Events
 from kraft.transport.mistakes import MistakeLog
 from metadata.calls import not_controller
@@ -64,6 +66,7 @@ class _Active(msgspec.Struct):
     controller: Controller
     speculative: MetadataImage
     pipeline: Pipeline
+    steps: StepQueue
 
 
 class _Standby(msgspec.Struct, frozen=True):
@@ -190,7 +193,9 @@ class ControllerService:
         pipeline = Pipeline(
             self._log, term, self.image.next_offset, lambda *settled: self._settled(state, *settled)
         )
-        self._state = state = _Active(term, controller, self.image, pipeline)
+        self._state = state = _Active(
+            term, controller, self.image, pipeline, StepQueue(self._clock.monotonic)
+        )
         self.resigned.clear()
         nobody: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         nobody.add_done_callback(self._note_mistake)
@@ -214,7 +219,7 @@ class ControllerService:
     # -- commands ---------------------------------------------------------------------------------
 
     def execute(self, command: Command) -> asyncio.Future[Reply]:
-        """Decide at once, or at least begin to; the future has the reply when all records are committed.
+        """Begin to decide, or queue the command; the future has the reply when all records are committed.
 
         It fails with KafkaError NOT_CONTROLLER where another node has to be asked, also when leadership was
         lost before the commit: the command may then still come into effect. What is too large for the log is
@@ -225,18 +230,30 @@ class ControllerService:
         if not isinstance(state, _Active):
             future.set_exception(self.not_active())
             return future
-        in_flight = state.pipeline
-        is_full = in_flight.count >= MAX_IN_FLIGHT or in_flight.size >= MAX_BYTES_IN_FLIGHT
-        if is_full and not isinstance(command, _SIGNS_OF_LIFE):
+        if isinstance(command, _SIGNS_OF_LIFE):
+            self._begin(state, command, future)
+        elif (
+            state.pipeline.count + len(state.steps) >= MAX_IN_FLIGHT
+            or state.pipeline.size >= MAX_BYTES_IN_FLIGHT
+        ):
             future.set_exception(
                 KafkaError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "too many commands in flight")
             )
-            return future
+        else:
+            state.steps.run(partial(self._begin, state, command, future))
+        return future
+
+    def _begin(self, state: _Active, command: Command, future: asyncio.Future[Reply]) -> None:
         deciding = state.controller.decide(
             state.speculative, command, self._clock.monotonic(), self._clock.wall_ms()
         )
-        self._go_on(state, DecidedCommand(type(command).__name__, deciding, future))
-        return future
+        urgent = isinstance(command, _SIGNS_OF_LIFE)
+        self._go_on(state, DecidedCommand(type(command).__name__, deciding, future, urgent))
+
+    def _continue(self, state: _Active, command: DecidedCommand) -> None:
+        """Schedule the command's next step for a later turn of the event loop."""
+        step = partial(self._go_on, state, command)
+        asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.run, step))
 
     def _go_on(self, state: _Active, command: DecidedCommand) -> None:
         """Have the next step of a command decided. The one after it waits until this one is committed, so
@@ -255,7 +272,7 @@ class ControllerService:
         if records or decided.reply is not None:
             state.pipeline.add(decided)
         else:
-            asyncio.get_running_loop().call_soon(self._go_on, state, command)
+            self._continue(state, command)
         self._look_at(state.controller, self._clock.monotonic())
 
     def _fitting(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
@@ -278,7 +295,7 @@ class ControllerService:
     def _committed(self, state: _Active, decided: EncodedStep) -> None:
         future = decided.command.future
         if decided.reply is None:
-            asyncio.get_running_loop().call_soon(self._go_on, state, decided.command)
+            self._continue(state, decided.command)
         elif not future.done():
             future.set_result(decided.reply)
 

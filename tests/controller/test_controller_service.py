@@ -279,7 +279,7 @@ async def test_all_replies_that_wait_for_the_same_commit_leave_with_it() -> None
 async def test_a_refused_command_is_answered_at_once_and_changes_nothing() -> None:
     _, node = await with_broker()
     before = node.service.image
-    future = node.service.execute(BrokerHeartbeat(1, 12345, 0))
+    future = node.service.execute(BrokerHeartbeat(1, 0, 0))
     assert future.done()
     with pytest.raises(KafkaError) as refused:
         future.result()

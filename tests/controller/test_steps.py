@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.controller import step_queue
 from metadata.controller.commands.all_commands import (
     BrokerDisconnected,
     BrokerHeartbeat,
@@ -16,7 +17,14 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.decision import ITEMS_PER_STEP
 from metadata.controller.partitions import bulk_changes
-from tests.controller.test_controller_service import ControllerNode, Quorum, registration, with_broker
+from tests.controller.test_controller_service import (
+    ControllerNode,
+    Quorum,
+    create,
+    registration,
+    result_of,
+    with_broker,
+)
 
 PARTITIONS = 1000
 
@@ -90,4 +98,14 @@ async def test_a_deposed_controller_does_not_stop_a_broker_that_knows_more(regis
     else:
         heartbeat = BrokerHeartbeat(1, image.brokers[1].epoch, image.next_offset)
     with pytest.raises(KafkaError, match="NOT_CONTROLLER"):
-        await quorum.answer(node.service.submit(heartbeat))
+        await quorum.answer(node.service.execute(heartbeat))
+
+
+async def test_many_commands_at_once_do_not_hold_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(step_queue, "TURN_BUDGET", 0.0)  # virtual time stands still during a step
+    quorum, node = await with_broker()
+    created = [node.service.execute(create(f"topic-{number}")) for number in range(50)]
+    assert len(node.service._state.speculative.topics) == 1
+    node.service.execute(BrokerHeartbeat(1, node.service.image.brokers[1].epoch, 0))
+    assert node.service.metadata_offset(1) == 0, "a heartbeat does not queue"
+    assert {result_of(await quorum.answer(each)) for each in created} == {ErrorCode.NONE}

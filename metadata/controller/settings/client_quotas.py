@@ -13,7 +13,7 @@ from metadata.controller.commands.client_commands import (
     QuotaAlteration,
     QuotaResult,
 )
-from metadata.controller.decision import Decision, Steps, View, brief, step_is_full
+from metadata.controller.decision import Decision, DecisionSteps, View, brief, step_is_full
 from metadata.image import MetadataImage, quota_entity
 from metadata.records import ClientQuotaRecord, QuotaEntityPart
 
@@ -30,7 +30,7 @@ _CLIENT_KEYS: Final[Mapping[str, int | None]] = {
 _IP_KEYS: Final[Mapping[str, int | None]] = {"connection_creation_rate": _INT}
 
 
-def alter_quotas(view: View, command: AlterClientQuotas) -> Steps[AlterClientQuotasReply]:
+def alter_quotas(view: View, command: AlterClientQuotas) -> DecisionSteps[AlterClientQuotasReply]:
     """Change the quotas of each entity that can have them."""
     records: list[ClientQuotaRecord] = []
     results = []

@@ -15,7 +15,7 @@ from metadata.controller.commands.client_commands import (
     ScramResult,
     ScramUpsertion,
 )
-from metadata.controller.decision import Decision, Steps, View, step_is_full
+from metadata.controller.decision import Decision, DecisionSteps, View, step_is_full
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import RemoveUserScramCredentialRecord, ScramMechanism, UserScramCredentialRecord
 
@@ -27,7 +27,7 @@ _HASHES: Final = {ScramMechanism.SHA_256: "sha256", ScramMechanism.SHA_512: "sha
 
 def alter_credentials(
     view: View, command: AlterUserScramCredentials
-) -> Steps[AlterUserScramCredentialsReply]:
+) -> DecisionSteps[AlterUserScramCredentialsReply]:
     """Change the credentials of each user that can be."""
     changes: list[ScramDeletion | ScramUpsertion] = [*command.deletions, *command.upsertions]
     counts = Counter(change.user for change in changes)

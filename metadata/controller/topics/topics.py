@@ -28,8 +28,8 @@ from metadata.controller.commands.all_commands import (
 from metadata.controller.decision import (
     ITEMS_PER_STEP,
     Decision,
-    RandomSource,
     DecisionSteps,
+    RandomSource,
     View,
     brief,
     step_is_full,
@@ -73,12 +73,15 @@ class Topics:
         configs = _ShownConfigs(view)
         added = Additions(view)
         results: list[CreateTopicResult] = []
-        for number, topic in enumerate(command.topics):
-            if step_is_full(number):
+        items = 0
+        for topic in command.topics:
+            if items >= ITEMS_PER_STEP:
+                items = 0
                 view = yield () if command.validate_only else added.records()
                 added = Additions(view)
                 created = (result.name for result in results if not result.error_code)
                 taken = TakenNames([*view.image.topics.by_name, *created])
+            items += 1 + len(topic.configs)
             try:
                 _check_unique(topic.name, repeated)
                 _check_new_name(view.image, topic.name, taken, internal=command.internal)

@@ -324,6 +324,6 @@ def test_tick_as_a_command_does_what_tick_does(cluster):
 
 def test_an_error_says_what_is_expected(cluster):
     with pytest.raises(KafkaError, match="Expected broker epoch"):
-        cluster.ask(BrokerHeartbeat(1, 12345, 0))
+        cluster.ask(BrokerHeartbeat(1, 0, 0))
     with pytest.raises(KafkaError, match="Expected cluster ID cluster, but got cluster ID x"):
         cluster.ask(replace(cluster.registration(4), cluster_id="x", incarnation_id=UUID(int=5)))

@@ -1,0 +1,45 @@
+"""Limits the time that decisions take from one turn of the event loop.
+
+One step is short, but the steps of a hundred concurrent commands together would cost the quorum its leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+
+TURN_BUDGET = 0.005
+"""Seconds of steps in one turn, after which further steps wait for the next turn."""
+
+
+class StepQueue:
+    """Runs steps in the order of their arrival. Steps must not raise."""
+
+    def __init__(self, monotonic: Callable[[], float]) -> None:
+        self._monotonic = monotonic
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._deadline: float | None = None
+        """The end of this turn's budget; None until the turn's first step."""
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def run(self, step: Callable[[], None]) -> None:
+        """Run `step` at once if this turn has time left, otherwise in a later turn."""
+        if not self._waiting and self._has_time():
+            step()
+        else:
+            self._waiting.append(step)
+
+    def _has_time(self) -> bool:
+        if self._deadline is not None:
+            return self._monotonic() < self._deadline
+        self._deadline = self._monotonic() + TURN_BUDGET
+        asyncio.get_running_loop().call_soon(self._next_turn)
+        return True
+
+    def _next_turn(self) -> None:
+        self._deadline = None
+        while self._waiting and self._has_time():
+            self._waiting.popleft()()
