@@ -19,6 +19,8 @@ from logstore.log import Log
 NOW_MS = time.time_ns() // 1_000_000
 KNOWN = 5500
 """The id of a producer that wrote while the controllers knew of more blocks than they do now."""
+INVENTED = 2**63 - 1
+"""An id that a client made up. No ids are left above it."""
 
 
 async def new_producer_id(client: Cluster) -> int:
@@ -40,8 +42,9 @@ async def test_an_id_that_a_log_knows_is_not_given_out_again(tmp_path: Path) -> 
         # The release before kept no checkpoint of the metadata.
         (data / METADATA_CHECKPOINT).unlink()
         log = Log.open(LocalStorage(), str(data / "t-0"), LogConfig(), now_ms=NOW_MS, clean=True)
-        batch = build_batch([(NOW_MS, None, b"v")], producer_id=KNOWN, producer_epoch=0, base_sequence=0)
-        log.append_as_leader(batch, log.latest_epoch, NOW_MS)
+        for known in (KNOWN, INVENTED):
+            batch = build_batch([(NOW_MS, None, b"v")], producer_id=known, producer_epoch=0, base_sequence=0)
+            log.append_as_leader(batch, log.latest_epoch, NOW_MS)
         for part in log.files_to_sync():
             part.sync()
         log.close()

@@ -12,6 +12,9 @@ from metadata.controller.commands.all_commands import RegisterBroker
 from metadata.records import Endpoint, PeerEndpoint
 from replication.partition import LocalReplica
 
+_INVENTED_PRODUCER_IDS = 2**62
+"""Ids from here on were made up by clients. Allocating above such an id could exhaust all ids."""
+
 
 class BrokerIdentity(msgspec.Struct, frozen=True):
     """The identity of a broker. `log_dirs` are the ids of its log directories."""
@@ -51,4 +54,5 @@ def registration(
 
 def highest_producer_id(partitions: Iterable[LocalReplica]) -> int:
     """The highest id of a producer that any of these logs knows, -1 without one."""
-    return max((state.producer_id for each in partitions for state in each.log.producers), default=-1)
+    known = (state.producer_id for each in partitions for state in each.log.producers)
+    return max((each for each in known if each < _INVENTED_PRODUCER_IDS), default=-1)
