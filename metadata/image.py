@@ -241,6 +241,8 @@ class MetadataImage(msgspec.Struct, frozen=True):
     scram_credentials: Mapping[ScramKey, UserScramCredentialRecord] = msgspec.field(default_factory=dict)
     metadata_id: UUID = NO_METADATA_ID
     leader_epoch_floor: int = 0
+    unregistered_brokers: Mapping[int, int] = msgspec.field(default_factory=dict)
+    """The last epoch of each broker that was unregistered and has not rejoined."""
 
     @property
     def leader_epochs_end(self) -> int:

@@ -276,6 +276,12 @@ class LeaderEpochFloorRecord(msgspec.Struct, frozen=True):
     leader_epoch: int
 
 
+class UnregisteredBrokersRecord(msgspec.Struct, frozen=True):
+    """In snapshots: the last epoch of each broker that was unregistered, by broker id."""
+
+    broker_epochs: Mapping[int, int]
+
+
 class NoOpRecord(msgspec.Struct, frozen=True):
     """Takes an offset and changes nothing (KIP-835)."""
 
@@ -296,6 +302,7 @@ MetadataRecord: TypeAlias = (
     | RemoveUserScramCredentialRecord
     | MetadataIdRecord
     | LeaderEpochFloorRecord
+    | UnregisteredBrokersRecord
     | NoOpRecord
     | PartitionsRecord
     | PartitionsChangeRecord
@@ -322,6 +329,7 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1001: PartitionsChangeRecord,
         1002: MetadataIdRecord,
         1003: LeaderEpochFloorRecord,
+        1004: UnregisteredBrokersRecord,
     }
 )
 """Record class by its number in the log; Kafka has none from 1000 on. A number is never reused."""

@@ -40,6 +40,7 @@ from metadata.records import (
     RemoveUserScramCredentialRecord,
     TopicRecord,
     UnregisterBrokerRecord,
+    UnregisteredBrokersRecord,
     UserScramCredentialRecord,
 )
 
@@ -144,6 +145,7 @@ class _Draft:
     def __init__(self, image: MetadataImage) -> None:
         self._image = image
         self._brokers = _Lazy(image.brokers)
+        self._unregistered = _Lazy(image.unregistered_brokers)
         self._by_name = _Lazy(image.topics.by_name)
         self._by_id = _Lazy(image.topics.by_id)
         self._partitions: dict[UUID, list[PartitionImage]] = {}
@@ -176,6 +178,9 @@ class _Draft:
             case UnregisterBrokerRecord():
                 self._broker(record.broker_id, record.broker_epoch)
                 self._brokers.remove(record.broker_id)
+                self._unregistered.set(record.broker_id, record.broker_epoch)
+            case UnregisteredBrokersRecord():
+                self._unregistered = _Lazy(record.broker_epochs)
             case ConfigRecord():
                 self._set_config(record)
             case FeatureLevelRecord():
@@ -220,9 +225,11 @@ class _Draft:
             scram_credentials=self._scram.result,
             metadata_id=self._metadata_id,
             leader_epoch_floor=self._epoch_floor,
+            unregistered_brokers=self._unregistered.result,
         )
 
     def _register(self, record: RegisterBrokerRecord) -> None:
+        self._unregistered.remove(record.broker_id)
         self._brokers.set(
             record.broker_id,
             BrokerImage(

@@ -24,6 +24,7 @@ from metadata.records import (
     ProducerIdsRecord,
     RegisterBrokerRecord,
     TopicRecord,
+    UnregisteredBrokersRecord,
 )
 from metadata.replay import rebuild
 from metadata.serde import MalformedError, UnknownRecordError, encode_record, load_cbor, record_from_wire
@@ -89,6 +90,8 @@ def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
 
 
 def _broker_records(image: MetadataImage) -> Iterator[MetadataRecord]:
+    if image.unregistered_brokers:
+        yield UnregisteredBrokersRecord(image.unregistered_brokers)
     for broker in image.brokers.values():
         yield RegisterBrokerRecord(
             broker_id=broker.broker_id,

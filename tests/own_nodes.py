@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -70,6 +70,7 @@ class OwnNodes:
         self._wall_ahead_ms = wall_ahead_ms
         self.disks: dict[int, LimpingDisk] = {}
         self._stack = stack
+        self._stops: dict[int, Callable[[], Awaitable[None]]] = {}
         self._directory = directory
 
     async def start(self, nodes: Sequence[NodePlan]) -> None:
@@ -77,6 +78,10 @@ class OwnNodes:
         ready = [self._start(node) for node in nodes]
         async with asyncio.timeout(20):
             await asyncio.gather(*ready)
+
+    async def stop(self, node: NodePlan) -> None:
+        """Stop a node that was started, if it still runs."""
+        await self._stops[node.node_id]()
 
     def _start(self, plan: NodePlan) -> asyncio.Future[NodeAddresses]:
         settings = {
@@ -102,5 +107,6 @@ class OwnNodes:
             node.stop()
             await running
 
+        self._stops[plan.node_id] = stop
         self._stack.push_async_callback(stop)
         return ready

@@ -290,8 +290,9 @@ class BrokerServer:
             group.create_task(self._cleaner.run())
             group.create_task(self._scrubber.run())
             group.create_task(self._feed.run())
+            rejoin_epoch = self._configuration.number("broker.rejoin.epoch")
             self._registered_epoch = await self._lifecycle.register(
-                registration(self._identity, addresses, self._directories)
+                registration(self._identity, addresses, self._directories, rejoin_epoch)
             )
             self._apply_latest()
             group.create_task(self._lifecycle.run())

@@ -193,6 +193,12 @@ FAILURE_DETECTION: Final = (
         _POSITIVE,
     ),
     broker_setting(
+        "broker.rejoin.epoch",
+        ConfigType.LONG,
+        -1,
+        "Ours. Lets an unregistered broker register again. The broker logs the value to set.",
+    ),
+    broker_setting(
         "controlled.shutdown.enable", _BOOLEAN, True, "Whether leaderships move before a broker stops."
     ),
     controller_setting(

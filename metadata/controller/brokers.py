@@ -44,15 +44,23 @@ def check_epoch(view: View, broker_id: int, epoch: int) -> BrokerImage:
     """
     broker = view.image.brokers.get(broker_id)
     if broker is None:
-        raise KafkaError(
-            ErrorCode.STALE_BROKER_EPOCH, f"No broker registration found for broker id {broker_id}"
-        )
+        raise KafkaError(ErrorCode.STALE_BROKER_EPOCH, _why_not_registered(view, broker_id))
     if broker.epoch != epoch:
         raise KafkaError(
             ErrorCode.STALE_BROKER_EPOCH,
             f"Expected broker epoch {broker.epoch}, but got broker epoch {epoch}",
         )
     return broker
+
+
+def _why_not_registered(view: View, broker_id: int) -> str:
+    epoch = view.image.unregistered_brokers.get(broker_id)
+    if epoch is None:
+        return f"No broker registration found for broker id {broker_id}"
+    return (
+        f"broker {broker_id} was unregistered by an administrator. To take it back, start it "
+        f"with broker.rejoin.epoch={epoch}"
+    )
 
 
 def register(
@@ -218,6 +226,8 @@ def check_registration(
         )
     if command.metadata_id not in (None, view.image.metadata_id):
         raise other_metadata(command.broker_id)
+    if view.image.unregistered_brokers.get(command.broker_id) not in (None, command.rejoin_epoch):
+        raise KafkaError(ErrorCode.BROKER_ID_NOT_REGISTERED, _why_not_registered(view, command.broker_id))
     listeners = [endpoint.listener for endpoint in command.endpoints]
     if command.broker_id < 0 or not listeners or len(set(listeners)) < len(listeners):
         raise KafkaError(

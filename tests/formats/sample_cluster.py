@@ -181,6 +181,10 @@ def _consume(bootstrap: str, group: str, protocol: str) -> None:
         offsets=[TopicPartition("codecs", index, 13 + index, metadata=f"{index}") for index in range(5)],
         asynchronous=False,
     )
+    # A KIP-848 member then has partitions that were assigned in different epochs.
+    consumer.subscribe(["codecs", "transactions"])
+    while consumer.poll(30).topic() != "transactions":
+        pass
     consumer.close()
 
 
@@ -337,3 +341,9 @@ def count_by_topic(description: dict[str, Any]) -> dict[str, int]:
     for partition, records in description["records"].items():
         counts[partition.rpartition("-")[0]] += len(records)
     return dict(counts)
+
+
+async def unregister(client: Cluster, broker_id: int) -> None:
+    """Remove a broker from the cluster."""
+    request = request_class(ApiKey.UNREGISTER_BROKER)(broker_id=broker_id)
+    assert (await client.call_any(ApiKey.UNREGISTER_BROKER, request)).error_code == 0

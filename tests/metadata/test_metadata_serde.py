@@ -118,6 +118,7 @@ def test_the_bytes_of_a_record_are_stable():
         1001: "PartitionsChangeRecord",
         1002: "MetadataIdRecord",
         1003: "LeaderEpochFloorRecord",
+        1004: "UnregisteredBrokersRecord",
     }
 
 

@@ -77,7 +77,8 @@ class BrokerLifecycle:
                 if waits_for is not error.code:
                     waits_for = error.code
                     self._say_what_it_waits_for(error)
-                await asyncio.sleep(_RETRY_PAUSE)
+                unregistered = error.code is ErrorCode.BROKER_ID_NOT_REGISTERED
+                await asyncio.sleep(self._settings.interval if unregistered else _RETRY_PAUSE)
                 continue
             assert isinstance(reply, RegisterBrokerReply)
             self._controller.broker_epoch = reply.broker_epoch
@@ -88,6 +89,9 @@ class BrokerLifecycle:
         """One line; raises what waiting does not help."""
         if error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             self._events.info("broker.waits_for_old_session", reason=error.message)
+        elif error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
+            # The process stays up: it may be a controller too, which the quorum needs.
+            self._events.error("broker.unregistered", reason=error.message)
         elif error.code in _CONTROLLERS_TROUBLE or error.code.retriable:
             self._events.warning("broker.waits_for_controller", reason=error.message or error.code.name)
         else:
@@ -106,8 +110,7 @@ class BrokerLifecycle:
             except KafkaError as error:
                 if error.code in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
                     raise BrokerSupersededError(
-                        f"broker {self._broker_id} is registered by another process or must register again: "
-                        + error.message
+                        f"broker {self._broker_id} has lost its registration: {error.message}"
                     ) from error
                 self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
                 await asyncio.sleep(_RETRY_PAUSE)

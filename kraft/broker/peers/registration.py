@@ -34,7 +34,7 @@ class BrokerAddresses(msgspec.Struct, frozen=True):
 
 
 def registration(
-    identity: BrokerIdentity, addresses: BrokerAddresses, directories: LogDirectories
+    identity: BrokerIdentity, addresses: BrokerAddresses, directories: LogDirectories, rejoin_epoch: int
 ) -> RegisterBroker:
     """The command that registers this process."""
     return RegisterBroker(
@@ -49,6 +49,7 @@ def registration(
         metadata_id=directories.memory.metadata_id,
         next_producer_id=directories.memory.next_producer_id,
         leader_epochs_end=directories.memory.leader_epochs_end,
+        rejoin_epoch=rejoin_epoch,
     )
 
 

@@ -137,6 +137,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     metadata_id: UUID | None = None
     next_producer_id: int = 0
     leader_epochs_end: int = 0
+    rejoin_epoch: int = -1
+    """An unregistered broker must name its last epoch here, or gets BROKER_ID_NOT_REGISTERED."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):

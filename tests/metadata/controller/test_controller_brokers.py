@@ -24,6 +24,7 @@ from metadata.controller.commands.all_commands import (
 from metadata.image import BrokerState
 from metadata.records import NO_LEADER, Endpoint, ProducerIdsRecord
 from metadata.replay import replay
+from metadata.snapshot import decode_snapshot, encode_snapshot
 
 
 def test_a_broker_registers_fenced_under_the_offset_of_its_record(make_cluster):
@@ -327,3 +328,18 @@ def test_an_error_says_what_is_expected(cluster):
         cluster.ask(BrokerHeartbeat(1, 0, 0))
     with pytest.raises(KafkaError, match="Expected cluster ID cluster, but got cluster ID x"):
         cluster.ask(replace(cluster.registration(4), cluster_id="x", incarnation_id=UUID(int=5)))
+
+
+def test_an_unregistered_broker_stays_out_until_it_names_its_last_epoch(cluster):
+    epoch = cluster.epochs[1]
+    cluster.ask(UnregisterBroker(1))
+    cluster.controller.image = decode_snapshot(encode_snapshot(cluster.image))
+    cluster.take_over()
+    for command in (BrokerHeartbeat(1, epoch, 0), cluster.registration(1)):
+        assert f"broker.rejoin.epoch={epoch}" in cluster.refused(command).message
+    cluster.ask(replace(cluster.registration(1), rejoin_epoch=epoch))
+    cluster.restart(1, clean=False)
+
+    cluster.ask(UnregisterBroker(1))
+    forgotten_setting = replace(cluster.registration(1), rejoin_epoch=epoch)
+    assert cluster.refused(forgotten_setting).code is ErrorCode.BROKER_ID_NOT_REGISTERED

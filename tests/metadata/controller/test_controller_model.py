@@ -184,6 +184,7 @@ class Cluster(RuleBasedStateMachine):
                 PeerEndpoint(f"host{broker}", 9093),
                 rack=f"rack{broker % 2}",
                 previous_broker_epoch=process.clean_epoch,
+                rejoin_epoch=self.image.unregistered_brokers.get(broker, -1),
             )
         )
         if not isinstance(reply, RegisterBrokerReply):

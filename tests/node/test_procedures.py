@@ -1,0 +1,81 @@
+"""Moving a controller and removing a broker, step by step as docs/operations.md describes them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from chaos.observer import Observer
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from kraft.client.cluster import Cluster
+from kraft.client.producing.producer import IdempotentProducer
+from kraft.local_cluster import HOST, plan_cluster
+from kraft.processes import reserve_port
+from tests.formats.sample_cluster import unregister
+from tests.own_nodes import OwnNodes
+
+TIMEOUT = 30.0
+
+
+async def append(client: Cluster) -> int:
+    """The offset of a new record."""
+    async with asyncio.timeout(TIMEOUT), IdempotentProducer(client) as producer:
+        return await (await producer.send("t", b"value", partition=0))
+
+
+async def test_a_controller_moves_to_another_address(tmp_path: Path) -> None:
+    plan = plan_cluster(3, 1, tmp_path)
+    first, second, third, broker = plan.nodes
+    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+        nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
+        await nodes.start(plan.nodes)
+        await observer.admin.create_topic("t", partitions=1)
+        assert await append(client) == 0
+
+        await nodes.stop(third)
+        moved = replace(third, node_port=reserve_port(HOST))
+        nodes.plan = replace(plan, nodes=(first, second, moved, broker))
+        for node in (broker, moved, first, second):
+            await nodes.stop(node)
+            await nodes.start([node])
+            await observer.active_controller()
+
+        await nodes.stop(first)  # from here on, a majority needs the moved controller
+        await observer.active_controller()
+        assert await append(client) == 1, "the producer's id comes from the quorum"
+
+
+async def test_a_removed_broker_stays_out_until_it_is_asked_in(tmp_path: Path, caplog) -> None:
+    plan = plan_cluster(1, 2, tmp_path)
+    controller, staying, leaving = plan.nodes
+    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+        nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
+        await nodes.start([controller, leaving])
+        await observer.admin.create_topic("t", partitions=1)
+        assert await append(client) == 0
+        await nodes.start([staying])
+
+        make = AlterPartitionReassignmentsRequest
+        target = make.ReassignableTopic.ReassignablePartition(partition_index=0, replicas=[staying.node_id])
+        request = make(timeout_ms=30_000, topics=[make.ReassignableTopic(name="t", partitions=[target])])
+        await client.call_any(ApiKey.ALTER_PARTITION_REASSIGNMENTS, request)
+        await observer.until_led_by_another("t", leaving.node_id)
+        await nodes.stop(leaving)
+        await unregister(client, leaving.node_id)
+        assert await append(client) == 1
+
+        async def advice() -> list[str]:
+            return re.findall(
+                r"was unregistered.*?broker.rejoin.epoch=(\d+)", str([vars(each) for each in caplog.records])
+            )
+
+        starting = asyncio.create_task(nodes.start([leaving]))
+        epoch, *_ = await observer.until(advice)
+        assert starting.cancel(), "it does not serve"
+        await nodes.stop(leaving)
+        await OwnNodes(plan, stack, tmp_path, {"broker.rejoin.epoch": epoch}).start([leaving])
