@@ -1,23 +1,28 @@
 """Keeps what a cluster of this checkout stores: `python -m tests.formats.make_sample 2` writes format 2.
 
 `format-2.tar.xz` has the directories of a controller and two brokers, the second of which was killed, and
-`expected.json` with what clients saw of them.
+`expected.json` with what clients saw of them. The controller was restored from an older copy, and a third
+broker was unregistered.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 import sys
 import tarfile
 import tempfile
 import time
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from chaos.observer import Observer
+from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.local_cluster import LocalCluster, plan_cluster
-from tests.formats import sample_cluster
+from tests.formats import sample_cluster, stored_state
 
 
 async def _wait_for_one_broker(bootstrap: str) -> None:
@@ -31,12 +36,32 @@ async def _wait_for_one_broker(bootstrap: str) -> None:
         await observer.until(alone)
 
 
+async def _restore_older_controller(cluster: LocalCluster) -> None:
+    """Leave the controller behind the brokers, which gives a floor of leader epochs and a stray log."""
+    plan = cluster.plan
+    controller, copy = plan.directory / plan.nodes[0].name, plan.directory / "copy"
+    await cluster.start()
+    await cluster.stop()
+    shutil.copytree(controller, copy)
+    await cluster.start()
+    async with Cluster(plan.bootstrap) as client:
+        await Admin(client).create_topic("stray", partitions=1, replication_factor=3)
+    await cluster.stop()
+    shutil.rmtree(controller)
+    copy.rename(controller)
+
+
 async def _make(archive: Path) -> None:
     with tempfile.TemporaryDirectory() as folder:
         directory = Path(folder)
-        plan = plan_cluster(1, 2, directory)
+        plan = plan_cluster(1, 3, directory)
         async with LocalCluster(plan, sample_cluster.NODE_SETTINGS) as cluster:
+            await _restore_older_controller(cluster)
+        plan = replace(plan, nodes=plan.nodes[:-1])
+        async with LocalCluster(plan, sample_cluster.NODE_SETTINGS, secret=cluster.secret) as cluster:
             await cluster.start()
+            async with Cluster(plan.bootstrap) as client:
+                await sample_cluster.unregister(client, 3)
             await asyncio.to_thread(sample_cluster.fill, plan.bootstrap)
             await sample_cluster.fill_by_requests(plan.bootstrap)
             expected = await asyncio.to_thread(sample_cluster.describe, plan.bootstrap)
@@ -46,6 +71,8 @@ async def _make(archive: Path) -> None:
             await cluster.processes[2].wait()
             await _wait_for_one_broker(plan.bootstrap)
             await cluster.stop()
+        expected["stored"] = stored_state.describe(directory)
+        assert all(expected["stored"].values()), expected["stored"]
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))
         with tarfile.open(archive, "w:xz") as packed:
             for name in (*(node.name for node in plan.nodes), "expected.json"):

@@ -12,7 +12,7 @@ import pytest
 
 from kraft.clock import SystemClock
 from kraft.local_cluster import plan_cluster
-from tests.formats import sample_cluster
+from tests.formats import sample_cluster, stored_state
 from tests.own_nodes import OwnNodes
 
 SETTINGS = {**sample_cluster.NODE_SETTINGS, "log.message.timestamp.after.max.ms": str(2**63 - 1)}
@@ -29,6 +29,9 @@ async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> No
         packed.extractall(tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     ahead = expected.pop("taken at") - SystemClock().wall_ms()
+    if "stored" in expected:  # since format 2
+        assert stored_state.describe(tmp_path) == expected.pop("stored")
+    strays = stored_state.strays(tmp_path)
     async with AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 2, tmp_path), stack, tmp_path, SETTINGS, ahead)
         await nodes.start(nodes.plan.nodes)
@@ -43,3 +46,4 @@ async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> No
         await asyncio.to_thread(sample_cluster.commit_one_more, bootstrap)
         later = await asyncio.to_thread(sample_cluster.describe, bootstrap)
         assert sample_cluster.count_by_topic(later)["transactions"] == 11
+    assert stored_state.strays(tmp_path) == strays
