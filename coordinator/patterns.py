@@ -1,64 +1,72 @@
-"""Regular expressions that clients send, matched in time that grows with the text alone.
+"""Regular expressions that clients send, in RE2's syntax as in Kafka, matched without backtracking.
 
-Kafka uses RE2 for these, and so does this: its syntax has no backreferences and no lookaround, and no
-expression can keep the broker busy.
+The engine is Rust's regex crate, which pydantic-core ships in wheels for glibc, musl and macOS. RE2's own
+bindings have no wheels for musl.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final, NamedTuple
 
-if TYPE_CHECKING:
-    import re2
-
+from coordinator.work import Work
 from kafkawire.errors import ErrorCode, KafkaError
 
 LONGEST_PATTERN: Final = 32_767
-"""Bytes of an expression: what fits into the key of its record. Consumers join all expressions that they
-subscribe with into one."""
-_KEPT_PATTERNS: Final = 128
-_MEMORY: Final = 1 << 21
-"""Bytes that RE2 may use for an expression that is kept."""
-_MANY: Final = 1000
-"""Texts for which a faster form of the expression is worth being made."""
-_MEMORY_FOR_MANY: Final = 1 << 23
+"""Bytes of an expression: the limit of its record's key. Consumers join all their expressions into one."""
+_KEPT_PATTERNS: Final = 64
+_QUOTED: Final = 200
+"""Characters of an expression that an error message repeats."""
+_STATES_PER_COST: Final = 200
+"""States that the engine visits in a microsecond. At worst it visits every state for every character."""
+_MAX_VISITS: Final = 12_500_000
+"""States times characters of one match. Every topic name stays below; a long transactional id may not."""
+
+
+class CompiledPattern(NamedTuple):
+    """`fullmatch` tells whether a whole text matches. `size` estimates the states of the automaton."""
+
+    fullmatch: Callable[[str], bool]
+    size: int
 
 
 @lru_cache(_KEPT_PATTERNS)
-def compiled(pattern: str) -> re2._Regexp[str]:
-    """The expression, to be asked with `fullmatch`. Raises KafkaError(INVALID_REGULAR_EXPRESSION)."""
+def compiled(pattern: str) -> CompiledPattern:
+    """Compile an expression. Raises KafkaError(INVALID_REGULAR_EXPRESSION)."""
     if len(pattern) > LONGEST_PATTERN or len(pattern.encode()) > LONGEST_PATTERN:
-        raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION, f"longer than {LONGEST_PATTERN}")
-    import re2  # hardly any group uses one, and it takes two megabytes
+        raise _invalid(pattern, f"longer than {LONGEST_PATTERN} bytes")
+    # Imported on first use: few groups subscribe by expression, and the engine takes megabytes.
+    from pydantic_core import SchemaError, SchemaValidator, core_schema
+
+    from coordinator.pattern_syntax import translate
 
     try:
-        return re2.compile(pattern, _options(_MEMORY))
-    except re2.error as error:
-        raise KafkaError(
-            ErrorCode.INVALID_REGULAR_EXPRESSION, f"`{pattern}` is not a valid regular expression: {error}"
-        ) from None
+        translated, size = translate(pattern)
+        schema = core_schema.str_schema(pattern=rf"\A(?:{translated})\z", regex_engine="rust-regex")
+        return CompiledPattern(SchemaValidator(schema).isinstance_python, size)
+    except (ValueError, SchemaError) as error:
+        # The engine's message quotes the translation, and ends with the reason.
+        raise _invalid(pattern, str(error).rpartition(": ")[2]) from None
 
 
-def _options(memory: int) -> re2.Options:
-    import re2
-
-    options = re2.Options()
-    options.log_errors = False
-    options.max_mem = memory
-    options.never_capture = True  # to say where groups matched takes a hundred times as long
-    return options
+def _invalid(pattern: str, reason: str) -> KafkaError:
+    quoted = pattern if len(pattern) <= _QUOTED else f"{pattern[:_QUOTED]}…"
+    return KafkaError(
+        ErrorCode.INVALID_REGULAR_EXPRESSION, f"`{quoted}` is not a valid regular expression: {reason}"
+    )
 
 
-def matching(pattern: str, texts: Sequence[str]) -> list[str]:
+def matching(pattern: str, texts: Iterable[str]) -> Work[list[str]]:
     """The texts that the expression matches as a whole. Raises as `compiled`."""
-    expression = compiled(pattern)
-    if len(texts) < _MANY:
-        return [text for text in texts if expression.fullmatch(text)]
-    import re2
-
-    quick = re2.Set.FullMatchSet(_options(_MEMORY_FOR_MANY))
-    quick.Add(pattern)
-    quick.Compile()
-    return [text for text in texts if quick.Match(text)]
+    yield len(pattern) // 2  # the expression may have to be compiled again
+    fullmatch, size = compiled(pattern)
+    found = []
+    for text in texts:
+        visits = size * len(text)
+        if visits > _MAX_VISITS:
+            raise _invalid(pattern, f"too large to be matched against a name of {len(text)} characters")
+        yield 1 + visits // _STATES_PER_COST
+        if fullmatch(text):
+            found.append(text)
+    return found

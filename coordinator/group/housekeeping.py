@@ -119,7 +119,7 @@ class Housekeeping:
 
     def _expired(self, group_id: str, now_ms: int) -> Iterable[OffsetKey]:
         if self._consumer.has(group_id):
-            in_use = self._consumer.topics_of(group_id).__contains__
+            in_use = self._consumer.topics_in_use(group_id)
             return self._offsets.expired(group_id, now_ms, in_use, self._consumer.empty_since_ms(group_id))
         group = self._classic.groups.get(group_id)
         return () if group is None else self._expired_of(group, now_ms)

@@ -138,6 +138,7 @@ class GroupShard:
         yield from self.classic.tick(now, now_ms)
         yield from self.consumer.tick(now, now_ms, self._bytes_at_once())
         yield from self._housekeeping.tick(now, now_ms)
+        yield from self.consumer.background.tick(now, now_ms)
 
     def resumed(self, now: float) -> None:
         """See `Shard`."""
@@ -242,7 +243,7 @@ class GroupShard:
 
     def _topics_in_use(self, group_id: str) -> Callable[[str], bool]:
         if self.consumer.has(group_id):
-            return self.consumer.topics_of(group_id).__contains__
+            return self.consumer.topics_in_use(group_id)
         group = self.classic.groups.get(group_id)
         if group is None:
             raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)

@@ -12,7 +12,10 @@ from typing import Final
 
 import msgspec
 
+from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import NOTHING, PartitionSet
+from coordinator.group.consumer.topics import KnownTopics
+from coordinator.work import Work
 from kafkawire.aliases import TopicIdPartition
 
 
@@ -25,62 +28,69 @@ class Assignee(msgspec.Struct, frozen=True):
     previous: PartitionSet = NOTHING
 
 
-Assignor = Callable[[list[Assignee], Mapping[bytes, int]], dict[str, PartitionSet]]
+Assignor = Callable[[list[Assignee], Mapping[bytes, int]], Work[dict[str, PartitionSet]]]
 """From members, and the number of partitions of each topic that one of them wants, to what each is to have.
 """
 
 
-def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> dict[str, PartitionSet]:
+def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
     """Of each topic a contiguous range of partitions to each subscriber, in the order of their instances and
     ids: topics with equally many partitions are cut at the same places."""
     order = sorted(members, key=lambda each: (each.instance_id is None, each.instance_id or each.member_id))
     given: dict[str, list[TopicIdPartition]] = {each.member_id: [] for each in members}
     for topic_id, count in topics.items():
+        yield len(order) + count
         subscribers = [each for each in order if topic_id in each.topics]
         start = 0
         for position, each in enumerate(subscribers):
             share = count // len(subscribers) + (position < count % len(subscribers))
             given[each.member_id] += [(topic_id, number) for number in range(start, start + share)]
             start += share
-    return {member_id: frozenset(partitions) for member_id, partitions in given.items()}
+    return (yield from _frozen(given))
 
 
-def assign_uniform(members: list[Assignee], topics: Mapping[bytes, int]) -> dict[str, PartitionSet]:
+def assign_uniform(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
     """As many partitions to each as to any other, as far as subscriptions allow, and as few moves as that
     takes."""
+    order = sorted(members, key=lambda each: each.member_id)
     wanted = {each.topics for each in members}
     if len(wanted) == 1:
-        return _Alike(members, topics).assign()
-    return _Mixed(members, topics).assign()
+        return (yield from _assign_alike(order, topics))
+    return (yield from _Mixed(order, topics).assign())
 
 
-class _Alike:
-    """Everybody wants the same topics: each gets a share of all partitions, some one more."""
+def _frozen(given: Mapping[str, list[TopicIdPartition]]) -> Work[dict[str, PartitionSet]]:
+    result = {}
+    for member_id, partitions in given.items():
+        yield 1 + len(partitions) // 4
+        result[member_id] = frozenset(partitions)
+    return result
 
-    def __init__(self, members: list[Assignee], topics: Mapping[bytes, int]) -> None:
-        every = [(topic_id, number) for topic_id in sorted(topics) for number in range(topics[topic_id])]
-        self._every = every
-        valid = frozenset(every)
-        self._kept = {
-            each.member_id: sorted(each.previous & valid)
-            for each in sorted(members, key=lambda each: each.member_id)
-        }
 
-    def assign(self) -> dict[str, PartitionSet]:
-        kept = self._kept
-        share, extra = divmod(len(self._every), len(kept))
-        # Whoever has most is the first to keep one more than the others.
-        order = sorted(kept, key=lambda member_id: -len(kept[member_id]))
-        shares = {member_id: share + (position < extra) for position, member_id in enumerate(order)}
-        result: dict[str, list[TopicIdPartition]] = {}
-        taken: set[TopicIdPartition] = set()
-        for member_id, partitions in kept.items():
-            result[member_id] = [each for each in partitions if each not in taken][: shares[member_id]]
-            taken.update(result[member_id])
-        free = iter([each for each in self._every if each not in taken])
-        for member_id, partitions in result.items():
-            partitions.extend(islice(free, shares[member_id] - len(partitions)))
-        return {member_id: frozenset(partitions) for member_id, partitions in result.items()}
+def _assign_alike(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
+    """Assign equal shares to members that all subscribe to the same topics; some get one partition more."""
+    free: dict[TopicIdPartition, None] = {}
+    for topic_id in sorted(topics):
+        yield 1 + topics[topic_id] // 2
+        free.update(((topic_id, number), None) for number in range(topics[topic_id]))
+    given = {}
+    for member in members:
+        yield 2 + len(member.previous)
+        given[member.member_id] = sorted(each for each in member.previous if each in free)
+    share, extra = divmod(len(free), len(given))
+    # The members with the most partitions keep the extra ones.
+    order = sorted(given, key=lambda member_id: -len(given[member_id]))
+    shares = {member_id: share + (position < extra) for position, member_id in enumerate(order)}
+    for member_id, partitions in given.items():
+        yield 1 + len(partitions) // 2
+        partitions[:] = [each for each in partitions if each in free][: shares[member_id]]
+        for each in partitions:
+            del free[each]
+    rest = iter(free)
+    for member_id, partitions in given.items():
+        yield 1
+        partitions.extend(islice(rest, shares[member_id] - len(partitions)))
+    return (yield from _frozen(given))
 
 
 class _Mixed:
@@ -88,18 +98,19 @@ class _Mixed:
     have most to those who have least, as long as that makes them more alike."""
 
     def __init__(self, members: list[Assignee], topics: Mapping[bytes, int]) -> None:
-        order = sorted(members, key=lambda each: each.member_id)
-        self._subscribers: dict[bytes, list[str]] = {topic_id: [] for topic_id in sorted(topics)}
-        for each in order:
-            for topic_id in each.topics:
-                self._subscribers[topic_id].append(each.member_id)
+        self._members = members
         self._topics = topics
-        self._load = dict.fromkeys((each.member_id for each in order), 0)
+        self._subscribers: dict[bytes, list[str]] = {topic_id: [] for topic_id in sorted(topics)}
+        self._load: dict[str, int] = {}
         self._owners: dict[bytes, dict[int, str]] = {topic_id: {} for topic_id in self._subscribers}
-        for each in order:
-            for topic_id, number in sorted(each.previous):
-                if topic_id in each.topics and number < topics[topic_id]:
-                    self._give(topic_id, number, each.member_id)
+
+    def _enter(self, member: Assignee) -> None:
+        self._load[member.member_id] = 0
+        for topic_id in member.topics:
+            self._subscribers[topic_id].append(member.member_id)
+        for topic_id, number in sorted(member.previous):
+            if topic_id in member.topics and number < self._topics[topic_id]:
+                self._give(topic_id, number, member.member_id)
 
     def _give(self, topic_id: bytes, number: int, member_id: str) -> None:
         owners = self._owners[topic_id]
@@ -108,17 +119,28 @@ class _Mixed:
         owners[number] = member_id
         self._load[member_id] += 1
 
-    def assign(self) -> dict[str, PartitionSet]:
+    def assign(self) -> Work[dict[str, PartitionSet]]:
+        for each in self._members:
+            yield 1 + len(each.topics) + len(each.previous)
+            self._enter(each)
         # Topics that few want come first: there is the least choice.
         for topic_id in sorted(self._subscribers, key=lambda each: len(self._subscribers[each])):
+            yield self._cost(topic_id)
             self._hand_out(topic_id)
-        while any(self._balance(topic_id) for topic_id in self._subscribers):
-            pass
+        moved = True
+        while moved:
+            moved = False
+            for topic_id in self._subscribers:
+                moved |= yield from self._balance(topic_id)
         result: dict[str, list[TopicIdPartition]] = {member_id: [] for member_id in self._load}
         for topic_id, owners in self._owners.items():
+            yield len(owners)
             for number, member_id in owners.items():
                 result[member_id].append((topic_id, number))
-        return {member_id: frozenset(partitions) for member_id, partitions in result.items()}
+        return (yield from _frozen(result))
+
+    def _cost(self, topic_id: bytes) -> int:
+        return len(self._subscribers[topic_id]) + self._topics[topic_id]
 
     def _hand_out(self, topic_id: bytes) -> None:
         least = [(self._load[member_id], member_id) for member_id in self._subscribers[topic_id]]
@@ -129,9 +151,10 @@ class _Mixed:
                 self._give(topic_id, number, member_id)
                 heapreplace(least, (load + 1, member_id))
 
-    def _balance(self, topic_id: bytes) -> bool:
+    def _balance(self, topic_id: bytes) -> Work[bool]:
         """Move partitions of one topic; returns whether any moved. Every move brings two loads closer, so
         that there is an end."""
+        yield self._cost(topic_id)
         owners = self._owners[topic_id]
         owned: dict[str, list[int]] = {}
         for number in sorted(owners):
@@ -142,6 +165,7 @@ class _Mixed:
         heapify(most)
         moved = False
         while most:
+            yield 2
             load, giver = most[0]
             if -load != self._load[giver] or not owned.get(giver):
                 heappop(most)
@@ -164,3 +188,35 @@ class _Mixed:
 
 ASSIGNORS: Final[Mapping[str, Assignor]] = {"uniform": assign_uniform, "range": assign_range}
 """By Kafka's names."""
+
+_MEMBER_COST: Final = 10
+_RECORD_COST: Final = 30
+"""Costs (see `Work`) of reading one member, and of writing a target apart from its partitions."""
+
+
+def changed_targets(
+    group: ConsumerGroup, topics: KnownTopics, default_assignor: str
+) -> Work[dict[str, PartitionSet]]:
+    """Run the group's assignor, and return the targets that change. The cost includes writing them."""
+    yield _MEMBER_COST * len(group.members)
+    assign = ASSIGNORS[group.assignor(default_assignor)]
+    wanted: dict[tuple[int, str | None], frozenset[bytes]] = {}
+    counts: dict[bytes, int] = {}
+    assignees = []
+    for member in tuple(group.members.values()):
+        yield 2
+        subscription = (id(member.topics), member.regex)  # equal lists are shared, see `subscriptions`
+        if subscription not in wanted:
+            names = group.wants(member)
+            yield len(names)
+            existing = topics.existing(names)
+            wanted[subscription] = frozenset(each.topic_id for each in existing)
+            counts.update({each.topic_id: each.partitions for each in existing})
+        previous = group.targets.get(member.member_id, NOTHING)
+        assignees.append(Assignee(member.member_id, member.instance_id, wanted[subscription], previous))
+    changed = {}
+    for member_id, target in (yield from assign(assignees, counts)).items():
+        if group.targets.get(member_id) != target:
+            yield _RECORD_COST + 3 * len(target)
+            changed[member_id] = target
+    return changed

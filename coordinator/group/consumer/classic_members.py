@@ -82,13 +82,12 @@ class ClassicMembers:
         known = self._find(draft, member_id, command.instance_id, is_new=is_new)
         subscription = _subscription_of(command)
         member = _joined(known, command, subscription)
-        epoch = draft.group.epoch
         advance(draft, known, member, self._groups.topics, now_ms)
         replaces = is_new and command.instance_id in group.static
-        if replaces and self._downgrade(draft, draft.group.epoch != epoch, now, now_ms):
+        if replaces and self._downgrade(draft, draft.group.epoch > draft.group.target_epoch, now, now_ms):
             generation = draft.group.epoch
         else:
-            draft.retarget(self._groups.config.assignors[0])
+            self._groups.background.retarget(draft, now)
             draft.reconcile(member_id, owned_by(subscription, self._groups.topics))
             self._expect_sync(draft.group_id, member, now)
             generation = draft.group.progress_of(member_id).epoch
@@ -133,7 +132,7 @@ class ClassicMembers:
         ):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         progress = group.progress_of(member.member_id)
-        if group.epoch > progress.epoch and progress.state is not MemberState.UNREVOKED_PARTITIONS:
+        if self._is_behind(group, progress) and progress.state is not MemberState.UNREVOKED_PARTITIONS:
             # Whoever is giving partitions up has joined in this rebalance already.
             self._expect_join(group.group_id, member, now)
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
@@ -150,13 +149,18 @@ class ClassicMembers:
         self._groups.heard_of(group.group_id, member, now)
         progress = group.progress_of(member.member_id)
         if (
-            progress.epoch < group.epoch
+            self._is_behind(group, progress)
             or progress.state is MemberState.UNREVOKED_PARTITIONS
             or (progress.state is MemberState.UNRELEASED_PARTITIONS and _is_released(group, member, progress))
         ):
             self._expect_join(group.group_id, member, now)
             return ErrorCode.REBALANCE_IN_PROGRESS
         return ErrorCode.NONE
+
+    def _is_behind(self, group: ConsumerGroup, progress: Progress) -> bool:
+        """Whether joining again would give the member a newer epoch."""
+        is_assigning = group.group_id in self._groups.background
+        return progress.epoch < (group.target_epoch if is_assigning else group.epoch)
 
     def _expect_join(self, group_id: str, member: ConsumerMember, now: float) -> None:
         deadline = now + member.rebalance_timeout_ms / 1000

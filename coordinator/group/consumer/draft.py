@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from coordinator.group.consumer.assignors import ASSIGNORS, Assignee
+from coordinator.group.consumer.assignors import changed_targets
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
@@ -25,7 +25,7 @@ from coordinator.group.consumer.records import (
 )
 from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.outcome import Effects
-from kafkawire.errors import KafkaError
+from coordinator.work import at_once
 
 
 class Draft:
@@ -35,6 +35,8 @@ class Draft:
     def __init__(self, group: ConsumerGroup, topics: KnownTopics, out: Effects) -> None:
         self.group = group
         self.out = out
+        self.unresolved = False
+        """Whether matching the group's expressions was too costly for this decision."""
         self._original = group
         self._topics = topics
 
@@ -76,6 +78,9 @@ class Draft:
         self.write(TargetChange(self.group_id, new.member_id, target))
         progress = replace(had.moved(0, had.state, had.assigned, had.revoking), previous_epoch=0)
         self.write(ProgressChange(self.group_id, new.member_id, progress))
+        if self.group.epoch > self.group.target_epoch:
+            # A target that is being computed names the old member.
+            self.begin_epoch(self.group.metadata_hash)
 
     def reconcile(self, member_id: str, owned: PartitionSet | None) -> None:
         """Let a member take its next step. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
@@ -89,12 +94,26 @@ class Draft:
 
     def look_at_topics(self, now_ms: int, *, bump: bool) -> None:
         """Begin a new epoch if `bump`, or if the topics are others than when the present one began."""
-        changed = self._resolve(now_ms)
+        version = self._topics.version
+        matches = at_once(self._topics.matches(self.group.stale_regexes(version)))
+        self.put_topics(matches or {}, now_ms, bump=bump)
+        self.unresolved = matches is None
+        if not self.unresolved:
+            # If anything was written, this marks only the copy: the records may still be refused.
+            self.group.checked = version
+
+    def put_topics(self, matches: Mapping[str, tuple[str, ...]], now_ms: int, *, bump: bool) -> None:
+        """Write the topics that expressions match. Begin a new epoch if `bump`, or if any topic changed."""
+        for regex in sorted(self.group.regexes.keys() - self.group.regex_users.keys()):
+            self.write(RegexChange(self.group_id, regex, None))
+        for regex, names in matches.items():
+            known = self.group.regexes.get(regex)
+            if regex in self.group.regex_users and (known is None or known.topics != names):
+                self.write(RegexChange(self.group_id, regex, Resolved(names, self._topics.version, now_ms)))
+                bump = True
         metadata_hash = self._topics.hash_of(self.group.subscribed())
-        if bump or changed or metadata_hash != self.group.metadata_hash:
+        if bump or metadata_hash != self.group.metadata_hash:
             self.begin_epoch(metadata_hash)
-        # What is to be written may be refused: then the group itself has not been looked at.
-        self.group.checked = self._topics.version
 
     def begin_epoch(self, metadata_hash: int) -> None:
         """The target has to be made anew."""
@@ -102,46 +121,21 @@ class Draft:
             self.write(PartitionMetadataChange(self.group_id))
         self.write(EpochChange(self.group_id, GroupEpoch(self.group.epoch + 1, metadata_hash)))
 
-    def _resolve(self, now_ms: int) -> bool:
-        """Bring the regular expressions up to date; returns whether one stands for something else now."""
-        group = self.group
-        used = {each.regex for each in group.members.values() if each.regex is not None}
-        for regex in sorted(group.regexes.keys() - used):
-            self.write(RegexChange(self.group_id, regex, None))
-        changed = False
-        for regex in sorted(used):
-            try:
-                names = self._topics.matching(regex)
-            except KafkaError:  # somebody else wrote it, who understood it
-                continue
-            known = group.regexes.get(regex)
-            if known is None or known.topics != names:
-                resolved = Resolved(names, self._topics.version, now_ms)
-                self.write(RegexChange(self.group_id, regex, resolved))
-                changed = True
-        return changed
+    def retarget(self, default_assignor: str) -> bool:
+        """Write the target of the present epoch. Returns False, and writes nothing, if that is too costly."""
+        targets = at_once(changed_targets(self.group, self._topics, default_assignor))
+        if targets is None:
+            return False
+        for member_id, target in targets.items():
+            self.write(TargetChange(self.group_id, member_id, target))
+        self.write(TargetEpochChange(self.group_id, self.group.epoch))
+        return True
 
-    def retarget(self, default_assignor: str) -> None:
-        """Make the target of the present epoch, unless there is one."""
-        group = self.group
-        if group.epoch <= group.target_epoch:
-            return
-        assign = ASSIGNORS[group.assignor(default_assignor)]
-        wanted: dict[tuple[int, str | None], frozenset[bytes]] = {}
-        counts: dict[bytes, int] = {}
-        subscribers = []
-        for member in group.members.values():
-            subscription = (id(member.topics), member.regex)  # equal ones are the same, see `subscriptions`
-            if subscription not in wanted:
-                topics = self._topics.existing(group.wants(member))
-                wanted[subscription] = frozenset(each.topic_id for each in topics)
-                counts.update({each.topic_id: each.partitions for each in topics})
-            previous = group.targets.get(member.member_id, NOTHING)
-            subscribers.append(Assignee(member.member_id, member.instance_id, wanted[subscription], previous))
-        for member_id, target in assign(subscribers, counts).items() if subscribers else ():
-            if group.targets.get(member_id) != target:
-                self.write(TargetChange(self.group_id, member_id, target))
-        self.write(TargetEpochChange(self.group_id, group.epoch))
+    def ensure_target(self) -> None:
+        """Give a new group an empty target until the real one is computed: members need an epoch above 0."""
+        if self.group.target_epoch == 0:
+            self.write(TargetEpochChange(self.group_id, self.group.epoch))
+            self.begin_epoch(self.group.metadata_hash)
 
     def lose(self, member_ids: Collection[str], now_ms: int) -> None:
         """Members are gone: the others share their work in the next epoch."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, MutableMapping
 from typing import NamedTuple, assert_never
 
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
+from coordinator.group.overlay import Overlay
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -45,28 +46,35 @@ class ConsumerGroup:
         self.epoch_since_ms = -1
         self.metadata_hash = 0
         self.target_epoch = 0
-        self.members: dict[str, ConsumerMember] = {}
-        self.static: dict[str, str] = {}
-        self.subscriptions: dict[tuple[str, ...], _Subscription] = {}
+        self.members: MutableMapping[str, ConsumerMember] = {}
+        self.static: MutableMapping[str, str] = {}
+        self.subscriptions: MutableMapping[tuple[str, ...], _Subscription] = {}
         """Each list of topics that members subscribe to, by itself. All members with equal lists share one,
         so that lists of hundreds of topics are compared by identity."""
-        self.progress: dict[str, Progress] = {}
-        self.targets: dict[str, PartitionSet] = {}
-        self.owners: dict[TopicIdPartition, str] = {}
-        self.regexes: dict[str, Resolved] = {}
+        self.progress: MutableMapping[str, Progress] = {}
+        self.targets: MutableMapping[str, PartitionSet] = {}
+        self.owners: MutableMapping[TopicIdPartition, str] = {}
+        self.regexes: MutableMapping[str, Resolved] = {}
+        self.regex_users: MutableMapping[str, int] = {}
+        """Number of members that subscribe with each expression."""
+        self.offered: MutableMapping[str, int] = {}
+        """Number of classic members that offer each protocol."""
+        self.classic_count = 0
         self.has_old_metadata = False
         self.checked: int | None = None
 
     def copy(self) -> ConsumerGroup:
-        """One that can be changed without changing this."""
+        """A copy for one decision, made in constant time. It is valid until this group changes."""
         other = ConsumerGroup(self.group_id)
         other.epoch, other.metadata_hash = self.epoch, self.metadata_hash
         other.target_epoch = self.target_epoch
-        other.members, other.static = self.members.copy(), self.static.copy()
-        other.subscriptions = self.subscriptions.copy()
-        other.progress, other.targets = self.progress.copy(), self.targets.copy()
-        other.owners, other.regexes = self.owners.copy(), self.regexes.copy()
+        other.members, other.static = Overlay(self.members), Overlay(self.static)
+        other.subscriptions = Overlay(self.subscriptions)
+        other.progress, other.targets = Overlay(self.progress), Overlay(self.targets)
+        other.owners, other.regexes = Overlay(self.owners), Overlay(self.regexes)
         other.has_old_metadata, other.checked = self.has_old_metadata, self.checked
+        other.regex_users, other.offered = Overlay(self.regex_users), Overlay(self.offered)
+        other.classic_count = self.classic_count
         return other
 
     # -- what changes -----------------------------------------------------------------------------
@@ -106,24 +114,34 @@ class ConsumerGroup:
         if instance_id is not None and self.static.get(instance_id) == member_id:
             del self.static[instance_id]
         if known is not None:
+            self._count(known, -1)
             shared, users = self.subscriptions.pop(known.topics)
             if users > 1:
                 self.subscriptions[shared] = _Subscription(shared, users - 1)
         if member is not None:
+            self._count(member, 1)
             shared, users = self.subscriptions.get(member.topics, _Subscription(member.topics, 0))
             self.subscriptions[shared] = _Subscription(shared, users + 1)
             self.members[member_id] = replace(member, topics=shared)
             if member.instance_id is not None:
                 self.static[member.instance_id] = member_id
 
+    def _count(self, member: ConsumerMember, by: int) -> None:
+        if member.regex is not None:
+            _add(self.regex_users, member.regex, by)
+        if member.classic is not None:
+            self.classic_count += by
+            for name in {each.name for each in member.classic.protocols}:
+                _add(self.offered, name, by)
+
     def _put_progress(self, member_id: str, progress: Progress | None) -> None:
-        known = self.progress.pop(member_id, _FRESH)
-        for partition in known.owned:
+        owned = NOTHING if progress is None else progress.owned
+        for partition in self.progress.pop(member_id, _FRESH).owned - owned:
             if self.owners.get(partition) == member_id:
                 del self.owners[partition]
         if progress is not None:
             self.progress[member_id] = progress
-            self.owners.update(dict.fromkeys(progress.owned, member_id))
+            self.owners.update(dict.fromkeys(owned, member_id))
 
     # -- what is the case -------------------------------------------------------------------------
 
@@ -158,33 +176,26 @@ class ConsumerGroup:
 
     def subscribed(self) -> set[str]:
         """The names that any member subscribes to."""
-        used = {member.regex for member in self.members.values()}
-        names = {name for topics in self.subscriptions for name in topics}
+        names = set[str]().union(*self.subscriptions)
         for regex, resolved in self.regexes.items():
-            if regex in used:
+            if regex in self.regex_users:
                 names.update(resolved.topics)
         return names
 
-    def uses_regex(self, regex: str) -> bool:
-        return any(member.regex == regex for member in self.members.values())
+    def stale_regexes(self, version: int) -> list[str]:
+        """Expressions in use that have not been matched against this version of the topics."""
+        return sorted(
+            each for each in self.regex_users if self.checked != version or each not in self.regexes
+        )
 
     def assignor(self, default: str) -> str:
         """What most members that ask for one ask for."""
         votes = Counter(each.assignor for each in self.members.values() if each.assignor is not None)
         return max(sorted(votes), key=lambda name: votes[name]) if votes else default
 
-    def classic_members(self) -> list[ConsumerMember]:
-        """Those that speak the classic protocol."""
-        return [each for each in self.members.values() if each.classic is not None]
-
     def supports(self, names: Iterable[str]) -> bool:
         """Whether a classic member that offers these can be beside the other classic ones."""
-        offered: Counter[str] = Counter()
-        classic = self.classic_members()
-        for member in classic:
-            assert member.classic is not None
-            offered.update({each.name for each in member.classic.protocols})
-        return any(offered[name] == len(classic) for name in names)
+        return any(self.offered.get(name, 0) == self.classic_count for name in names)
 
     def check_member(self, member_id: str, instance_id: str | None) -> ConsumerMember:
         """Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID (another has the instance id now)."""
@@ -200,3 +211,9 @@ class ConsumerGroup:
                 ErrorCode.UNKNOWN_MEMBER_ID, f"{member_id} is not a member of group {self.group_id}"
             )
         return member
+
+
+def _add(counts: MutableMapping[str, int], key: str, by: int) -> None:
+    count = counts.pop(key, 0) + by
+    if count:
+        counts[key] = count

@@ -17,6 +17,7 @@ from coordinator.group.commands import (
     ListedGroup,
     MemberIdentity,
 )
+from coordinator.group.consumer.background import WAITING_HEARTBEAT_MS, BackgroundAssignments
 from coordinator.group.consumer.commands import (
     ConsumerHeartbeat,
     ConsumerHeartbeatReply,
@@ -28,7 +29,7 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import decode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.heartbeats import advance, find_member, updated
-from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, ConsumerMember, Progress
+from coordinator.group.consumer.members import JOINING, LEAVING_FOR_NOW, NOTHING, ConsumerMember, Progress
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
 from coordinator.group.consumer.topics import KnownTopics
@@ -65,6 +66,7 @@ class ConsumerGroups:
         self.topics = world.topics
         self.groups: dict[str, ConsumerGroup] = {}
         self.timeouts = Timeouts()
+        self.background = BackgroundAssignments(self.groups, self.topics, self.config.assignors[0])
         self._new_id = world.new_id
         self._timing = world.timing
         self._on_lost = on_lost
@@ -93,6 +95,7 @@ class ConsumerGroups:
         return None
 
     def _forget(self, group_id: str) -> None:
+        self.background.forget(group_id)
         group = self.groups.pop(group_id, None)
         if group is not None:
             for member_id in group.members:
@@ -125,7 +128,7 @@ class ConsumerGroups:
 
     def next_deadline(self) -> float:
         """When to call `tick` (monotonic seconds)."""
-        return -inf if self._late else self.timeouts.timers.earliest
+        return -inf if self._late else min(self.timeouts.timers.earliest, self.background.next_deadline())
 
     def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:
         """Members that were too late are out, as many of a group together as fit into one decision: each
@@ -186,7 +189,7 @@ class ConsumerGroups:
         before = draft.group.progress_of(member_id)
         member = updated(known, command)
         advance(draft, known, member, self.topics, now_ms)
-        draft.retarget(self.config.assignors[0])
+        self.background.retarget(draft, now)
         draft.reconcile(member_id, command.owned)
         progress = draft.group.progress_of(member_id)
         self._note_life(draft.group_id, member, before, progress, now)
@@ -213,6 +216,8 @@ class ConsumerGroups:
     ) -> ConsumerHeartbeatReply:
         told = progress.assigned if command.is_full or progress.assigned != before.assigned else None
         interval_ms = self._timing(command.group_id).heartbeat_interval_ms
+        if command.epoch == JOINING and command.group_id in self.background:
+            interval_ms = min(interval_ms, WAITING_HEARTBEAT_MS)
         return ConsumerHeartbeatReply(member_id, progress.epoch, interval_ms, told)
 
     def _note_life(
@@ -288,9 +293,12 @@ class ConsumerGroups:
         member = group.check_member(command.member_id or "", None)
         _check_member_epoch(group, member, command.member_epoch, transactional=False)
 
-    def topics_of(self, group_id: str) -> Collection[str]:
-        """What any member subscribes to, whose offsets stay. Takes a look at every member: ask once."""
-        return self.groups[group_id].subscribed()
+    def topics_in_use(self, group_id: str) -> Callable[[str], bool]:
+        """Tells whether a member subscribes to a topic. An expression not matched yet may name any topic."""
+        group = self.groups[group_id]
+        if any(regex not in group.regexes for regex in group.regex_users):
+            return lambda _: True
+        return group.subscribed().__contains__
 
     # -- administration ---------------------------------------------------------------------------
 

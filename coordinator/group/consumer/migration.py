@@ -162,10 +162,12 @@ class Migration:
 
     def _lost(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
         """See `ConsumerGroups`."""
-        gone = frozenset(member_ids)
-        left = [each for each in draft.group.members.values() if each.member_id not in gone]
-        if not (left and self._downgraded(draft, left, True, now, now_ms)):
-            draft.lose(member_ids, now_ms)
+        group, gone = draft.group, frozenset(member_ids)
+        if 0 < len(group.members) - len(gone) <= group.classic_count:
+            left = [each for each in group.members.values() if each.member_id not in gone]
+            if self._downgraded(draft, left, True, now, now_ms):
+                return
+        draft.lose(member_ids, now_ms)
 
     def _replaced(self, draft: Draft, rebalances: bool, now: float, now_ms: int) -> bool:
         """See `ClassicMembers`."""

@@ -48,7 +48,7 @@ def reconcile(
         case MemberState.UNREVOKED_PARTITIONS:
             if owned is None or owned & progress.revoking:
                 return progress
-            return _advance(progress, progress.epoch + 1, target, owned, is_free)
+            return _advance(progress, min(progress.epoch + 1, target.epoch), target, owned, is_free)
         case MemberState.UNRELEASED_PARTITIONS:
             return _advance(progress, progress.epoch, target, owned, is_free)
         case MemberState.UNKNOWN:

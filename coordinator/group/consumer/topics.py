@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from coordinator.patterns import matching
+from coordinator.work import Work
+from kafkawire.errors import KafkaError
 from metadata.delta import MetadataDelta
 from metadata.image import TopicsImage
 
@@ -98,21 +101,30 @@ class KnownTopics:
         """Those that there are, in the order of their names."""
         return [self._by_name[name] for name in sorted(names) if name in self._by_name]
 
-    def matching(self, regex: str) -> tuple[str, ...]:
-        """The names that the expression stands for, in order. Raises
-        KafkaError(INVALID_REGULAR_EXPRESSION)."""
-        known = self._resolved.get(regex, _NOTHING_RESOLVED)
-        if known.version != self.version:
-            if len(self._arrivals) > 2 * len(self._by_name) + _FEW:
-                self._arrivals = list(self._by_name)
-                self._resolved.clear()
-                known = _NOTHING_RESOLVED
-            # Only topics that came since are compared with the expression.
-            found = matching(regex, self._arrivals[known.arrivals :])
-            names = tuple(sorted(name for name in {*known.names, *found} if name in self._by_name))
-            if len(self._resolved) >= _KEPT_EXPRESSIONS:
-                self._resolved.clear()
-            known = self._resolved[regex] = _Resolved(self.version, len(self._arrivals), names)
+    def matches(self, regexes: Iterable[str]) -> Work[dict[str, tuple[str, ...]]]:
+        """The sorted names that each expression matches. Invalid expressions are left out."""
+        found = {}
+        for regex in regexes:
+            with suppress(KafkaError):  # another version of the coordinator accepted the expression
+                found[regex] = yield from self._matching(regex)
+                yield 1 + 2 * len(found[regex])
+        return found
+
+    def _matching(self, regex: str) -> Work[tuple[str, ...]]:
+        if len(self._arrivals) > 2 * len(self._by_name) + _FEW:
+            self._arrivals, self._resolved = list(self._by_name), {}
+        # Between two steps the topics may change, and the cache may be replaced.
+        version, arrivals, cache = self.version, len(self._arrivals), self._resolved
+        known = cache.get(regex, _NOTHING_RESOLVED)
+        if known.version != version:
+            found = yield from matching(regex, self._arrivals[known.arrivals :])
+            yield len(known.names) + len(found)
+            names = tuple(
+                sorted(name for name in dict.fromkeys((*known.names, *found)) if name in self._by_name)
+            )
+            if len(cache) >= _KEPT_EXPRESSIONS:
+                del cache[next(iter(cache))]
+            known = cache[regex] = _Resolved(version, arrivals, names)
         return known.names
 
     def hash_of(self, names: Iterable[str]) -> int:

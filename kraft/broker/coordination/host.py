@@ -22,6 +22,7 @@ from coordinator.decision import (
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, NewRecord, build_batch, build_control_batch
 from kraft.clock import Clock
+from kraft.events import Events
 from logstore.disk.storage import StorageError
 from logstore.log import Origin
 from replication.partition import LocalReplica
@@ -236,7 +237,12 @@ class Host(Generic[S]):
         now_ms = self._clock.wall_ms()
 
         def done(future: asyncio.Future[Any]) -> None:
-            if not future.cancelled() and future.exception() is None and future.result() is not None:
+            error = future.exception()
+            if isinstance(error, KafkaError) and error.code is ErrorCode.UNKNOWN_SERVER_ERROR:
+                # No client waits for this decision, so only the log can report it.
+                events = Events("coordinator", topic=self.partition.topic)
+                events.warning("decision.refused", partition=self.partition.index, reason=error.message)
+            elif error is None and future.result() is not None:
                 committed(future.result())
 
         for decision in self.shard.tick(self._clock.monotonic(), now_ms):

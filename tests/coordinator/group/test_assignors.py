@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.group.consumer.assignors import Assignee, assign_range, assign_uniform
+from coordinator.group.consumer.assignors import ASSIGNORS, Assignee
 from coordinator.group.consumer.members import PartitionSet
+from coordinator.work import in_steps
+from logstore.steps import run
 
 T, U, V = (bytes([letter]) * 16 for letter in b"tuv")
 TOPICS = {T: 4, U: 3, V: 7}
+
+
+def assign(name: str, members: list[Assignee], topics: dict[bytes, int]) -> dict[str, PartitionSet]:
+    return run(in_steps(ASSIGNORS[name](members, topics)))
+
+
+assign_range, assign_uniform = partial(assign, "range"), partial(assign, "uniform")
 
 
 def members_of(subscriptions: dict[str, frozenset[bytes]], had: dict[str, PartitionSet]) -> list[Assignee]:

@@ -7,6 +7,7 @@ The clients do what KIP-848 asks of them, at a time of their own. What has to ho
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -21,6 +22,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from coordinator import work
+from coordinator.group.consumer import background
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, MemberState, PartitionSet
 from kafkawire.errors import ErrorCode
@@ -35,6 +38,8 @@ SUBSCRIPTIONS = st.sampled_from(
         {"topics": ("u",), "regex": "v+"},
     ]
 )
+TINY_STEPS = 4
+"""A step so small that every assignment is computed in the background."""
 FENCED = {ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND}
 OTHERS = {ErrorCode.FENCED_INSTANCE_ID, ErrorCode.UNRELEASED_INSTANCE_ID}
 
@@ -104,6 +109,14 @@ class ConsumerGroupModel(RuleBasedStateMachine):
                 (name, number) for name, at in names.items() for each, number in owned if each == at
             ]
         return self.world.beat(client.member_id, client.epoch, **fields)
+
+    def finish_assigning(self) -> None:
+        """Run the rounds that were asked for, while no session ages."""
+        rounds = self.world.shard.consumer.background
+        while "g" in rounds:
+            now = max(rounds.next_deadline(), self.world.clock.now)
+            for decision in filter(None, rounds.tick(now, self.world.clock.now_ms)):
+                self.world.apply(decision)
 
     def members(self) -> set[str]:
         group = self.group()
@@ -181,6 +194,13 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         self.partitions[name] = self.partitions.get(name, 0) + 1
         self.world.set_topics(**{name: self.partitions[name]})
 
+    @rule(steps=st.integers(1, 30))
+    def assign_a_little(self, steps: int) -> None:
+        self.world.clock.advance(background.DELAY)
+        for decision in islice(self.world.shard.tick(self.world.clock.now, self.world.clock.now_ms), steps):
+            if decision is not None:
+                self.world.apply(decision)
+
     @rule()
     def move_coordinator(self) -> None:
         self.world.reload()
@@ -193,6 +213,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
                 client.owned = client.given
                 self.send(client)
                 client.owned &= client.given
+                self.finish_assigning()
         group = self.group()
         if group is None or not group.members:
             return
@@ -245,7 +266,9 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         assert set(group.progress) <= set(group.members)
         assert set(group.targets) <= set(group.members)
         assert set(group.static.values()) <= set(group.members)
-        assert set(group.regexes) == {each.regex for each in group.members.values() if each.regex}
+        used = {each.regex for each in group.members.values() if each.regex}
+        assert set(group.regexes) <= used == set(group.regex_users)
+        assert set(group.regexes) == used or work.STEP_COST == TINY_STEPS
         for progress in group.progress.values():
             gives_up = progress.state is MemberState.UNREVOKED_PARTITIONS
             assert gives_up == bool(progress.revoking) or progress.epoch == LEAVING_FOR_NOW
@@ -267,12 +290,16 @@ class ConsumerGroupModel(RuleBasedStateMachine):
             assert self.world.shard.consumer.timeouts.timers.earliest < float("inf")
 
 
-def test_random_histories_of_a_group(make_groups: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("step_cost", "examples"), [(work.STEP_COST, 100), (TINY_STEPS, 50)])
+def test_random_histories_of_a_group(
+    make_groups: Any, monkeypatch: pytest.MonkeyPatch, step_cost: int, examples: int
+) -> None:
+    monkeypatch.setattr(work, "STEP_COST", step_cost)
     monkeypatch.setattr(ConsumerGroupModel, "make_groups", staticmethod(make_groups), raising=False)
     run_state_machine_as_test(
         ConsumerGroupModel,
         settings=settings(
-            max_examples=100,
+            max_examples=examples,
             stateful_step_count=40,
             deadline=None,
             report_multiple_bugs=False,

@@ -18,6 +18,7 @@ from coordinator.group.consumer.members import ConsumerMember
 from coordinator.group.consumer.records import MemberChange
 from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import encode_group_key
+from coordinator.work import at_once
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.delta import MetadataDelta
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
@@ -150,9 +151,14 @@ def test_a_consumer_subscribes_with_very_many_expressions(world: Any) -> None:
     """librdkafka joins them into one."""
     world.set_topics(**{f"orders-{number:04d}": 1 for number in range(2000)})
     regex = "|".join(f"(^orders-{number:04d}.*$)" for number in range(0, 1600, 2))
-    assert len(world.come("a", topics=None, regex=regex).assignment) == 800
+    epoch = world.come("a", topics=None, regex=regex).epoch
+    world.pass_time(0.5)
+    reply = world.beat("a", epoch)
+    assert len(reply.assignment) == 800
     world.set_topics(**{"orders-0000-new": 1, "others": 1})
-    assert len(world.beat("a", 1, owned=[]).assignment) == 801
+    world.beat("a", reply.epoch)
+    world.pass_time(0.5)
+    assert len(world.beat("a", reply.epoch).assignment) == 801
 
 
 def test_an_expression_that_would_backtrack_costs_nothing(world: Any) -> None:
@@ -561,7 +567,9 @@ def test_topics_come_grow_and_go_with_the_metadata() -> None:
     for old, new in itertools.pairwise(images):
         topics.changed(MetadataDelta(old, new))
         found = topics.get("t")
-        seen.append((topics.version, found.partitions if found else 0, topics.matching("t.*")))
+        seen.append(
+            (topics.version, found.partitions if found else 0, at_once(topics.matches(["t.*"]))["t.*"])
+        )
     versions = [image.offset for image in images[1:]]
     assert seen == [
         (versions[0], 1, ("t",)),

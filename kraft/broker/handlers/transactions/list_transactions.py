@@ -5,9 +5,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from coordinator.patterns import compiled
+from coordinator.patterns import compiled, matching
 from coordinator.transaction.commands import Listed, ListFilter
 from coordinator.transaction.states import TransactionStatus
+from coordinator.work import in_steps
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.list_transactions import (
     ListTransactionsRequest,
@@ -37,13 +38,16 @@ class ListTransactionsHandler:
         code, found = ErrorCode.NONE, list[Listed]()
         try:
             # Compile first, so that a broker without transactions also rejects an invalid pattern.
-            pattern = compiled(message.transactional_id_pattern) if message.transactional_id_pattern else None
+            if pattern := message.transactional_id_pattern:
+                compiled(pattern)
             if wanted.states or not names:
                 found = await self._context.transactions.coordinator.listing(wanted)
-            if pattern is not None:
-                found = [each for each in found if pattern.fullmatch(each.transactional_id)]
+            if pattern:
+                steps = in_steps(matching(pattern, (each.transactional_id for each in found)))
+                matched = set(await self._context.turns.finish(steps, request.connection))
+                found = [each for each in found if each.transactional_id in matched]
         except KafkaError as error:
-            code = error.code
+            code, found = error.code, []
         return ListTransactionsResponse(
             error_code=code,
             unknown_state_filters=unknown,

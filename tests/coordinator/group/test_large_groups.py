@@ -1,0 +1,94 @@
+"""Requests to large groups stay cheap, and the rest of the work is done in steps."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from coordinator.decision import size_of
+from coordinator.group.commands import DeleteOffsets
+from coordinator.group.consumer.commands import ConsumerHeartbeat
+from kafkawire.errors import ErrorCode
+
+
+def allocated_by(action: Callable[[], object]) -> int:
+    """Peak bytes: a measure of work that does not depend on the machine's load."""
+    tracemalloc.start()
+    try:
+        action()
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+
+def targets(world: Any) -> list[Any]:
+    group = world.shard.consumer.groups["g"]
+    assert group.target_epoch == group.epoch
+    return [each for member_id in group.members for each in group.targets[member_id]]
+
+
+def test_joining_and_leaving_cost_the_same_in_a_larger_group(groups: Any) -> None:
+    groups.set_topics(t=2000)
+    joining = ConsumerHeartbeat("g", "x", 0, topics=("t",), owned=frozenset(), rebalance_timeout_ms=1000)
+
+    def cost(command: ConsumerHeartbeat) -> int:
+        return allocated_by(lambda: groups.shard.consumer_heartbeat(command, groups.clock.now, 0))
+
+    costs = []
+    for members in (range(600), range(600, 1800)):
+        for number in members:
+            groups.come(f"m{number}")
+        groups.pass_time(0.5)
+        assert len(set(targets(groups))) == 2000
+        costs.append(cost(joining) + cost(ConsumerHeartbeat("g", "m0", -1)))
+    assert costs[1] < 1.5 * costs[0]
+
+
+def test_a_target_need_not_fit_into_one_batch(make_groups: Any) -> None:
+    world = make_groups(room=10_000, consumer={"assignors": ("range",)})
+    topics = {f"t{number}": 40 for number in range(50)}
+    world.set_topics(**topics)
+    for number in range(40):
+        written = len(world.log)
+        reply = world.come(f"m{number}", tuple(topics))
+        assert size_of(world.log[written:]) <= world.room
+    assert (reply.epoch, reply.interval_ms) == (1, 500)
+    world.clock.advance(0.5)
+    for decision in filter(None, world.shard.tick(world.clock.now, world.clock.now_ms)):
+        assert size_of(decision.records) <= world.room
+        world.apply(decision)
+    reply = world.beat("m39", 1)
+    assert (len(reply.assignment), reply.interval_ms) == (50, 5000)
+
+
+@pytest.mark.parametrize("event", ["restart", "leave", "failover"])
+def test_every_partition_is_assigned_after_an_interrupted_round(groups: Any, event: str) -> None:
+    groups.set_topics(t=3000)
+    for name in "abc":
+        groups.come(name, instance_id=name)
+    groups.clock.advance(0.5)
+    steps = groups.shard.tick(groups.clock.now, groups.clock.now_ms)
+    groups.apply(next(each for each in steps if each is not None and each.records))
+    if event == "restart":
+        groups.beat("c", -2, instance_id="c")
+        groups.come("d", instance_id="c")
+    elif event == "leave":
+        groups.beat("c", -1)
+    else:
+        groups.reload()
+    groups.beat("a", 1)
+    groups.pass_time(2)
+    assert len(targets(groups)) == len(set(targets(groups))) == 3000
+
+
+def test_offsets_stay_while_an_expression_waits_to_be_matched(groups: Any) -> None:
+    groups.set_topics(**{f"t{number}": 1 for number in range(6000)})
+    groups.commit("t1")
+    assert not groups.come("a", None, regex="t1").assignment
+    deleted = groups.do(groups.shard.delete_offsets, DeleteOffsets("g", (("t1", 0),)))
+    assert deleted.reply == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
+    groups.pass_time(0.5)
+    assert len(groups.beat("a", 1).assignment) == 1

@@ -1,0 +1,72 @@
+"""Clients' regular expressions mean the same as in RE2."""
+
+from __future__ import annotations
+
+import itertools
+import random
+
+import pytest
+import re2
+
+from coordinator.pattern_syntax import MAX_SIZE
+from coordinator.patterns import compiled, matching
+from kafkawire.errors import ErrorCode, KafkaError
+
+PIECES = r"""a b A 1 - _ . ä * + ? | ( ) (?: (?i: (?s: [ [^ ] [a-c] [\w-] [a&&b] [+--] [[:alpha:]]
+^ $ { } {2} {1,} {,2} {0,2} \d \D \w \W \s \S \b \A \z \. \- \< \] \\ \Qa.\E \x61 \x{e4} \141
+\pL \p{^Lu} \n \8 \e (?= ~ & #""".split()  # noqa: SIM905 - shorter
+TEXTS = ["".join(each) for length in range(3) for each in itertools.product("abA1-.ä&[{<\n", repeat=length)]
+
+
+def test_random_expressions_match_as_in_re2() -> None:
+    chance, options = random.Random(1), re2.Options()
+    options.log_errors = False
+    for _ in range(1500):
+        pattern = chance.choice(["", "", "(?i)"]) + "".join(chance.choices(PIECES, k=chance.randint(1, 4)))
+        try:
+            expected = list(filter(re2.compile(pattern, options).fullmatch, TEXTS))
+        except re2.error:
+            expected = None
+        try:
+            found = list(filter(compiled(pattern).fullmatch, TEXTS))
+        except KafkaError:
+            found = None
+        assert found == expected, pattern
+
+
+@pytest.mark.parametrize("pattern", [r"\Qa.b\E-\d+", r"(?P<x>a)\.(?<y>b).*", r"[\w.-]{1,249}", "(^x)|(^a.*)"])
+def test_expressions_that_clients_build(pattern: str) -> None:
+    assert compiled(pattern).fullmatch("a.b-12")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "reason"),
+    [
+        ("missing (", "missing )"),
+        ("a)|(b", "unexpected )"),
+        ("a{1001}", "more than 1000 repetitions"),
+        ("(a{1000}){1000}", "the expression is too large"),
+        ("(?i)" + r"[\Wa]" * 20, "the expression is too large"),
+        (r"\p{Nothing}", "Unicode property not found"),
+    ],
+)
+def test_an_invalid_expression_gets_a_readable_message(pattern: str, reason: str) -> None:
+    with pytest.raises(KafkaError) as refused:
+        compiled(pattern)
+    assert refused.value.code is ErrorCode.INVALID_REGULAR_EXPRESSION
+    assert refused.value.message == f"`{pattern}` is not a valid regular expression: {reason}"
+
+
+@pytest.mark.parametrize("pattern", ["(" * 32_000, "(" * 5000 + ")+" * 5000, "[" * 32_000], ids=range(3))
+def test_an_error_does_not_repeat_a_long_expression(pattern: str) -> None:
+    with pytest.raises(KafkaError) as refused:
+        compiled(pattern)
+    assert len(refused.value.message) < 400
+
+
+def test_the_largest_expression_is_matched_against_topic_names_but_no_longer_ones() -> None:
+    pattern = "a" * (MAX_SIZE - 28_000) + "b{1000}" * 7
+    assert compiled(pattern).size == MAX_SIZE
+    list(matching(pattern, ["t" * 249]))
+    with pytest.raises(KafkaError, match="too large to be matched"):
+        list(matching(pattern, ["t" * 32_000]))
