@@ -1,5 +1,4 @@
-"""`python -m chaos`: the demonstration, simulations, trials of real processes, the judge of histories. All of
-it from a checkout."""
+"""`kraft chaos`: the demo, simulations, trials of real processes, and the judge of histories."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ app = typer.Typer(no_args_is_help=True, pretty_exceptions_enable=False)
 
 @app.callback()
 def chaos() -> None:
-    """Hurts clusters, simulated ones and real processes, and looks whether they keep their word."""
+    """Inject faults into simulated or real clusters, and check that no record is lost."""
 
 
 @app.command()

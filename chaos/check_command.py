@@ -17,7 +17,7 @@ def check_history(
     file: Annotated[Path, typer.Argument(help="A history, as a run writes it (JSON lines)")],
 ) -> None:
     """Judge a history that was written down: exit status 0 if it held, 1 if not, 2 if it is none."""
-    console = Console(highlight=False)
+    console = Console(emoji=False, highlight=False)
     try:
         judgement = check(read_history(file))
     except OSError as error:
@@ -25,7 +25,7 @@ def check_history(
     except (HistoryFileError, ValueError, OverflowError) as error:
         _refuse(f"{file}: {error}")
     for line in judgement_lines(judgement):
-        console.print(line, markup=False)
+        console.print(line, markup=False, soft_wrap=True)
     raise typer.Exit(0 if judgement.held else 1)
 
 

@@ -63,7 +63,7 @@ def sim(
     length: Annotated[float, typer.Option(min=0.1, max=3600, help="Virtual seconds of faults")] = LENGTH,
 ) -> None:
     """Run histories of a simulated cluster; exit status 1 if one of them fails."""
-    console = Console(highlight=False, soft_wrap=True, markup=False)
+    console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
     _check_layer(layer)
     first = _seed(seed, "--seed")
     plan = Plan(first, frozenset(filter(None, without.split(","))), length)
@@ -128,7 +128,7 @@ def _tell(console: Console, layer: str, plan: Plan, outcome: Outcome) -> int:
         return 0
     console.print(f"seed {outcome.seed} FAILED: {outcome.problem}")
     chosen = "" if layer == "cluster" else f"--layer {layer} "
-    console.print(f"  replay: python -m chaos sim {chosen}{plan.arguments()}")
+    console.print(f"  replay: kraft chaos sim {chosen}{plan.arguments()}")
     return 1
 
 
@@ -195,7 +195,7 @@ def mutants(
     markdown: Annotated[bool, typer.Option(help="Print a table in Markdown")] = False,
 ) -> None:
     """Plant each known bug and look for a history that betrays it; exit status 1 if one is not found."""
-    console = Console(highlight=False, soft_wrap=True, markup=False)
+    console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
     chosen = [
         (layer, name)
         for layer, definition in LAYERS.items()

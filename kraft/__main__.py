@@ -34,8 +34,21 @@ def main() -> None:
 
             sys.exit(run_node(options))
     from cli.app import app
+    from cli.usage import invoke
 
-    app()
+    program = "kraft-node" if sys.argv[0].endswith("kraft-node") else "kraft"
+
+    # Added here, because the layers `cli` and `chaos` do not import each other.
+    @app.command(
+        add_help_option=False, context_settings={"allow_extra_args": True, "ignore_unknown_options": True}
+    )
+    def chaos() -> int:
+        """Inject faults into throwaway clusters, and check that no record is lost."""
+        from chaos.__main__ import app as chaos_app
+
+        return invoke(chaos_app, f"{program} chaos", sys.argv[2:])
+
+    sys.exit(invoke(app, program, sys.argv[1:]))
 
 
 if __name__ == "__main__":

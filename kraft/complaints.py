@@ -14,8 +14,9 @@ _PREFIX = "error: "
 
 def complain(message: str, status: int = FAILURE, *, advice: str = "") -> int:
     """Print `message` (what failed: why), then `advice` (a sentence); returns `status`."""
-    line = f"{message.rstrip('. ')}. {advice}" if advice else message
-    print(_PREFIX + " ".join(line.split()), file=sys.stderr)
+    if advice and not message.endswith((".", "?")):
+        message += "."
+    print(_PREFIX + " ".join(f"{message} {advice}".split()), file=sys.stderr)
     return status
 
 

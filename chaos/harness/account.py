@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import importlib.metadata
+import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 from chaos.harness.picture import Scene
 from chaos.harness.run import Run
 from chaos.harness.verdict import OUTAGE, complaints, failovers, percentiles, unproven
 from chaos.harness.watcher import CONTROLLER
 from chaos.judge.anomalies import Judgement
+from chaos.launch import PACKAGES
 from chaos.report.report import Election, FaultSpan, Latency, Rates, RunRecord, Unavailability
 
 SEVERAL = "several"
@@ -56,9 +57,11 @@ def run_record(run: Run, judgement: Judgement) -> RunRecord:
 def version() -> str:
     """The version, and the commit if this is a checkout."""
     number = importlib.metadata.version("kraft-node")
+    if not (PACKAGES / ".git").exists() or shutil.which("git") is None:
+        return number
     asked = subprocess.run(
         ["git", "describe", "--always", "--dirty"],
-        cwd=Path(__file__).parent,
+        cwd=PACKAGES,
         capture_output=True,
         text=True,
         check=False,

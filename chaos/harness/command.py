@@ -53,7 +53,7 @@ def run_trial(
     keep: Annotated[bool, typer.Option(help="Leave data, logs and journals beside the report")] = False,
 ) -> None:
     """Run clients against a cluster of real processes, hurt it, read everything back, and judge."""
-    console = Console()
+    console = Console(emoji=False, markup=False)
     text = RunText(nodes, nemesis, for_, every, seed, workload, clients)
     try:
         status = run_chaos(parse_options(text, records, out, keep=keep), console)
@@ -82,7 +82,7 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
     nemeses = choose(text.nemesis, controllers, brokers)
     records = int(duration * RECORDS_A_SECOND) if records is None else records
     command = (
-        f"python -m chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {text.duration} "
+        f"kraft chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {text.duration} "
         f"--every {text.every} --seed {seed} --records {records} --workload {text.workload}"
     )
     return RunOptions(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
@@ -31,6 +30,7 @@ from chaos.harness.schedule import BOUND, NotRecoveredError, Schedule
 from chaos.harness.skewed_node import set_offset
 from chaos.harness.stage import NodeEndedError, Stage, clock_file
 from chaos.harness.watcher import Watcher
+from chaos.launch import module_command
 from chaos.observer import Observer
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import Cluster
@@ -158,7 +158,7 @@ class Run:
 
         def skewed(node: NodePlan) -> Sequence[str]:
             path = clock_file(plan.directory, node)
-            return (sys.executable, "-m", "chaos.harness.skewed_node", str(path))
+            return module_command("chaos.harness.skewed_node", str(path))
 
         plan.directory.mkdir(parents=True, exist_ok=True)
         for node in plan.nodes:

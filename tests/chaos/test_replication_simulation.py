@@ -85,7 +85,7 @@ def test_a_failing_seed_is_printed_with_how_to_replay_it(capsys: pytest.CaptureF
     assert exit_.value.exit_code == 1
     out = capsys.readouterr().out
     assert "ViolationError" in out
-    assert "python -m chaos sim --layer replication --seed 0" in out
+    assert "kraft chaos sim --layer replication --seed 0" in out
 
 
 def test_a_trace_tells_what_happened(capsys: pytest.CaptureFixture[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -10,8 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.dev_process import bootstrap_in, dev_cluster
+
 ROOT = Path(__file__).resolve().parents[2]
-pytestmark = pytest.mark.xdist_group("packaging")
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("packaging")]
 
 SERVER = ("metadata", "logstore", "replication", "coordinator", "cli", "chaos")
 
@@ -24,44 +27,88 @@ def run(*command: object, cwd: Path, expect: int = 0) -> subprocess.CompletedPro
     return done
 
 
+def build(kind: str, folder: Path) -> Path:
+    run(sys.executable, "-m", "hatchling", "build", "-t", kind, "-d", folder, cwd=ROOT)
+    (built,) = folder.iterdir()
+    return built
+
+
+def install(source: Path | str, folder: Path) -> Path:
+    """Install into a new environment, without the network; returns its `bin` folder.
+
+    A path file lends the dependencies of the tests' environment, but not the checkout.
+    """
+    run(sys.executable, "-m", "venv", "--without-pip", folder, cwd=folder.parent)
+    (site,) = folder.glob("lib/python*/site-packages")
+    (site / "dependencies.pth").write_text(sysconfig.get_paths()["purelib"])
+    offline = ("--no-deps", "--no-index", "--no-build-isolation", "--no-cache-dir", "--no-compile")
+    run(folder / "bin/python", "-m", "pip", "install", "--ignore-installed", *offline, source, cwd=folder)
+    return folder / "bin"
+
+
+def assert_dev_serves(programs: Path, folder: Path) -> None:
+    with dev_cluster(temporary=folder, program=[programs / "kraft-node"]) as (process, said):
+        run(programs / "kraft", "topics", "create", "t", "--bootstrap-server", bootstrap_in(said), cwd=folder)
+    assert process.returncode == 0
+
+
+@pytest.fixture(autouse=True)
+def bytecode_is_cached(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
+
+
 @pytest.fixture(scope="session")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel, built as a package index would see it built: from the source distribution."""
-    folder = tmp_path_factory.mktemp("dist")
-    run(sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", folder, cwd=ROOT)
-    (archive,) = folder.glob("*.tar.gz")
-    run("tar", "-xzf", archive, "-C", folder, cwd=folder)  # tarfile's filters are not in every Python 3.11
-    (source,) = (path for path in folder.iterdir() if path.is_dir())
-    run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder, cwd=source)
-    (built,) = folder.glob("*.whl")
-    return built
+    return build("wheel", tmp_path_factory.mktemp("wheel"))
+
+
+@pytest.fixture(scope="session")
+def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build("sdist", tmp_path_factory.mktemp("sdist"))
 
 
 @pytest.fixture(scope="session")
 def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The `bin` folder of a fresh environment with the wheel, and with this one's dependencies.
+    return install(wheel, tmp_path_factory.mktemp("environment"))
 
-    A path file lends the dependencies and, unlike an activated environment, not the checkout.
-    """
-    folder = tmp_path_factory.mktemp("environment")
-    run(sys.executable, "-m", "venv", "--without-pip", folder, cwd=folder)
-    python = folder / "bin" / "python"
-    run(
-        sys.executable,
-        "-m",
-        "pip",
-        "--python",
-        python,
-        "install",
-        "-q",
-        "--no-deps",
-        "--no-index",
-        wheel,
-        cwd=folder,
-    )
-    (site,) = folder.glob("lib/python*/site-packages")
-    (site / "dependencies.pth").write_text(sysconfig.get_paths()["purelib"])
-    return folder / "bin"
+
+@pytest.fixture
+def application(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A folder on PYTHONPATH with an application whose packages have the same names as the server's."""
+    for package in SERVER:
+        (tmp_path / package).mkdir()
+        (tmp_path / package / "__init__.py").write_text(f"raise SystemExit('{package} of the application')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    return tmp_path
+
+
+def test_the_wheel_runs_dev_beside_an_application(installed: Path, application: Path) -> None:
+    assert_dev_serves(installed, application)
+
+
+def test_the_sdist_runs_dev(sdist: Path, tmp_path: Path) -> None:
+    assert_dev_serves(install(sdist, tmp_path / "environment"), tmp_path)
+
+
+def test_an_install_from_git_runs_dev(sdist: Path, tmp_path: Path) -> None:
+    """The repository is made from the working tree, so that uncommitted changes are tested too."""
+    run("tar", "-xzf", sdist, cwd=tmp_path)
+    (repository,) = tmp_path.iterdir()
+    (repository / "PKG-INFO").unlink()
+    git = ("env", "-i", shutil.which("git"), "-c", "user.name=Test", "-c", "user.email=test@example.org")
+    for arguments in (["init"], ["add", "."], ["commit", "--message", "Add everything"]):
+        run(*git, *arguments, cwd=repository)
+    assert_dev_serves(install(f"git+{repository.as_uri()}", tmp_path / "environment"), tmp_path)
+
+
+def test_chaos_runs_beside_an_application(
+    installed: Path, application: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(installed))  # without git
+    trial = "--nodes 1+1 --nemesis clock-skew --every 1s --for 2s --seed 1 --workload produce --clients kraft --out report"
+    done = run(installed / "kraft", "chaos", "run", *trial.split(), cwd=application)
+    assert "kraft chaos run --nodes 1+1" in done.stdout
+    assert list((application / "report").glob("*.html"))
 
 
 def test_the_wheel_publishes_two_names_only(wheel: Path) -> None:

@@ -6,7 +6,6 @@ When a library gives up, another process takes over from where its journal ends.
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Self
 from chaos.harness.clients.client_process import GAVE_UP
 from chaos.harness.clients.observations import Observations, Tail
 from chaos.harness.clients.tasks import Role, Task, encode_task
+from chaos.launch import module_command
 from kraft.processes import ManagedProcess, StartError
 
 MOST_PROCESSES = 50
@@ -82,7 +82,7 @@ class Crew:
 
     def _process(self, task: Task) -> ManagedProcess:
         self._tails[Path(task.journal)] = Tail(Path(task.journal))
-        arguments = [sys.executable, "-m", "chaos.harness.clients.client_process", encode_task(task)]
+        arguments = module_command("chaos.harness.clients.client_process", encode_task(task))
         return ManagedProcess(task.name, arguments, self._directory / f"{task.name}.log")
 
     async def _watch(self, member: _Member) -> None:

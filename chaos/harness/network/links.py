@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 from types import TracebackType
@@ -14,6 +13,7 @@ from msgspec.structs import replace
 
 from chaos.harness.network.callers import CLIENT
 from chaos.harness.network.proxy import HOST
+from chaos.launch import module_command
 from kraft.local_cluster import ClusterPlan
 from kraft.processes import ManagedProcess, reserve_port
 
@@ -47,7 +47,7 @@ class Network:
                 ports.append((node.reached_at[1], str(node.node_id), node.kafka_port))
         self._process = ManagedProcess(
             "proxy",
-            [sys.executable, "-m", "chaos.harness.network.proxy", "--ports", json.dumps(ports)],
+            module_command("chaos.harness.network.proxy", "--ports", json.dumps(ports)),
             log_path,
         )
         self._delays: dict[tuple[str, str], float | None] = {}

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 from chaos.harness.power.mounting import bind, unmount
+from chaos.launch import module_command
 from kraft.local_cluster import ClusterPlan
 from kraft.processes import ManagedProcess
 
@@ -25,7 +25,7 @@ class Disks:
     def __init__(self, plan: ClusterPlan, volume: Path) -> None:
         self._plan = plan
         self._volume = volume
-        arguments = [sys.executable, "-m", "chaos.harness.power.server", str(volume)]
+        arguments = module_command("chaos.harness.power.server", str(volume))
         self._process = ManagedProcess("disk", arguments, volume.with_suffix(".log"))
         self._mounted: list[Path] = []
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None

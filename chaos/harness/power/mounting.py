@@ -14,6 +14,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from chaos.launch import module_command
+
 DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUSER = 0x10000000
@@ -71,7 +73,7 @@ def refusal() -> str | None:
     if not os.path.exists(DEVICE):
         return f"needs FUSE, and there is no {DEVICE} here"
     tried = subprocess.run(
-        [sys.executable, "-m", "chaos.harness.power.mounting"], capture_output=True, text=True, check=False
+        module_command("chaos.harness.power.mounting"), capture_output=True, text=True, check=False
     )
     if tried.returncode == 0:
         return None

@@ -95,4 +95,4 @@ def test_a_skewed_node_is_a_node_with_another_clock(tmp_path: Path) -> None:
         check=False,
     )
     assert done.returncode == 2
-    assert "python -m kraft run" in done.stderr
+    assert "kraft run --help" in done.stderr

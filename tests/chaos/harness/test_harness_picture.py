@@ -89,7 +89,7 @@ def test_the_figures_end_with_the_command_and_the_verdict(scene: Scene, tmp_path
     *_, traceback, command, word = verdict_lines(run, judgement)
     assert traceback == "tracebacks in the logs of broker-1"
     assert command == (
-        "seed 7: python -m chaos run --nodes 3+3 --nemesis kill,pause --for 1m --every 8s --seed 7 "
+        "seed 7: kraft chaos run --nodes 3+3 --nemesis kill,pause --for 1m --every 8s --seed 7 "
         "--records 30000 --workload produce"
     )
     assert word.startswith("NODES COMPLAINED")
