@@ -33,14 +33,15 @@ def _show_version(asked: bool) -> None:
 @app.callback()
 def about(
     _version: Annotated[
-        bool, typer.Option("--version", is_eager=True, callback=_show_version, help="Show it and exit")
+        bool,
+        typer.Option("--version", is_eager=True, callback=_show_version, help="Show the version and exit."),
     ] = False,
 ) -> None:
     """A Kafka-compatible cluster in Python."""
 
 
 class LogStyle(StrEnum):
-    """How a node logs."""
+    """The values of `--log-format`."""
 
     HUMAN = "human"
     JSON = "json"
@@ -49,43 +50,42 @@ class LogStyle(StrEnum):
 @app.command()
 def run(
     role: Annotated[
-        str | None, typer.Option(help="broker, controller or broker,controller, which is the default")
+        str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")
     ] = None,
     config: Annotated[
         Path | None, typer.Option(help="A file with Kafka's keys: server.properties, or TOML as *.toml")
     ] = None,
-    node_id: Annotated[int | None, typer.Option(help="This node's number in its cluster; needed")] = None,
+    node_id: Annotated[
+        int | None, typer.Option(help="This node's id, unique in the cluster (node.id)")
+    ] = None,
     listeners: Annotated[
         str | None,
-        typer.Option(help="Where clients connect: NAME://host:port,…; PLAINTEXT://:9092 if not given"),
+        typer.Option(help="Listeners for clients: NAME://host:port,… (default: PLAINTEXT://:9092)"),
     ] = None,
     advertised_listeners: Annotated[
-        str | None, typer.Option(help="What clients are told instead: NAME://host:port,…")
+        str | None, typer.Option(help="Addresses that clients are given: NAME://host:port,…")
     ] = None,
     controller_quorum_voters: Annotated[
         str | None, typer.Option(help="All controllers: id@host:port,… of their node listeners")
     ] = None,
     node_listener: Annotated[
         str | None,
-        typer.Option(
-            help="Where other nodes connect: host:port; a controller's port among the voters, else :9093"
-        ),
+        typer.Option(help="Listener for other nodes: host:port (default: as in the voters, or :9093)"),
     ] = None,
     log_dirs: Annotated[
-        str | None, typer.Option(help="Data directories with commas; /tmp/kafka-logs if not given")
+        str | None, typer.Option(help="Data directories, comma-separated (default: /tmp/kafka-logs)")
     ] = None,
     set_: Annotated[
-        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any key; can be repeated")
+        list[str] | None,
+        typer.Option("--set", metavar="KEY=VALUE", help="Any configuration key; can be repeated"),
     ] = None,
-    log_format: Annotated[
-        LogStyle, typer.Option(help="How events are written to stderr, one a line: for people or programs")
-    ] = LogStyle.HUMAN,
+    log_format: Annotated[LogStyle, typer.Option(help="Format of the log on stderr")] = LogStyle.HUMAN,
     ready_fd: Annotated[int | None, typer.Option(hidden=True)] = None,
     parent_pid: Annotated[int | None, typer.Option(hidden=True)] = None,
 ) -> None:
-    """Run one node until SIGTERM or Ctrl-C: both are a controlled shutdown.
+    """Run one node until Ctrl-C, SIGTERM or SIGHUP.
 
-    Flags win over the environment (KRAFT_NODE_ID=1 is node.id=1), which wins over the file.
+    Flags override the environment (KRAFT_NODE_ID=1 is node.id=1), which overrides the file.
     """
     from cli.run import KEYS, RunOptions, run_node
 
@@ -105,22 +105,22 @@ def run(
 
 @app.command()
 def dev(
-    controllers: Annotated[int, typer.Option(help="How many controllers")] = 1,
-    brokers: Annotated[int, typer.Option(help="How many brokers")] = 1,
+    controllers: Annotated[int, typer.Option(help="Number of controllers")] = 1,
+    brokers: Annotated[int, typer.Option(help="Number of brokers")] = 1,
     data_dir: Annotated[
-        Path | None, typer.Option(help="Where data and logs stay; without it they go when it ends")
+        Path | None, typer.Option(help="Keep data and logs here (default: a temporary directory)")
     ] = None,
     port: Annotated[
-        int, typer.Option(help="The first broker's port, others follow; 0 takes free ones")
+        int, typer.Option(help="Port of the first broker, the others count up; 0 picks free ports")
     ] = 9092,
     set_: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="KEY=VALUE", help="A key for all nodes; can be repeated"),
     ] = None,
 ) -> None:
-    """Run a whole cluster on this machine until Ctrl-C, each node a process of its own.
+    """Run a whole cluster on this machine until Ctrl-C.
 
-    One controller and one broker are a single node with both roles.
+    Each node is a process. One controller and one broker make a single node with both roles.
     """
     from cli.dev import DevOptions, run_dev
 
@@ -135,7 +135,7 @@ def create_topic(
         int, typer.Option(min=-1, max=0x7FFF, help="-1 is the cluster's default")
     ] = -1,
     config: Annotated[
-        list[str] | None, typer.Option(metavar="KEY=VALUE", help="A key of the topic; can be repeated")
+        list[str] | None, typer.Option(metavar="KEY=VALUE", help="A topic config; can be repeated")
     ] = None,
     bootstrap_server: BootstrapServer = "localhost:9092",
 ) -> None:
@@ -148,7 +148,7 @@ def create_topic(
 @topics_app.command("list")
 def list_topics(
     bootstrap_server: BootstrapServer = "localhost:9092",
-    internal: Annotated[bool, typer.Option(help="Internal topics too")] = False,
+    internal: Annotated[bool, typer.Option(help="Include internal topics")] = False,
 ) -> None:
     """List the names of all topics."""
     from cli.topics import list_names
@@ -158,7 +158,7 @@ def list_topics(
 
 @topics_app.command("describe")
 def describe_topic(name: TopicName, bootstrap_server: BootstrapServer = "localhost:9092") -> None:
-    """Show a topic's own configuration, and its partitions: leader, epoch, replicas and who is in sync."""
+    """Show a topic's configs, leaders, replicas and in-sync replicas."""
     from cli.topics import describe
 
     raise typer.Exit(describe(bootstrap_server, name))
@@ -166,15 +166,21 @@ def describe_topic(name: TopicName, bootstrap_server: BootstrapServer = "localho
 
 @topics_app.command("delete")
 def delete_topic(name: TopicName, bootstrap_server: BootstrapServer = "localhost:9092") -> None:
-    """Delete a topic and everything in it."""
+    """Delete a topic and its records."""
     from cli.topics import delete
 
     raise typer.Exit(delete(bootstrap_server, name))
 
 
 @app.command()
-def cluster(bootstrap_server: BootstrapServer = "localhost:9092") -> None:
-    """Show brokers, controllers and partitions that are not fully replicated."""
-    from cli.cluster import show
+def cluster(
+    bootstrap_server: BootstrapServer = "localhost:9092",
+    timeout: Annotated[float, typer.Option(min=0.1, help="Seconds to wait for a node's response")] = 1.25,
+) -> None:
+    """Show the nodes of a cluster, and diagnose its problems.
 
-    raise typer.Exit(show(bootstrap_server))
+    Exit status: 0 healthy, 1 no broker responds, 3 degraded, 4 partly unavailable.
+    """
+    from cli.cluster.screen import show
+
+    raise typer.Exit(show(bootstrap_server, timeout))

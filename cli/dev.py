@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 
 from cli.output import announce, counted
-from kraft.complaints import FAILURE, MISUSE, complain, complaints_in
+from kraft.complaints import MISUSE, complain, complaints_in
 from kraft.config import ConfigError
 from kraft.config_sources import from_assignments
 from kraft.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
@@ -59,8 +59,11 @@ def run_dev(options: DevOptions) -> int:
         return asyncio.run(_supervise(LocalCluster(plan, settings), kept=options.data_dir is not None))
     except (ConfigError, ValueError) as error:
         return complain(str(error), MISUSE)
-    except (StartError, StorageError, OSError) as error:
-        return complain(str(error), FAILURE)
+    except (StartError, StorageError) as error:
+        return complain(str(error))
+    except OSError as error:
+        advice = "Choose another --data-dir." if error.filename else ""
+        return complain(f"cannot run a cluster in {directory}: {error.strerror or error}", advice=advice)
     finally:
         if options.data_dir is None:
             shutil.rmtree(directory, ignore_errors=True)
@@ -70,7 +73,9 @@ def _given(assignments: tuple[str, ...]) -> dict[str, str]:
     """The settings for all nodes; raises ConfigError."""
     given = {key: setting.text for key, setting in from_assignments(assignments).items()}
     for key in sorted(PLACED & given.keys()):
-        raise ConfigError(f"--set {key}: dev gives each node its own")
+        raise ConfigError(
+            f"--set {key}: dev gives each node its own. Use --port or --data-dir, or `kraft-node run`."
+        )
     return given
 
 
@@ -83,7 +88,7 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
     if voters and voters != {node.name for node in plan.nodes if node.votes}:
         raise ConfigError(
             f"{plan.directory}: has data of {', '.join(sorted(voters))}, "
-            "and the set of controllers is fixed at the start"
+            "and the set of controllers is fixed at the start. Use the earlier counts, or another --data-dir."
         )
     for name in sorted(voters):
         try:
@@ -105,10 +110,14 @@ def _check_ports(plan: ClusterPlan) -> None:
             try:
                 probe.bind((HOST, node.kafka_port))
             except OverflowError:
-                raise ValueError(f"port {node.kafka_port} is out of range") from None
+                raise ValueError(
+                    f"port {node.kafka_port}: out of range. Choose a --port up to 65535."
+                ) from None
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
-                raise StartError(f"port {node.kafka_port}: {reason}; --port chooses another one") from None
+                raise StartError(
+                    f"cannot listen on port {node.kafka_port}: {reason}. Choose another with --port."
+                ) from None
 
 
 async def _supervise(cluster: LocalCluster, *, kept: bool) -> int:

@@ -8,9 +8,7 @@ import typer
 
 BootstrapServer = Annotated[
     str,
-    typer.Option(
-        envvar="KRAFT_BOOTSTRAP", metavar="HOST:PORT,…", help="Some brokers of the cluster; the rest is found"
-    ),
+    typer.Option(envvar="KRAFT_BOOTSTRAP", metavar="HOST:PORT,…", help="One or more brokers of the cluster"),
 ]
 """`--bootstrap-server`, with KRAFT_BOOTSTRAP as its default."""
 

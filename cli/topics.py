@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from cli.render import print_topic
+from cli.render import topic_lines
 from cli.session import administer
+from cli.tables import print_lines
 from kraft.client.admin import Admin
 from kraft.complaints import MISUSE, complain
 from kraft.config_sources import ConfigError, from_assignments
@@ -24,7 +25,7 @@ def create(
         )
         print(f"created {name}")
 
-    return administer(bootstrap, work)
+    return administer(f"create topic {name!r}", bootstrap, work)
 
 
 def list_names(bootstrap: str, *, internal: bool) -> int:
@@ -35,16 +36,16 @@ def list_names(bootstrap: str, *, internal: bool) -> int:
             if internal or not topic.internal:
                 print(topic.name)
 
-    return administer(bootstrap, work)
+    return administer("list the topics", bootstrap, work)
 
 
 def describe(bootstrap: str, name: str) -> int:
     """Show one topic; returns the exit status."""
 
     async def work(admin: Admin) -> None:
-        print_topic(await admin.topic(name), await admin.topic_configs(name))
+        print_lines(topic_lines(await admin.topic(name), await admin.topic_configs(name)))
 
-    return administer(bootstrap, work)
+    return administer(f"describe topic {name!r}", bootstrap, work)
 
 
 def delete(bootstrap: str, name: str) -> int:
@@ -54,4 +55,4 @@ def delete(bootstrap: str, name: str) -> int:
         await admin.delete_topic(name)
         print(f"deleted {name}")
 
-    return administer(bootstrap, work)
+    return administer(f"delete topic {name!r}", bootstrap, work)

@@ -61,9 +61,15 @@ def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
         if meta is None:
             continue
         if meta.node_id != config.node_id:
-            raise FormatError(f"{directory}: belongs to node {meta.node_id}, this is node {config.node_id}")
+            raise FormatError(
+                f"{directory}: belongs to node {meta.node_id}, this is node {config.node_id}. "
+                "Correct node.id, or choose another directory."
+            )
         if cluster_id is not None and meta.cluster_id != cluster_id:
-            raise FormatError(f"{directory}: belongs to cluster {meta.cluster_id}, not to {cluster_id}")
+            raise FormatError(
+                f"{directory}: belongs to cluster {meta.cluster_id}, not to {cluster_id}. "
+                "Correct cluster.id, or choose another directory."
+            )
         cluster_id = meta.cluster_id
     if cluster_id is None:
         cluster_id = derived_cluster_id(config.cluster.secret)
@@ -133,7 +139,9 @@ def locked_directories(directories: Sequence[str]) -> Iterator[None]:
                 descriptors.append(os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o644))
                 fcntl.flock(descriptors[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise FormatError(f"{directory}: is in use by another process") from None
+                raise FormatError(
+                    f"{directory}: is in use by another process. Stop that node, or choose another directory."
+                ) from None
             except OSError as error:
                 raise FormatError(f"{directory}: {error.strerror}") from error
         yield

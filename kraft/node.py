@@ -35,7 +35,7 @@ from kraft.readiness import NodeAddresses, announce_ready
 from kraft.status import add_status_routes
 from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.server.server import NodeServer
-from logstore.disk.storage import LocalStorage, Storage, StorageError
+from logstore.disk.storage import LocalStorage, Storage, StorageError, StorageFullError
 from metadata.controller.decision import ControllerConfig
 from metadata.records import Endpoint, PeerEndpoint
 
@@ -307,8 +307,23 @@ def main(config: NodeConfig) -> int:
         with locked_directories(directories_of(config)):
             _run(run_node(config, ready=ready))
     except (NodeFailureError, FormatError) as error:
-        return complain(str(error))
+        return complain(str(error), advice=_advice(error))
     return 0
+
+
+def _advice(failure: NodeFailureError | FormatError) -> str:
+    """The remedy for a failure that the operating system reported. Other messages include their own."""
+    cause = failure.__cause__
+    while isinstance(cause, BaseExceptionGroup):
+        cause = cause.exceptions[0]
+    match failure, cause:
+        case _, StorageFullError():
+            return "Free some disk space, then start the node again."
+        case (_, StorageError()) | (FormatError(), OSError()):
+            return "Check the path, its permissions and its disk, then start the node again."
+        case _, OSError():
+            return "Choose a free port and an address of this machine in listeners or node.listener."
+    return ""
 
 
 def _run(work: Coroutine[Any, Any, None]) -> None:

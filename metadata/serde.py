@@ -105,7 +105,7 @@ def load_cbor(data: bytes) -> Any:
     try:
         return cbor2.loads(data)
     except Exception as error:
-        raise MalformedError(f"not CBOR: {error or type(error).__name__}") from error
+        raise MalformedError(f"not CBOR: {str(error) or type(error).__name__}") from error
 
 
 _RECORD_NUMBERS: Final[Mapping[type, int]] = {cls: number for number, cls in RECORD_TYPES.items()}

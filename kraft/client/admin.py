@@ -11,6 +11,7 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -19,6 +20,7 @@ from kraft.client.cluster import Backoff, Broker, Cluster, Topic, describe_topic
 from kraft.client.connections import CONNECTION_FAILURES
 
 _ReplicaState = DescribeQuorumResponse.TopicData.PartitionData.ReplicaState
+_TOPIC_RESOURCE = 2
 
 METADATA_TOPIC = "__cluster_metadata"
 ANSWER_GRACE = 1.0
@@ -28,13 +30,24 @@ ANSWER_GRACE = 1.0
 class Voter(msgspec.Struct, frozen=True):
     """A node as the active controller sees it.
 
-    `last_caught_up_ms` is the wall-clock time at which the node last had the whole log. In both fields, -1
-    means unknown.
+    `last_caught_up_ms` is the wall-clock time at which the node last had the whole log, and
+    `last_fetch_ms` the time of its last message. In every field, -1 means unknown.
     """
 
     node_id: int
     log_end_offset: int
     last_caught_up_ms: int
+    last_fetch_ms: int = -1
+
+
+class RegisteredBroker(msgspec.Struct, frozen=True):
+    """A broker that the controllers know. A fenced broker is down, starting, or cut off from them."""
+
+    node_id: int
+    host: str
+    port: int
+    rack: str | None
+    fenced: bool
 
 
 class Quorum(msgspec.Struct, frozen=True):
@@ -116,7 +129,7 @@ class Admin:
     async def topic_configs(self, name: str) -> dict[str, str]:
         """The configuration overrides of a topic; raises KafkaError."""
         resource = DescribeConfigsRequest.DescribeConfigsResource(
-            resource_type=2, resource_name=name, configuration_keys=None
+            resource_type=_TOPIC_RESOURCE, resource_name=name, configuration_keys=None
         )
         request = DescribeConfigsRequest(
             resources=[resource], include_synonyms=False, include_documentation=False
@@ -130,6 +143,29 @@ class Admin:
             for each in result.configs
             if each.config_source == dynamic_topic_config
         }
+
+    async def min_insync_replicas(self, names: Sequence[str]) -> dict[str, int]:
+        """The effective `min.insync.replicas` of each topic; unknown topics are left out."""
+        resources = [
+            DescribeConfigsRequest.DescribeConfigsResource(
+                resource_type=_TOPIC_RESOURCE, resource_name=name, configuration_keys=["min.insync.replicas"]
+            )
+            for name in names
+        ]
+        request = DescribeConfigsRequest(resources=resources)
+        response = await self.cluster.call_any(ApiKey.DESCRIBE_CONFIGS, request)
+        return {each.resource_name: int(config.value) for each in response.results for config in each.configs}
+
+    async def brokers(self) -> tuple[RegisteredBroker, ...]:
+        """All registered brokers, including fenced ones (KIP-1073), sorted by id; raises KafkaError."""
+        request = DescribeClusterRequest(include_fenced_brokers=True)
+        response = await self.cluster.call_any(ApiKey.DESCRIBE_CLUSTER, request)
+        _check(response.error_code, response.error_message)
+        self.cluster.cluster_id = response.cluster_id
+        return tuple(
+            RegisteredBroker(each.broker_id, each.host, each.port, each.rack, each.is_fenced)
+            for each in sorted(response.brokers, key=lambda each: each.broker_id)
+        )
 
     async def quorum(self) -> Quorum:
         """Describe the quorum; raises KafkaError if no active controller is found in time."""
@@ -220,5 +256,8 @@ def _check_quorum(response: DescribeQuorumResponse) -> None:
 
 def _voters(states: Sequence[_ReplicaState]) -> tuple[Voter, ...]:
     return tuple(
-        Voter(state.replica_id, state.log_end_offset, state.last_caught_up_timestamp) for state in states
+        Voter(
+            state.replica_id, state.log_end_offset, state.last_caught_up_timestamp, state.last_fetch_timestamp
+        )
+        for state in states
     )

@@ -24,6 +24,7 @@ from kraft.client.connections import (
     Dial,
     DisconnectedError,
     dial_tcp,
+    failure_reason,
     open_connection,
 )
 
@@ -179,7 +180,7 @@ class Cluster:
                 self._unreachable.discard((host, port))
                 return response
         seeds = ", ".join(f"{host}:{port}" for host, port in self._seeds)
-        raise DisconnectedError(f"no broker answers at {seeds} ({failure or 'time is out'})") from failure
+        raise DisconnectedError(f"no broker answers at {seeds}: {failure_reason(failure)}") from failure
 
     def _addresses(self) -> list[tuple[str, int]]:
         """All known addresses, recently unreachable addresses last."""

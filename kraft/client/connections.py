@@ -7,6 +7,7 @@ dedicated connections. The network is passed in as a `Dial`, which the simulatio
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple, cast
@@ -35,6 +36,18 @@ _SOFTWARE = ApiVersionsRequest("kraft-client", "1")
 
 class DisconnectedError(ConnectionError):
     """The connection closed before the response arrived."""
+
+
+def failure_reason(failure: BaseException) -> str:
+    """One of CONNECTION_FAILURES in a few words, never empty."""
+    if isinstance(failure, TimeoutError):
+        return "timed out"
+    # For a host with several addresses, asyncio reports the error numbers only as text.
+    if f"[Errno {errno.ECONNREFUSED}]" in str(failure):
+        return "connection refused"
+    if isinstance(failure, OSError) and failure.strerror:
+        return failure.strerror.lower()
+    return str(failure) or type(failure).__name__
 
 
 async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None:

@@ -65,6 +65,8 @@ SCHEME: Final = "Kraft "
 AUTHORIZATION: Final = re.compile(SCHEME + r"([0-9a-f]{32})\.([0-9]{1,18})\.([0-9a-f]{64})")
 PROOF_HEADER: Final = "X-Kraft-Proof"
 
+SAME_SECRET: Final = "Give all nodes the same cluster.secret."
+
 
 class Identity(msgspec.Struct, frozen=True):
     """Who a node says it is."""
@@ -219,7 +221,7 @@ class Gatekeeper:
         answer = cbor2.dumps([mine.cluster_id, mine.node_id, server_nonce, *told])
         if client.cluster_id != mine.cluster_id or expected != mine.node_id:
             wanted = f"looks for node {expected} of its cluster and found {mine}"
-            return answer, AuthenticationError(f"{client} {wanted}")
+            return answer, AuthenticationError(f"{client} {wanted}. {_advice(client, mine)}")
         server = Identity(mine.node_id, mine.cluster_id, "", incarnation)
         transcript = Transcript(client, server, client_nonce, server_nonce)
         self._keep(self._challenges, server_nonce, transcript, now)
@@ -236,7 +238,9 @@ class Gatekeeper:
         if transcript is None or now > deadline:
             raise AuthenticationError("a proof for a challenge that does not exist, was used or has expired")
         if not hmac.compare_digest(transcript.client_proof(self._secret), proof):
-            raise AuthenticationError(f"{transcript.client} does not hold this cluster's secret")
+            raise AuthenticationError(
+                f"{transcript.client} does not hold this cluster's secret. {SAME_SECRET}"
+            )
         session_id = self._random_bytes(SESSION_ID_SIZE)
         session = PeerSession(session_id, transcript.session_key(self._secret), transcript.client)
         self._keep(self._waiting, session_id, session, now)
@@ -266,6 +270,16 @@ class Gatekeeper:
             if deadline >= now and len(table) <= self._limits.pending_handshakes:
                 break
             table.popitem(last=False)
+
+
+def _advice(sought: Identity, found: Identity) -> str:
+    """The remedy when an address leads to an unexpected node."""
+    if sought.cluster_id == found.cluster_id:
+        return "Check controller.quorum.voters and advertised.node.listener."
+    return (
+        f"{SAME_SECRET} Without cluster.id, a node derives the id from the secret at its first start, "
+        "and keeps it in meta.properties."
+    )
 
 
 def _parse_hello(body: bytes) -> tuple[Identity, int, bytes]:
@@ -317,7 +331,9 @@ class Introduction:
                 raise ProtocolError("a challenge that is not [cluster id, node id, nonce, incarnation]")
         expected = Identity(self._peer_id, self._identity.cluster_id, "", found.incarnation)
         if found != expected:
-            raise AuthenticationError(f"{self._identity} expects {expected} there and found {found}")
+            raise AuthenticationError(
+                f"{self._identity} expects {expected} there and found {found}. {_advice(expected, found)}"
+            )
         if not found.may_be(self._peer_incarnation):
             # It has restarted, and its registration is not known here yet. Or it belongs to a restored copy.
             raise PeerUnavailable(f"{found} runs there as another process than the one that is registered")
@@ -332,7 +348,9 @@ class Introduction:
             case _:
                 raise ProtocolError("an answer to a proof that is not [session id, proof]")
         if not hmac.compare_digest(transcript.server_proof(self._secret, session_id), proof):
-            raise AuthenticationError(f"{transcript.server} does not hold this cluster's secret")
+            raise AuthenticationError(
+                f"{transcript.server} does not hold this cluster's secret. {SAME_SECRET}"
+            )
         return Signer(session_id, transcript.session_key(self._secret))
 
 

@@ -180,7 +180,7 @@ def decode_value(data: Buffer) -> Any:
     try:
         return cbor2.loads(data)
     except Exception as error:
-        raise ProtocolError(f"not CBOR: {error or type(error).__name__}") from error
+        raise ProtocolError(f"not CBOR: {str(error) or type(error).__name__}") from error
 
 
 def item_cost(data: Buffer) -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import os
 import socket
 import subprocess
@@ -11,70 +10,24 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from rich.console import Console, RenderableType
 from typer.testing import CliRunner
 
 from cli.app import app
 from cli.dev import DevOptions, run_dev
-from cli.render import cluster_view, topic_view
 from cli.run import RunOptions, gather_config
 from cli.session import administer
-from kraft.client.admin import Admin, ClusterState, Quorum, Voter
-from kraft.client.cluster import Broker, Partition, Topic
+from kraft.client.admin import Admin
 from kraft.config import ConfigError
 from kraft.events import LogFormat
 
+INSTEAD = "Use --port or --data-dir, or `kraft-node run`."
 SECRET = "a secret of the cluster"
-
-
-def drawn(view: RenderableType) -> list[list[str]]:
-    """The words of each line."""
-    console = Console(file=io.StringIO(), width=100, color_system=None)
-    with console.capture() as capture:
-        console.print(view)
-    return [line.split() for line in capture.get().splitlines()]
 
 
 def options(
     config: Path | None = None, flags: dict[str, tuple[str, str | None]] | None = None, *assignments: str
 ) -> RunOptions:
     return RunOptions(config, flags or {}, assignments, "json", 7, None)
-
-
-TOPIC = Topic(
-    "orders",
-    False,
-    (Partition(0, 1, 4, (1, 2, 3), (1, 2, 3), ()), Partition(1, -1, 5, (2, 3), (3,), (2, 3))),
-)
-
-
-def test_a_topic_is_a_row_for_each_partition() -> None:
-    lines = drawn(topic_view(TOPIC, {"retention.ms": "1000"}))
-    assert lines[0] == ["orders", "2", "partitions"]
-    assert lines[1] == ["retention.ms=1000"]
-    assert lines[3] == ["orders", "0", "1", "4", "1,2,3", "1,2,3"]
-    assert lines[4] == ["orders", "1", "none", "5", "2,3", "3"]
-
-
-def test_a_cluster_shows_who_leads_and_what_lacks_a_replica() -> None:
-    quorum = Quorum(
-        101, 9, 50, (Voter(101, 50, 0), Voter(102, 48, 0), Voter(103, -1, -1)), (Voter(1, 49, 0),)
-    )
-    brokers = (Broker(1, "10.0.0.1", 9092, "r1"), Broker(2, "10.0.0.2", 9092))
-    lines = drawn(cluster_view(ClusterState("abc", brokers, (TOPIC,), quorum)))
-    assert lines[0] == ["cluster", "abc"]
-    assert ["1", "10.0.0.1:9092", "r1", "1", "1", "1"] in lines
-    assert ["2", "10.0.0.2:9092", "0", "2", "1"] in lines
-    assert ["101", "active", "9", "50", "0"] in lines
-    assert ["102", "voter", "48", "2"] in lines
-    assert ["103", "voter", "?", "?"] in lines
-    assert ["1", "observer", "49", "1"] in lines
-    assert ["1", "topic,", "2", "partitions,", "1", "under-replicated"] in lines
-    assert lines[-1] == ["orders", "1", "none", "5", "2,3", "3"]
-
-
-def test_a_cluster_without_an_active_controller_says_so() -> None:
-    assert ["no", "active", "controller"] in drawn(cluster_view(ClusterState(None, (), (), None)))
 
 
 def test_flags_win_over_the_environment_over_the_file(tmp_path: Path) -> None:
@@ -109,15 +62,23 @@ def test_a_mistake_names_where_it_was_made(tmp_path: Path) -> None:
         (["run"], "node.id: is needed (--node-id, KRAFT_NODE_ID or in the file)", 2),
         (
             ["topics", "list", "--bootstrap-server", "nowhere"],
-            "--bootstrap-server: 'nowhere' is not host:port",
+            "--bootstrap-server: 'nowhere' is not host:port. Write it like localhost:9092.",
             2,
         ),
         (["topics", "create", "t", "--config", "x"], "--config x: not of the form key=value", 2),
         (["dev", "--brokers", "0"], "a cluster has 1 to 100 controllers and 1 to 100 brokers", 2),
         (["dev", "--set", "x"], "--set x: not of the form key=value", 2),
-        (["dev", "--brokers", "0", "--set", "log.dirs=/d"], "--set log.dirs: dev gives each node its own", 2),
-        (["dev", "--brokers", "0", "--set", "node.id=7"], "--set node.id: dev gives each node its own", 2),
-        (["dev", "--port", "65536"], "port 65536 is out of range", 2),
+        (
+            ["dev", "--brokers", "0", "--set", "log.dirs=/d"],
+            "--set log.dirs: dev gives each node its own. " + INSTEAD,
+            2,
+        ),
+        (
+            ["dev", "--brokers", "0", "--set", "node.id=7"],
+            "--set node.id: dev gives each node its own. " + INSTEAD,
+            2,
+        ),
+        (["dev", "--port", "65536"], "port 65536: out of range. Choose a --port up to 65535.", 2),
     ],
 )
 def test_a_wrong_command_is_one_line(arguments: list[str], message: str, status: int) -> None:
@@ -143,16 +104,19 @@ def test_a_name_that_is_no_text_is_not_blamed_on_the_servers(capsys: pytest.Capt
     async def work(_: Admin) -> None:
         "\udcff".encode()
 
-    assert administer("localhost:9092", work) == 2
-    assert capsys.readouterr().err.startswith("error: 'utf-8' codec can't encode character '\\udcff'")
+    assert administer("go on", "localhost:9092", work) == 2
+    assert capsys.readouterr().err.startswith(
+        "error: cannot go on: 'utf-8' codec can't encode character '\\udcff'"
+    )
 
 
+@pytest.mark.cluster
 def test_a_reader_that_has_enough_is_no_mistake() -> None:
     """`kraft topics list | head -1`"""
     program = (
         "import sys; from cli.session import administer\n"
         "async def work(_): print('orders')\n"
-        "sys.exit(administer('localhost:9092', work))"
+        "sys.exit(administer('list', 'localhost:9092', work))"
     )
     read_end, write_end = os.pipe()
     os.close(read_end)
@@ -165,23 +129,13 @@ def test_a_reader_that_has_enough_is_no_mistake() -> None:
     assert (ended.stderr, ended.returncode) == (b"", 1)
 
 
-def test_a_cluster_that_does_not_answer_is_one_line() -> None:
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        bootstrap = f"127.0.0.1:{unused.getsockname()[1]}"
-        result = CliRunner().invoke(app, ["cluster"], env={"KRAFT_BOOTSTRAP": bootstrap})
-    (line,) = result.stderr.splitlines()
-    assert line.startswith(f"error: no broker answers at {bootstrap} (")
-    assert result.exit_code == 1
-
-
 def test_dev_says_which_port_is_taken(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
         port = other.getsockname()[1]
         assert run_dev(DevOptions(1, 1, tmp_path, port, ())) == 1
-    expected = f"error: port {port}: address already in use; --port chooses another one\n"
+    expected = f"error: cannot listen on port {port}: address already in use. Choose another with --port.\n"
     assert capsys.readouterr().err == expected
 
 
@@ -196,11 +150,12 @@ def test_dev_does_not_change_the_controllers_of_what_was_kept(
     assert run_dev(DevOptions(controllers, brokers, tmp_path, 0, ())) == 2
     expected = (
         f"error: {tmp_path}: has data of controller-101, controller-102, controller-103, "
-        "and the set of controllers is fixed at the start\n"
+        "and the set of controllers is fixed at the start. Use the earlier counts, or another --data-dir.\n"
     )
     assert capsys.readouterr().err == expected
 
 
+@pytest.mark.cluster
 def test_help_does_not_load_the_server() -> None:
     program = (
         "import sys; from typer.testing import CliRunner; from cli.app import app;"

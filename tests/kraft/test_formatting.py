@@ -60,8 +60,15 @@ def test_a_formatted_directory_keeps_its_cluster_when_the_secret_changes(storage
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"node_id": "2"}, "/data/a: belongs to node 1, this is node 2"),
-        ({"cluster_id": "other"}, "/data/a: belongs to cluster mine, not to other"),
+        (
+            {"node_id": "2"},
+            "/data/a: belongs to node 1, this is node 2. Correct node.id, or choose another directory.",
+        ),
+        (
+            {"cluster_id": "other"},
+            "/data/a: belongs to cluster mine, not to other. "
+            "Correct cluster.id, or choose another directory.",
+        ),
     ],
 )
 def test_a_directory_of_another_is_refused(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.cluster.diagnosis import Health
 from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
 
 pytestmark = [pytest.mark.xdist_group("processes")]
@@ -17,13 +19,16 @@ pytestmark = [pytest.mark.xdist_group("processes")]
 
 def kraft(bootstrap: str, *arguments: str) -> str:
     environment = {**os.environ, "KRAFT_BOOTSTRAP": bootstrap}
-    return subprocess.run(
+    done = subprocess.run(
         [sys.executable, "-m", "kraft", *arguments],
         capture_output=True,
         text=True,
-        check=True,
+        check=False,
         env=environment,
-    ).stdout
+    )
+    # `kraft cluster` may see a controller that has only just started, and is not yet linked to the others.
+    assert done.returncode in (Health.HEALTHY, Health.DEGRADED), done
+    return done.stdout
 
 
 def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
@@ -35,7 +40,9 @@ def test_one_node_by_default_and_nothing_is_left(tmp_path: Path) -> None:
         )
         assert kraft(bootstrap_in(said), "topics", "list") == "orders\n"
         assert "3 partitions" in kraft(bootstrap_in(said), "topics", "describe", "orders")
-        assert "1 topic, 3 partitions, 0 under-replicated" in kraft(bootstrap_in(said), "cluster")
+        assert "1 topic, 3 partitions, 0 under-replicated" in kraft(
+            bootstrap_in(said), "cluster", "--timeout", "30"
+        )
         assert kraft(bootstrap_in(said), "topics", "delete", "orders") == "deleted orders\n"
         assert kraft(bootstrap_in(said), "topics", "list") == ""
     assert process.returncode == 0
@@ -66,19 +73,18 @@ def test_what_a_cluster_refuses_is_one_line_and_changes_nothing(tmp_path: Path) 
         bootstrap = bootstrap_in(said)
         kraft(bootstrap, "topics", "create", "orders", "--partitions", "3")
         before = kraft(bootstrap, "topics", "describe", "orders")
-        create, unknown = ("topics", "create"), "error: UNKNOWN_TOPIC_OR_PARTITION: "
-        for arguments, line in (
-            ((*create, "t", "--replication-factor", "2"), "error: INVALID_REPLICATION_FACTOR: "),
-            ((*create, "t", "--partitions", "0"), "error: INVALID_PARTITIONS: "),
-            ((*create, "a/b"), "error: INVALID_TOPIC_EXCEPTION: "),
-            ((*create, "t", "--config", "retention.ms=soon"), "error: INVALID_CONFIG: "),
-            ((*create, "orders"), "error: TOPIC_ALREADY_EXISTS: "),
+        create, unknown = ("topics", "create"), "UNKNOWN_TOPIC_OR_PARTITION"
+        for arguments, code in (
+            ((*create, "t", "--replication-factor", "2"), "INVALID_REPLICATION_FACTOR"),
+            ((*create, "t", "--partitions", "0"), "INVALID_PARTITIONS"),
+            ((*create, "a/b"), "INVALID_TOPIC_EXCEPTION"),
+            ((*create, "t", "--config", "retention.ms=soon"), "INVALID_CONFIG"),
+            ((*create, "orders"), "TOPIC_ALREADY_EXISTS"),
             (("topics", "describe", "nothing"), unknown),
             (("topics", "delete", "nothing"), unknown),
         ):
             found = refused(bootstrap, *arguments)
-            assert found.startswith(line), found
-            assert len(found) > len(line), "it says what is wrong with it"
+            assert re.fullmatch(rf"error: cannot {arguments[1]} topic '.+': .+ \({code}\)\. .+\.", found)
         assert kraft(bootstrap, "topics", "list") == "orders\n"
         assert kraft(bootstrap, "topics", "describe", "orders") == before
 
@@ -90,7 +96,7 @@ def test_several_nodes_are_processes_that_find_each_other(tmp_path: Path) -> Non
         assert len(set(pids_in(said))) == 5
         arguments = ["topics", "create", "orders", "--replication-factor", "2"]
         assert kraft(bootstrap_in(said), *arguments) == "created orders\n"
-        assert "0 under-replicated" in kraft(bootstrap_in(said), "cluster")
+        assert "0 under-replicated" in kraft(bootstrap_in(said), "cluster", "--timeout", "30")
     assert process.returncode == 0
     assert (data / "broker-1" / "meta.properties").exists()
     with dev_cluster(*size, temporary=tmp_path) as (_, said):

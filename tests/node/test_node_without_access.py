@@ -172,7 +172,7 @@ def test_a_vote_that_cannot_be_read(data: Path) -> None:
         assert state.read_bytes() == kept[:-9]
     finally:
         state.write_bytes(kept)
-    assert line == f"error: {state}: not a quorum state"
+    assert line.startswith(f"error: {state}: not a quorum state. Check the path")
 
 
 def test_no_room_for_a_first_start(tmp_path: Path) -> None:
@@ -185,5 +185,5 @@ def test_no_permission_for_a_first_start(tmp_path: Path) -> None:
     place = tmp_path / "data"
     place.mkdir(mode=0o500)
     line = refused(place, WITHOUT_PRIVILEGE)
-    assert line == f"error: {place}: Permission denied"
+    assert line.startswith(f"error: {place}: Permission denied. Check the path")
     assert os.listdir(place) == []

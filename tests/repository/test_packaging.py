@@ -16,6 +16,7 @@ from tests.cli.dev_process import bootstrap_in, dev_cluster
 ROOT = Path(__file__).resolve().parents[2]
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("packaging")]
 
+KAFKA_PYTHON_2 = Path(sys.prefix) / "kafka-python-2"
 SERVER = ("metadata", "logstore", "replication", "coordinator", "cli", "chaos")
 
 
@@ -86,6 +87,21 @@ def test_the_wheel_runs_dev_beside_an_application(installed: Path, application: 
     assert_dev_serves(installed, application)
 
 
+@pytest.mark.skipif(not KAFKA_PYTHON_2.exists(), reason="`make test` installs kafka-python 2")
+def test_the_wheel_runs_dev_beside_kafka_python_2(
+    installed: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONPATH", str(KAFKA_PYTHON_2))
+    program = (
+        "import sys, kafka, importlib.metadata as installed\n"
+        "assert kafka.__version__.startswith('2.')\n"
+        "assert not any('kafka-python' in each for each in installed.requires('kraft-node'))\n"
+        "print(kafka.KafkaProducer(bootstrap_servers=sys.argv[1]).send('t', b'value').get(30).offset)"
+    )
+    with dev_cluster(temporary=tmp_path, program=[installed / "kraft-node"]) as (_, said):
+        assert run(installed / "python", "-c", program, bootstrap_in(said), cwd=tmp_path).stdout == "0\n"
+
+
 def test_the_sdist_runs_dev(sdist: Path, tmp_path: Path) -> None:
     assert_dev_serves(install(sdist, tmp_path / "environment"), tmp_path)
 
@@ -105,7 +121,8 @@ def test_chaos_runs_beside_an_application(
     installed: Path, application: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(installed))  # without git
-    trial = "--nodes 1+1 --nemesis clock-skew --every 1s --for 2s --seed 1 --workload produce --clients kraft --out report"
+    trial = "--nodes 1+1 --nemesis clock-skew --every 1s --for 2s --seed 1"
+    trial += " --workload produce --clients kraft --out report"
     done = run(installed / "kraft", "chaos", "run", *trial.split(), cwd=application)
     assert "kraft chaos run --nodes 1+1" in done.stdout
     assert list((application / "report").glob("*.html"))

@@ -116,7 +116,7 @@ class SimulatedPeer(Peer):
                     self._introduction.node_id, self._address, self._introduction
                 )
         except (TimeoutError, OSError) as error:
-            raise PeerUnavailable(f"{self._address[0]}: {error or 'no answer'}") from error
+            raise PeerUnavailable(f"{self._address[0]}: {str(error) or 'no answer'}") from error
         url = URL.build(scheme="http", host=self._address[0], port=self._address[1])
         return SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
 

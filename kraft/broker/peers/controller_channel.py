@@ -9,7 +9,7 @@ from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport.client.client import Peer
-from kraft.transport.errors import PeerError, PeerTimeout
+from kraft.transport.errors import PeerError, PeerTimeout, PeerUnavailable
 from kraft.transport.limits import DEFAULT_LIMITS
 from metadata.calls import COMMAND_PREFIX, DESCRIBE_QUORUM, QuorumDescription, leader_named_by
 from metadata.controller.commands.all_commands import (
@@ -100,8 +100,20 @@ class ControllerChannel:
                 self.on_active(peer.peer_id)
                 return response.value
             if self._monotonic() + RETRY_PAUSE >= deadline:
-                raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, "no active controller answered in time")
+                states = "; ".join(map(self._describe, self.peers.values()))
+                raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no active controller responded: {states}")
             await asyncio.sleep(RETRY_PAUSE)
+
+    def _describe(self, peer: Peer) -> str:
+        """The reason why a controller did not serve a call."""
+        if peer.connected:
+            state = "does not respond" if peer.peer_id == self._silent else "is up"
+        elif isinstance(peer.last_error, PeerUnavailable):
+            state = "is unreachable"
+        else:
+            state = f"failed the handshake: {peer.last_error}"
+        host, port = peer.address
+        return f"controller {peer.peer_id} at {host}:{port} {state}"
 
     def _answered(self, peer: Peer) -> None:
         if self._silent == peer.peer_id:

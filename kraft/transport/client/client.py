@@ -308,7 +308,7 @@ class Peer:
             raise PeerUnavailable(f"{url.authority} did not answer within {limits.dead_after} s") from None
         except (aiohttp.ClientError, OSError, UnicodeError) as error:  # the last: a label that is too long
             await http.close()
-            raise PeerUnavailable(f"{url.authority}: {error or type(error).__name__}") from error
+            raise PeerUnavailable(f"{url.authority}: {str(error) or type(error).__name__}") from error
         except PeerError:
             await http.close()
             raise
@@ -353,7 +353,8 @@ class Peer:
         async with http.post(url, data=body) as answer:
             if answer.status == 401:
                 raise AuthenticationError(
-                    f"{url.authority} turned node {self._self_id} away: the two hold different secrets"
+                    f"{url.authority} rejected node {self._self_id}: the two have different secrets. "
+                    + handshake.SAME_SECRET
                 )
             if answer.status != 200:
                 raise ProtocolError(f"{url.authority}: status {answer.status} to the handshake")

@@ -260,7 +260,7 @@ class PeerConnection:
             text = f"{self._url.authority} did not answer {method!r} within {timeout} s"
             raise PeerTimeout(text) from None
         except (aiohttp.ClientError, ConnectionError) as error:
-            raise PeerUnavailable(f"{self._url.authority}: {error or type(error).__name__}") from error
+            raise PeerUnavailable(f"{self._url.authority}: {str(error) or type(error).__name__}") from error
         proof = answer.headers.get(handshake.PROOF_HEADER, "")
         self._signer.check_reply(counter, data[: messages.header_end(data)], proof)
         return _response(messages.decode(data, self._limits))

@@ -15,7 +15,8 @@ _Partition = DescribeQuorumResponse.TopicData.PartitionData
 _ReplicaState = _Partition.ReplicaState
 
 METADATA_TOPIC = "__cluster_metadata"
-TIMEOUT = 5.0
+TIMEOUT = 1.0
+"""Seconds to wait for an active controller. Short, because the error is retriable and names the dead ones."""
 
 
 class DescribeQuorumHandler:

@@ -1,0 +1,1 @@
+"""`kraft cluster`: surveys a cluster, diagnoses its problems, and shows both."""

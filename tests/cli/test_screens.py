@@ -1,0 +1,95 @@
+"""The output of `kraft cluster` and `kraft topics describe`, for given states of a cluster."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from cli.cluster.screen import print_survey
+from cli.cluster.survey import Survey, Unknown
+from cli.render import topic_lines
+from cli.tables import print_lines
+from kraft.client.admin import Quorum, RegisteredBroker, Voter
+from kraft.client.cluster import Partition, Topic
+
+Capture = pytest.CaptureFixture[str]
+NOW = 5_000_000
+ONE, TWO = RegisteredBroker(1, "one", 9092, "r1", False), RegisteredBroker(2, "two", 9092, None, False)
+
+
+def quorum(silent_ms: int = 50) -> Quorum:
+    voters = Voter(102, 50, NOW, NOW), Voter(101, 48, NOW, NOW), Voter(103, 50, 0, NOW - silent_ms)
+    return Quorum(102, 9, 50, voters, (Voter(1, 49, -1), Voter(2, -1, -1)))
+
+
+def orders(leader: int, *isr: int) -> list[Topic]:
+    return [Topic("orders", False, (Partition(0, leader, 4, (2, 1), isr, ()),))]
+
+
+HEALTHY = Survey("abc", (ONE, TWO), {}, quorum(), orders(1, 1, 2), {})
+TWO_REFUSES = {"unreachable": {2: "connection refused"}}
+TWO_FENCED = {"brokers": (ONE, replace(TWO, fenced=True))}
+NO_QUORUM = {"quorum": Unknown("timed out")}
+
+
+def test_a_healthy_cluster_shows_the_spread_of_leaders(capsys: Capture) -> None:
+    assert print_survey(HEALTHY) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "cluster abc",
+        "",
+        "broker  state  address   rack  leads  preferred  replicas  in sync  behind",
+        "1       up     one:9092  r1    1      0          1         1        1",
+        "2       up     two:9092  -     0      1          1         1        -",
+        "",
+        "controller  state   epoch  log end  behind",
+        "101         voter   -      48       2",
+        "102         active  9      50       0",
+        "103         voter   -      50       0",
+        "",
+        "1 topic, 1 partition, 0 under-replicated",
+        "",
+        "healthy",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("changes", "status", "expected"),
+    [
+        ({"quorum": quorum(silent_ms=999)}, 0, "103 voter - 50 0"),
+        ({"quorum": quorum(silent_ms=1000)}, 3, "103 down - - -"),
+        (NO_QUORUM, 4, "unavailable: no quorum: timed out."),
+        (TWO_FENCED, 3, "degraded: broker 2 is fenced"),
+        (TWO_REFUSES, 3, "broker 2 is unreachable: connection refused."),
+        (TWO_FENCED | TWO_REFUSES, 3, "2 down two:9092"),
+        (TWO_REFUSES | NO_QUORUM, 4, "writes with acks=all fail"),
+        (TWO_REFUSES | {"topics": orders(2, 1, 2)}, 4, "1 partition without a reachable leader"),
+        ({"topics": orders(-1)}, 4, "orders 0 none 4 2,1 none"),
+        ({"topics": orders(1, 1)}, 3, "reads and writes still work"),
+        ({"topics": orders(1, 1), "min_isr": {"orders": 2}}, 4, "writes with acks=all fail"),
+        ({"topics": Unknown("timed out")}, 3, "cannot list the partitions: timed out."),
+    ],
+)
+def test_a_problem_is_named_and_sets_the_exit_status(
+    capsys: Capture, changes: dict[str, object], status: int, expected: str
+) -> None:
+    assert print_survey(replace(HEALTHY, **changes)) == status
+    assert expected in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("terminal", [False, True])
+@pytest.mark.parametrize("rack", ["[eu-west-1a]", "[/a]", ":smile:", "long " * 40])
+def test_names_are_shown_to_the_letter(
+    capsys: Capture, monkeypatch: pytest.MonkeyPatch, rack: str, terminal: bool
+) -> None:
+    if terminal:
+        monkeypatch.setenv("FORCE_COLOR", "1")
+    print_survey(replace(HEALTHY, brokers=(replace(ONE, host="2001:db8::a:b:1", rack=rack),)))
+    assert f"[2001:db8::a:b:1]:9092  {rack}" in capsys.readouterr().out
+
+
+def test_a_long_topic_name_is_not_cut_in_a_pipe(capsys: Capture) -> None:
+    name = "t" * 249
+    print_lines(topic_lines(replace(orders(1, 1, 2)[0], name=name), {"retention.ms": "1000"}))
+    title, config, _, row = (line.split() for line in capsys.readouterr().out.splitlines())
+    assert (title, config) == ([name, "1", "partition"], ["retention.ms=1000"])
+    assert row == [name, "0", "1", "4", "2,1", "1,2"]

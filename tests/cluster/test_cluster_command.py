@@ -1,0 +1,49 @@
+"""`kraft cluster` against real nodes that are killed one after the other."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.app import app
+from kraft.client.admin import Admin
+from kraft.client.cluster import Backoff, Cluster
+from kraft.local_cluster import LocalCluster, plan_cluster
+
+pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("processes")]
+
+
+async def until_shown(bootstrap: str, status: int, *texts: str) -> None:
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + 30
+    while True:
+        result = await asyncio.to_thread(
+            CliRunner().invoke, app, ["cluster", "--bootstrap-server", bootstrap]
+        )
+        if result.exit_code == status and all(text in result.output for text in texts):
+            return
+        assert loop.time() < deadline, result.output
+        await Backoff().pause()
+
+
+async def test_dead_nodes_are_named_with_and_without_a_quorum(tmp_path: Path) -> None:
+    plan = plan_cluster(3, 2, tmp_path)
+    async with LocalCluster(plan) as nodes, Cluster(plan.bootstrap) as client:
+        await nodes.start()
+        await Admin(client).create_topic("t", replication_factor=2, configs={"min.insync.replicas": "2"})
+        with socket.create_server(("127.0.0.1", 0)) as paused:
+            await until_shown(f"127.0.0.1:{paused.getsockname()[1]},{plan.bootstrap}", 0, "healthy")
+
+        await nodes.processes[101].kill()
+        await until_shown(plan.bootstrap, 3, "controller 101 is down")
+
+        await nodes.processes[1].kill()
+        await until_shown(plan.bootstrap, 4, "broker 1 is down", "writes with acks=all fail")
+
+        await nodes.processes[102].kill()
+        dead = [f"{each.node_id} at 127.0.0.1:{each.node_port} is unreachable" for each in plan.nodes[:2]]
+        await until_shown(plan.bootstrap, 4, "no quorum", "broker 1 is down", *dead)
