@@ -25,6 +25,7 @@ print(json.dumps([
 
 
 @pytest.mark.parametrize("given", [{}, {"SSL_CERT_FILE": "/nowhere"}, {"SSL_CERT_DIR": "/nowhere"}])
+@pytest.mark.cluster
 def test_a_node_loads_no_certificate_authorities(given: dict[str, str]) -> None:
     names = ("SSL_CERT_FILE", "SSL_CERT_DIR")
     environment = {name: value for name, value in os.environ.items() if name not in names}

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import RequestHeader, encode_request_header, parse_request_header
@@ -23,13 +22,19 @@ CORRELATIONS = st.integers(-(2**31), 2**31 - 1)
     CORRELATIONS,
     CLIENT_IDS,
 )
-def test_header_as_kafka_python_writes_it(
-    call: tuple[int, int], correlation_id: int, client_id: str | None
+def test_header_as_kio_writes_it(
+    kio_oracle, call: tuple[int, int], correlation_id: int, client_id: str | None
 ) -> None:
     key, version = call
-    request = messages.request_class(key)(version=version)
-    request.with_header(correlation_id=correlation_id, client_id=client_id)
-    encoded = request.encode_header(flexible=APIS[key].is_flexible(version))
+    schema = kio_oracle.request_class(key, version).__header_schema__
+    encoded = kio_oracle.encode(
+        schema(
+            request_api_key=key,
+            request_api_version=version,
+            correlation_id=correlation_id,
+            client_id=client_id,
+        )
+    )
     header = parse_request_header(memoryview(encoded + b"body"))
     assert header == RequestHeader(key, version, correlation_id, client_id, len(encoded))
     assert encode_request_header(key, version, correlation_id, client_id) == encoded

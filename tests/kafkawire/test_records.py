@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import struct
 import tracemalloc
+import warnings
 from typing import Any
 
 import pytest
@@ -14,7 +15,6 @@ from aiokafka.record.default_records import _DefaultRecordBatchBuilderPy as AioP
 from aiokafka.record.default_records import _DefaultRecordBatchPy as AioPureBatch
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from kafkawire.lazy_packages import defer
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
@@ -55,9 +55,9 @@ NEW_RECORDS = st.lists(
 
 @pytest.fixture(scope="session")
 def kafka_python() -> Any:
-    """kafka-python's module of v2 batches, without the client around it."""
-    defer("kafka")
-    return importlib.import_module("kafka.record.default_records")
+    """kafka-python's module of v2 batches. Importing the library warns of deprecated calls."""
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        return importlib.import_module("kafka.record.default_records")
 
 
 def contents(batch: bytes) -> list[tuple[int, int, bytes | None, bytes | None, list[Any]]]:

@@ -17,6 +17,7 @@ from kraft.local_cluster import FIRST_CONTROLLER_ID, plan_cluster
 from kraft.processes import ManagedProcess, PortInUseError, StartError, reserve_port
 from kraft.readiness import NodeAddresses, announce_ready, parse_ready_line, ready_line
 
+pytestmark = pytest.mark.cluster
 READY = """
 import os, signal, socket, sys
 from kraft.process.parent_exit import die_with_parent

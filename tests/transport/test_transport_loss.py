@@ -29,11 +29,11 @@ asyncio.run(main(int(sys.argv[1]), bytes.fromhex(sys.argv[2])))
 
 SERVER = """
 import asyncio, sys
-from kraft.transport import NodeServer, Reply
+from kraft.transport import NodeServer, CallResult
 
 async def main(secret):
     server = NodeServer(7, "cluster-1", secret)
-    server.handlers.handle("echo", lambda link, value: Reply(value))
+    server.handlers.handle("echo", lambda link, value: CallResult(value))
     print(await server.start("127.0.0.1", 0), flush=True)
     await asyncio.Event().wait()
 
@@ -155,6 +155,7 @@ async def test_losing_the_link_fails_what_is_under_way_before_on_down(loopback: 
         await anext(items)
 
 
+@pytest.mark.cluster
 async def test_the_server_hears_of_a_killed_client_at_once(loopback: Any) -> None:
     process, server, link = await linked_process(loopback, Limits())
     closed = asyncio.Event()
@@ -181,6 +182,7 @@ async def test_the_client_notices_a_server_that_has_stopped(loopback: Any) -> No
     assert not peer.connected
 
 
+@pytest.mark.cluster
 async def test_the_server_notices_a_client_that_has_stopped(loopback: Any) -> None:
     process, _, link = await linked_process(loopback, Limits(dead_after=0.3))
     closed = asyncio.Event()

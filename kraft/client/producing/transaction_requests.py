@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kafkawire.apis import ApiKey  # noqa: F401 - a released name of this module
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.transaction_client import (
     EndTxnRequest,

@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from chaos.demo.faults import Faults
 from chaos.harness.nemeses.disks import flip_bit
 from chaos.harness.replicas import differing
@@ -52,6 +54,7 @@ except OSError as error:
 """
 
 
+@pytest.mark.cluster
 async def test_a_full_disk_takes_nothing_more_in_a_log_although_closed_segments_are_larger(
     tmp_path: Path,
 ) -> None:
@@ -86,6 +89,7 @@ def test_a_clock_follows_its_file(tmp_path: Path) -> None:
     assert path.stat().st_size == struct.calcsize("d")
 
 
+@pytest.mark.cluster
 def test_a_skewed_node_is_a_node_with_another_clock(tmp_path: Path) -> None:
     set_offset(tmp_path / "clock", 86400.0)
     done = subprocess.run(

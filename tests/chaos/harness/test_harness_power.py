@@ -200,6 +200,7 @@ asyncio.run(main(Path(sys.argv[1])))
 
 
 @pytest.mark.skipif(refusal() is not None, reason=str(refusal()))
+@pytest.mark.cluster
 def test_a_real_mount_forgets_what_was_not_synced(tmp_path: object) -> None:
     done = subprocess.run(
         [sys.executable, "-c", MOUNTED, str(tmp_path)],

@@ -19,6 +19,7 @@ from chaos.harness.network.links import CLIENT, Network, both_ways
 from kraft.local_cluster import ClusterPlan, NodePlan
 from kraft.processes import reserve_port
 
+pytestmark = pytest.mark.cluster
 HOST = "127.0.0.1"
 LINE = b"hello\n"
 LARGE = b"x" * 3_000_000 + b"\n"

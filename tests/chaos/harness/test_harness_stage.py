@@ -22,6 +22,7 @@ signal.pause()
 """
 
 
+@pytest.mark.cluster
 async def test_a_node_that_ended_by_itself_is_named_instead_of_being_waited_for(tmp_path: Path) -> None:
     nodes = LocalCluster(plan_cluster(3, 1, tmp_path))
     for node_id, process in nodes.processes.items():
