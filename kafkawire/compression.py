@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from enum import IntEnum
 from struct import Struct
-from typing import assert_never
+from typing import Literal, assert_never
 
 import cramjam
 
@@ -33,6 +33,9 @@ _XERIAL_LENGTH = Struct(">i")
 # writes too: its readers refuse dependent blocks, which are cramjam's default, and take a buffer of one
 # block each.
 _LZ4_HEADER = b"\x04\x22\x4d\x18\x60\x40\x82"
+_LZ4_FLAGS_AT = 4
+_LZ4_INDEPENDENT = 0x20
+_LZ4_FAST_LEVEL = 9  # Kafka's default; every other level selects the high-compression mode
 _LZ4_BLOCK = 64 * 1024
 _LZ4_LENGTH = Struct("<I")
 _LZ4_STORED = 0x8000_0000
@@ -49,19 +52,44 @@ class Compression(IntEnum):
     ZSTD = 4
 
 
-def compress(kind: Compression, data: Buffer) -> bytes:
-    """`data` as the records section of a batch of this type."""
+_MAGIC_NUMBERS: dict[int, bytes] = {
+    Compression.GZIP: b"\x1f\x8b",
+    Compression.LZ4: _LZ4_HEADER[:4],
+    Compression.ZSTD: b"\x28\xb5\x2f\xfd",
+}
+
+
+def has_usual_start(codec: int, data: Buffer) -> bool:
+    """Whether `data` begins as Kafka's clients begin the output of this codec. Decompresses nothing."""
+    magic = _MAGIC_NUMBERS.get(codec, b"")
+    return data[: len(magic)] == magic and not has_linked_blocks(codec, data)
+
+
+def has_linked_blocks(codec: int, data: Buffer) -> bool:
+    """Whether `data` is an lz4 frame with dependent blocks, which Java clients cannot read."""
+    return (
+        codec == Compression.LZ4 and len(data) > _LZ4_FLAGS_AT and not data[_LZ4_FLAGS_AT] & _LZ4_INDEPENDENT
+    )
+
+
+def compress(kind: Compression, data: Buffer, level: int | None = None) -> bytes:
+    """`data` as the records section of a batch of this type.
+
+    `level` has the meaning of `compression.<type>.level` (KIP-390); None is the default.
+    """
     match kind:
         case Compression.NONE:
             return bytes(data)
         case Compression.GZIP:
-            return zlib.compress(data, wbits=GZIP_WINDOW)
+            return zlib.compress(
+                data, zlib.Z_DEFAULT_COMPRESSION if level is None else level, wbits=GZIP_WINDOW
+            )
         case Compression.SNAPPY:
             return _compress_snappy(data)
         case Compression.LZ4:
-            return _compress_lz4(data)
+            return _compress_lz4(data, None if level == _LZ4_FAST_LEVEL else level)
         case Compression.ZSTD:
-            return bytes(cramjam.zstd.compress(data))
+            return bytes(cramjam.zstd.compress(data, level))
         case _:
             assert_never(kind)
 
@@ -174,12 +202,13 @@ def _decompress_snappy_block(block: memoryview, limit: int) -> bytes:
         raise corrupt(error) from None
 
 
-def _compress_lz4(data: Buffer) -> bytes:
+def _compress_lz4(data: Buffer, level: int | None) -> bytes:
+    mode: Literal["high_compression"] | None = None if level is None else "high_compression"
     view = memoryview(data)
     parts = [_LZ4_HEADER]
     for start in range(0, len(view), _LZ4_BLOCK):
         chunk = view[start : start + _LZ4_BLOCK]
-        block = bytes(cramjam.lz4.compress_block(chunk, store_size=False))
+        block = bytes(cramjam.lz4.compress_block(chunk, mode=mode, compression=level, store_size=False))
         if len(block) < len(chunk):
             parts += (_LZ4_LENGTH.pack(len(block)), block)
         else:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cached_property
+
 import msgspec
 
 UNLIMITED = -1
@@ -18,11 +20,11 @@ _DAY_MS = 24 * _HOUR_MS
 _INT64_MAX = 2**63 - 1
 
 
-class LogConfig(msgspec.Struct, frozen=True):
+class LogConfig(msgspec.Struct, frozen=True, dict=True):
     """Settings of one partition's log; sizes in bytes, times in milliseconds.
 
     Each field is the topic key of the same name with dots for underscores, except
-    `producer_id_expiration_ms`, which only brokers have.
+    `producer_id_expiration_ms` and `validate_all_records`, which only brokers have.
     """
 
     segment_bytes: int = 1_073_741_824
@@ -43,6 +45,9 @@ class LogConfig(msgspec.Struct, frozen=True):
 
     max_message_bytes: int = 1_048_588
     compression_type: str = AS_PRODUCED
+    compression_gzip_level: int = -1
+    compression_lz4_level: int = 9
+    compression_zstd_level: int = 3
     message_timestamp_type: str = CREATE_TIME
     message_timestamp_before_max_ms: int = _INT64_MAX
     message_timestamp_after_max_ms: int = _HOUR_MS
@@ -50,16 +55,33 @@ class LogConfig(msgspec.Struct, frozen=True):
     flush_messages: int = _INT64_MAX
     flush_ms: int = _INT64_MAX
     producer_id_expiration_ms: int = _DAY_MS
+    validate_all_records: bool = False
 
     @property
     def deletes(self) -> bool:
         """Whether old segments are deleted by age and size."""
         return "delete" in self.cleanup_policy
 
-    @property
+    @cached_property
     def looks_into_records(self) -> bool:
-        """Whether producers' records are checked or compressed anew before they are appended."""
-        return self.compression_type != AS_PRODUCED or "compact" in self.cleanup_policy
+        """Whether the records of every produced batch are decoded."""
+        # A batch header has the largest timestamp, but not the smallest.
+        limits_age = (
+            self.message_timestamp_type == CREATE_TIME and self.message_timestamp_before_max_ms < _INT64_MAX
+        )
+        return (
+            self.validate_all_records or self.compacts or limits_age or self.compression_type != AS_PRODUCED
+        )
+
+    @property
+    def compression_level(self) -> int | None:
+        """The level for `compression_type`; None if that type has no levels."""
+        levels = {
+            "gzip": self.compression_gzip_level,
+            "lz4": self.compression_lz4_level,
+            "zstd": self.compression_zstd_level,
+        }
+        return levels.get(self.compression_type)
 
     @property
     def compacts(self) -> bool:

@@ -10,8 +10,6 @@ from __future__ import annotations
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
-    BatchHeader,
-    ControlRecord,
     check_crc,
     read_header,
     stamp,
@@ -52,6 +50,9 @@ __all__ = [
     "Origin",
     "TimestampOffset",
 ]
+
+_SAMPLED = Origin.SAMPLED  # looking up an enum member would cost every append
+_FROM_CLIENTS = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
 
 
 class Log:
@@ -167,36 +168,36 @@ class Log:
         if content.failure is not None:
             content.check_usable()
         config = content.config
-        prepared = origin is Origin.PREPARED
-        origin = Origin.CLIENT if prepared else origin
+        from_client = origin in _FROM_CLIENTS
         try:
             header = read_header(records)
         except KafkaError as error:
             raise no_batch(records, error) from None
         size = len(records)
-        if origin is Origin.CLIENT:
-            check_client_batch(header, size, config, now_ms)
-        elif header.size != size:
+        decodes = from_client and (
+            check_client_batch(records, header, config, now_ms) or config.looks_into_records
+        )
+        if not from_client and header.size != size:
             raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {size} bytes")
         if not check_crc(records, 0, header):
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum is wrong")
         control = None
         if header.producer_id >= 0:
-            control = control_of(records, 0, header)
-            known = self._check_producer(header, control, origin)
-            if known is not None:
+            control = None if from_client else control_of(records, 0, header)
+            if control is not None:
+                content.producers.check_marker(header, control)
+            elif from_client and (known := content.producers.check(header)) is not None:
                 return self._answer_again(known)
-        wanted = config.looks_into_records or not 0 <= header.max_timestamp >= header.base_timestamp
-        if wanted and not prepared and origin is Origin.CLIENT:
+        if (decodes and origin is not Origin.PREPARED) or origin is _SAMPLED:
             records, header = prepare_at_once(records, header, config, now_ms)
             size = header.size
         records = writable(records)
         first_offset = content.end_offset
         append_time = -1
-        if origin is Origin.CLIENT and config.message_timestamp_type == LOG_APPEND_TIME:
+        if from_client and config.message_timestamp_type == LOG_APPEND_TIME:
             append_time = now_ms
             stamp_log_append_time(records, 0, header, now_ms)
-            header = header._replace(max_timestamp=now_ms)
+            header = read_header(records)
         stamp(records, 0, first_offset, leader_epoch)
         next_offset = first_offset + header.last_offset_delta + 1
         if leader_epoch != content.epochs.latest:
@@ -210,15 +211,6 @@ class Log:
             content.note_producer(header, control, first_offset)
         appended = (first_offset, next_offset - 1, append_time, content.start_offset, False)
         return tuple.__new__(LogAppendInfo, appended)
-
-    def _check_producer(
-        self, header: BatchHeader, control: ControlRecord | None, origin: Origin
-    ) -> RememberedBatch | None:
-        if control is not None:
-            self.producers.check_marker(header, control)
-        elif origin is Origin.CLIENT:
-            return self.producers.check(header)
-        return None
 
     def _answer_again(self, known: RememberedBatch) -> LogAppendInfo:
         append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1

@@ -15,6 +15,9 @@ from logstore.disk.storage import StorageError
 
 T = TypeVar("T")
 
+RECORDS_PER_STEP = 64
+"""Records, or batch headers, that one step decodes."""
+
 
 class Aside(Generic[T]):
     """A piece of work to call once, and then to ask for its `result`. `size` is how many bytes it moves to or

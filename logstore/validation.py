@@ -2,10 +2,8 @@
 
 The order and the error codes follow Kafka's `ProduceRequest.validateRecords`,
 `UnifiedLog.analyzeAndValidateRecords` and `LogValidator`.
-Records are not decoded, except where `logstore.preparation` has to: the timestamps that count are those of
-the first record and the largest one, which the header carries. That their number is what the header says is
-not checked beyond what fits into the batch: to go from length to length takes 0.22 µs a record, more than
-everything else that a broker does with records of 100 bytes.
+Records are not decoded here (see `logstore.preparation`). Even skipping from length to length takes 0.22 µs
+a record, more than everything else that a broker does with a record of 100 bytes.
 """
 
 from __future__ import annotations
@@ -15,6 +13,7 @@ from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
+from kafkawire.compression import has_usual_start
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BATCH_OVERHEAD,
@@ -28,7 +27,7 @@ from kafkawire.records import (
 from logstore.config import CREATE_TIME, LogConfig
 from logstore.producers.replay import control_of
 
-NO_TIMESTAMP = -1
+_PLAUSIBLE_RECORDS_PER_BYTE = 4
 
 _LAST_COMPRESSION = 4
 _REFUSED = LOG_APPEND_TIME | CONTROL
@@ -39,6 +38,8 @@ class Origin(Enum):
 
     CLIENT = auto()
     """A producer: nothing in the batch is believed, and it has to be exactly one."""
+    SAMPLED = auto()
+    """A producer whose batch was picked to have its records decoded and checked."""
     PREPARED = auto()
     """The same, once its records were prepared for the topic's present configuration."""
     COORDINATOR = auto()
@@ -56,13 +57,14 @@ def no_batch(records: Buffer, error: KafkaError) -> KafkaError:
     return error
 
 
-def check_client_batch(header: BatchHeader, given: int, config: LogConfig, now_ms: int) -> None:
-    """Judge one batch in `given` bytes, all but its checksum.
+def check_client_batch(records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
+    """Check the header of a produced batch, except the checksum. Returns True if the header is doubtful, so
+    that the records must be decoded.
 
     Raises KafkaError: INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE,
     INVALID_TIMESTAMP.
     """
-    size = header.batch_length + LOG_OVERHEAD
+    size, given = header.batch_length + LOG_OVERHEAD, len(records)
     if size != given:
         if size > given:
             raise KafkaError(ErrorCode.INVALID_RECORD, f"{given} bytes of a batch of {size}")
@@ -85,10 +87,6 @@ def check_client_batch(header: BatchHeader, given: int, config: LogConfig, now_m
     attributes = header.attributes
     if count * SMALLEST_RECORD > size - BATCH_OVERHEAD and not attributes & COMPRESSION_MASK:
         raise KafkaError(ErrorCode.INVALID_RECORD, f"{count} records do not fit into {size} bytes")
-    if attributes & COMPRESSION_MASK > _LAST_COMPRESSION:
-        raise KafkaError(
-            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {attributes & COMPRESSION_MASK}"
-        )
     if attributes & _REFUSED:
         _refuse(attributes)
     if header.producer_id < 0:
@@ -99,26 +97,31 @@ def check_client_batch(header: BatchHeader, given: int, config: LogConfig, now_m
             ErrorCode.INVALID_RECORD,
             f"producer id with epoch {header.producer_epoch} and sequence {header.base_sequence}",
         )
-    if config.message_timestamp_type == CREATE_TIME:
-        _check_timestamps(header, config, now_ms)
+    if attributes & COMPRESSION_MASK and _is_compression_doubtful(records, header):
+        return True
+    if config.message_timestamp_type != CREATE_TIME:
+        return False
+    return (
+        not 0
+        <= header.base_timestamp
+        <= header.max_timestamp
+        <= now_ms + config.message_timestamp_after_max_ms
+    )
+
+
+def _is_compression_doubtful(records: Buffer, header: BatchHeader) -> bool:
+    codec = header.attributes & COMPRESSION_MASK
+    if codec > _LAST_COMPRESSION:
+        raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {codec}")
+    section = memoryview(records)[BATCH_OVERHEAD:]
+    too_many = header.record_count > _PLAUSIBLE_RECORDS_PER_BYTE * len(section)
+    return too_many or not has_usual_start(codec, section)
 
 
 def _refuse(attributes: int) -> None:
     if attributes & CONTROL:
         raise KafkaError(ErrorCode.INVALID_RECORD, "clients do not write control records")
     raise KafkaError(ErrorCode.INVALID_TIMESTAMP, "producers do not set the log append time")
-
-
-def _check_timestamps(header: BatchHeader, config: LogConfig, now_ms: int) -> None:
-    latest = now_ms + config.message_timestamp_after_max_ms
-    earliest = now_ms - config.message_timestamp_before_max_ms
-    if earliest <= header.max_timestamp <= latest and earliest <= header.base_timestamp <= latest:
-        return
-    for timestamp in (header.max_timestamp, header.base_timestamp):
-        if not earliest <= timestamp <= latest and timestamp != NO_TIMESTAMP:
-            raise KafkaError(
-                ErrorCode.INVALID_TIMESTAMP, f"timestamp {timestamp} is not within {earliest} and {latest}"
-            )
 
 
 class OffsetsOutOfOrder(Exception):  # noqa: N818 - it says what is wrong, as Kafka's names do

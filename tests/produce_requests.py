@@ -31,12 +31,16 @@ CLOCK = SystemClock()
 
 
 class Answer:
-    """A connection that notes the answer to its one request."""
+    """A connection that notes the answer to its latest request."""
 
     closed = False
     listener = "PLAINTEXT"
 
     def __init__(self) -> None:
+        self.expect()
+
+    def expect(self) -> None:
+        """Begin a request."""
         self._frame: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def defer(self, *, hold: bool) -> Answer:
@@ -82,7 +86,9 @@ class OwnHandler:
         """See `Replicas`."""
         return self._by_topic.get(topic)
 
-    def send(self, *parts: tuple[str, bytes], transactional_id: str | None = None) -> Answer:
+    def send(
+        self, *parts: tuple[str, bytes], transactional_id: str | None = None, connection: Answer | None = None
+    ) -> Answer:
         """Let the handler begin a request with acks=all and one batch for each (topic, batch)."""
         asked = [ProducePartition(topic, 0, memoryview(batch)) for topic, batch in parts]
         frame = encode_produce_request(
@@ -90,7 +96,8 @@ class OwnHandler:
         )
         view = memoryview(bytearray(frame))[4:]
         header = parse_request_header(view)
-        answer = Answer()
+        answer = connection or Answer()
+        answer.expect()
         segments = self._handler(Request(cast(Any, answer), header, view[header.body :]))
         if segments is not None:
             answer.send(cast(Any, segments))

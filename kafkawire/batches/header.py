@@ -38,6 +38,8 @@ _ATTRIBUTES = Struct(">h")
 _MAX_TIMESTAMP_AT = 35
 _MAX_TIMESTAMP = Struct(">q")
 
+FLAGS_AT = 22
+"""Position of the low byte of the attributes, which holds all of the following bits."""
 COMPRESSION_MASK = 0x07
 LOG_APPEND_TIME = 0x08
 TRANSACTIONAL = 0x10

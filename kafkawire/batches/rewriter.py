@@ -119,11 +119,13 @@ def rebuild_batch(
     return _seal(header, attributes, base_timestamp, max_timestamp, len(kept), section)
 
 
-def recompress_batch(header: BatchHeader, payload: bytes | memoryview, kind: Compression) -> bytes:
+def recompress_batch(
+    header: BatchHeader, payload: bytes | memoryview, kind: Compression, level: int | None = None
+) -> bytes:
     """The batch of `header`, whose records section decompresses to `payload`, with that compressed as
     `kind`."""
     attributes = header.attributes & ~COMPRESSION_MASK | kind
-    section = compress(kind, payload)
+    section = compress(kind, payload, level)
     count = header.record_count
     return _seal(header, attributes, header.base_timestamp, header.max_timestamp, count, section)
 

@@ -73,7 +73,7 @@ def _count(compact: bool, count: int) -> bytes:
 def decode_produce_response(version: int, payload: memoryview) -> ProduceResponse:
     """The response in a frame's payload: correlation id (its first int32, not looked at), header, body.
 
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes. Errors of single records (KIP-467) are left out.
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
     """
     try:
         return _read_response(version, Reader(payload, compact=_API.is_flexible(version), position=4))
@@ -103,10 +103,10 @@ def _read_partition(version: int, topic: TopicRef, reader: Reader) -> ProduceRes
     else:
         partition, error_code, base_offset, append_time = reader.fields(_RESULT_3)
     message = None
+    record_errors = []
     if version >= 8:
         for _ in reader.items():
-            reader.int32()
-            reader.nullable_string()
+            record_errors.append((reader.int32(), reader.nullable_string()))
             reader.tags()
         message = reader.nullable_string()
     leader = reader.tags().get(0)
@@ -119,4 +119,5 @@ def _read_partition(version: int, topic: TopicRef, reader: Reader) -> ProduceRes
         log_start,
         message,
         None if leader is None or version < 10 else (leader.int32(), leader.int32()),
+        tuple(record_errors),
     )

@@ -24,8 +24,7 @@ _HEAD_PLAIN = Struct(">iii")  # frame size, correlation id, topics
 _HEAD_FLEXIBLE = Struct(">iiBB")  # frame size, correlation id, no tags, topics + 1
 _PARTITION_3 = Struct(">ihqq")
 _PARTITION_5 = Struct(">ihqqq")
-_PARTITION_8 = Struct(">ihqqqi")  # ends in: no record errors
-_PARTITION_9 = Struct(">ihqqqB")
+_PARTITION_8 = Struct(">ihqqqi")  # ends in the number of record errors
 # One topic, one partition, no error message: everything after the topic's name.
 _SINGLE_3 = Struct(">iihqqi")
 _SINGLE_5 = Struct(">iihqqqi")
@@ -50,6 +49,8 @@ class ProduceResult(NamedTuple):
     log_start_offset: int
     error_message: str | None
     leader: tuple[int, int] | None
+    record_errors: tuple[tuple[int, str | None], ...] = ()
+    """Index in the batch and reason of each invalid record (KIP-467); from version 8 on."""
 
 
 def encode_produce_response(
@@ -64,8 +65,8 @@ def encode_produce_response(
     `endpoints` goes out from version 10 on.
     """
     if len(results) == 1 and not endpoints:
-        topic, partition, error, base, append_time, log_start, message, leader = results[0]
-        if message is None and leader is None:
+        topic, partition, error, base, append_time, log_start, message, leader, invalid = results[0]
+        if message is None and leader is None and not invalid:
             if version >= _FLEXIBLE:
                 name = compact_string(topic) if isinstance(topic, str) else topic
                 return (
@@ -82,7 +83,7 @@ def encode_produce_response(
 
 
 def _encode_single_plain(version: int, correlation_id: int, result: ProduceResult, throttle_ms: int) -> bytes:
-    topic, partition, error, base, append_time, log_start, _, _ = result
+    topic, partition, error, base, append_time, log_start, _, _, _ = result
     assert isinstance(topic, str)
     name = plain_string(topic)
     if version >= 8:
@@ -114,9 +115,11 @@ def _encode_plain(
     for name, run in runs:
         assert isinstance(name, str)
         parts += (plain_string(name), _INT32.pack(len(run)))
-        for _, partition, error, base, append_time, log_start, message, _ in run:
+        for _, partition, error, base, append_time, log_start, message, _, invalid in run:
             if version >= 8:
-                parts.append(_PARTITION_8.pack(partition, error, base, append_time, log_start, 0))
+                parts.append(_PARTITION_8.pack(partition, error, base, append_time, log_start, len(invalid)))
+                for index, reason in invalid:
+                    parts += (_INT32.pack(index), plain_nullable(reason))
                 parts.append(plain_nullable(message))
             elif version >= 5:
                 parts.append(_PARTITION_5.pack(partition, error, base, append_time, log_start))
@@ -139,8 +142,11 @@ def _encode_flexible(
     for topic, run in runs:
         name = compact_string(topic) if isinstance(topic, str) else topic
         parts += (name, unsigned(len(run) + 1))
-        for _, partition, error, base, append_time, log_start, message, leader in run:
-            parts.append(_PARTITION_9.pack(partition, error, base, append_time, log_start, 1))
+        for _, partition, error, base, append_time, log_start, message, leader, invalid in run:
+            parts.append(_PARTITION_5.pack(partition, error, base, append_time, log_start))
+            parts.append(unsigned(len(invalid) + 1) if invalid else b"\x01")
+            for index, reason in invalid:
+                parts += (_INT32.pack(index), compact_nullable(reason), b"\x00")
             parts.append(compact_nullable(message))
             if leader is None or version < 10:
                 parts.append(b"\x00")

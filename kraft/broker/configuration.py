@@ -21,7 +21,10 @@ from metadata.configs.keys import (
 from metadata.image import ConfigsImage, MetadataImage
 from replication.settings import ReplicationSettings
 
-_BROKER_ONLY = {"producer_id_expiration_ms": "producer.id.expiration.ms"}
+_BROKER_ONLY = {
+    "producer_id_expiration_ms": "producer.id.expiration.ms",
+    "validate_all_records": "log.validate.all.records",
+}
 """Fields of LogConfig that no topic key sets."""
 
 _FEW = 64

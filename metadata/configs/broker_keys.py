@@ -245,6 +245,14 @@ LOG_MANAGER: Final = (
         update=Update.CLUSTER_WIDE,
     ),
     broker_setting(
+        "log.validate.all.records",
+        ConfigType.BOOLEAN,
+        False,
+        "Ours. Decode and check every produced record, as Kafka does, at about 2 µs a record. Otherwise "
+        "the first batches of each connection and codec, doubtful batches and a sample are decoded.",
+        update=Update.CLUSTER_WIDE,
+    ),
+    broker_setting(
         "log.scrub.interval.ms",
         _LONG,
         604_800_000,

@@ -60,8 +60,9 @@ RESULTS = st.builds(
     log_start_offset=INT64,
     error_message=st.one_of(st.none(), st.text(max_size=200)),
     leader=st.one_of(st.none(), st.tuples(st.integers(0, 9), st.integers(0, 9))),
+    record_errors=st.lists(st.tuples(INT32, st.none() | st.text(max_size=9)), max_size=2).map(tuple),
 )
-PLAIN_RESULT = RESULTS.map(lambda result: result._replace(error_message=None, leader=None))
+PLAIN_RESULT = RESULTS.map(lambda result: result._replace(record_errors=(), error_message=None, leader=None))
 ENDPOINTS = st.lists(
     st.builds(NodeEndpoint, INT32, st.text(max_size=9), INT32, st.one_of(st.none(), st.text(max_size=9))),
     max_size=3,
@@ -73,7 +74,7 @@ def in_version(version: int, result: ProduceResult) -> ProduceResult:
     if version < 10:
         result = result._replace(leader=None)
     if version < 8:
-        result = result._replace(error_message=None)
+        result = result._replace(record_errors=(), error_message=None)
     return result._replace(log_start_offset=-1) if version < 5 else result
 
 
@@ -141,7 +142,10 @@ def to_kio(
             "base_offset": result.base_offset,
             "log_append_time": None if time == -1 else datetime.fromtimestamp(time // 1000, tz=UTC),
             "log_start_offset": result.log_start_offset,
-            "record_errors": (),
+            "record_errors": tuple(
+                module.BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=reason)
+                for index, reason in in_version(version, result).record_errors
+            ),
             "error_message": result.error_message,
         }
         if result.leader is not None and version >= 10:

@@ -23,57 +23,32 @@ from types import MappingProxyType
 from typing import Final
 
 from kafkawire.aliases import PartitionName
-from kafkawire.codec.primitives import TopicRef
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import ErrorCode
 from kafkawire.produce import (
     ProducePartition,
     ProduceRequest,
     ProduceResult,
     decode_produce_request,
     encode_produce_response,
-    knows_zstd,
 )
-from kafkawire.records import is_zstd
-from kafkawire.versions.transactions import abortable_produce, produce_adds_partitions
+from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.transaction_verification import Question
 from kraft.broker.handlers.records.awaited_produce import AwaitedProduce
-from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, leader_hint
-from kraft.broker.handlers.records.record_work import RecordWork
-from kraft.broker.handlers.records.refused_batches import RefusedBatches
+from kraft.broker.handlers.records.batch_appender import BatchAppender, Uncommitted
+from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.events import Events
-from logstore.disk.storage import StorageError
-from logstore.log import Origin
 from logstore.preparation import LongPreparation
-from metadata.image import INTERNAL_TOPICS
-from replication.leader import ReplicaRole
-from replication.partition import LocalReplica
 
 MOST_AT_ONCE: Final = 200
 """Partitions of a request that are appended to in the same turn of the event loop."""
 TURN: Final = 0.005
-"""Seconds of the event loop that larger requests take in one turn."""
-_NO_OFFSET = -1
+"""Seconds of the event loop that a request takes in one turn."""
 _EVENTS = Events("listener")
 
-_COORDINATOR_AWAY: Final = frozenset(
-    {
-        ErrorCode.CONCURRENT_TRANSACTIONS,
-        ErrorCode.NETWORK_EXCEPTION,
-        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-        ErrorCode.COORDINATOR_NOT_AVAILABLE,
-        ErrorCode.NOT_COORDINATOR,
-    }
-)
-"""The transaction could not be verified now. Not every producer knows these: NOT_ENOUGH_REPLICAS makes each
-of them repeat the request."""
-
-Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
-"""Partitions that do not have every replica of a batch yet, the offsets at which the batches end, and the
-roles in which the partitions took them."""
 PartitionErrors = Mapping[PartitionName, ErrorCode]
 _NONE_REFUSED: Final[PartitionErrors] = MappingProxyType({})
 
@@ -85,8 +60,8 @@ class ProduceHandler:
         self._context = context
         self._replicas = context.replicas
         self._verification = context.transactions.verification
-        self._records = RecordWork(context.turns)
-        self._refused = RefusedBatches()
+        self._appender = BatchAppender(context)
+        self.failed = self._appender.failed
         self._one_at_a_time = asyncio.Lock()
         self._under_way: set[asyncio.Task[None]] = set()
 
@@ -94,7 +69,9 @@ class ProduceHandler:
         _, header, body = request
         produce = decode_produce_request(header.api_version, body)
         if produce.acks not in (-1, 0, 1):
-            return self._answer(request, _refuse_all(produce, ErrorCode.INVALID_REQUIRED_ACKS))
+            code = ErrorCode.INVALID_REQUIRED_ACKS
+            results = [self.failed(part.topic, part.partition, code, None) for part in produce.partitions]
+            return self._answer(request, results)
         if produce.transactional_id is not None:
             begins_at_zero = produce_adds_partitions(header.api_version)
             questions = self._verification.questions(produce, begins_at_zero=begins_at_zero)
@@ -119,23 +96,23 @@ class ProduceHandler:
         if len(produce.partitions) > MOST_AT_ONCE:
             raise _Unfinished([], [])
         context = self._context
-        now = context.clock.monotonic()
-        now_ms = context.clock.wall_ms()
-        append = self._append if knows_zstd(request.header.api_version) else self._append_without_zstd
+        began = now = context.clock.monotonic()
         results: list[ProduceResult] = []
         uncommitted: Uncommitted = []
         try:
             for part in produce.partitions:
-                code = self._refusal(part, refused) if refused else None
-                if code is None:
-                    results.append(append(part, produce.acks, now, now_ms, uncommitted))
-                else:
-                    results.append(self._unverified(request, part, code))
+                if now - began > TURN:
+                    raise _Unfinished(results, uncommitted)
+                refusal = self._refusal(request, part, refused) if refused else None
+                results.append(refusal or self._appender.append(request, produce, part, now, uncommitted))
+                now = context.clock.monotonic()
         except LongPreparation:
             raise _Unfinished(results, uncommitted) from None
-        context.stalls.measured(now, context.clock.monotonic())
+        finally:
+            context.stalls.measured(began, now)
         if produce.acks and not uncommitted:
-            return self._answer(request, results)
+            connection, header, _ = request
+            return self.encode(connection.listener, header.api_version, header.correlation_id, results)
         return self._conclude(request, produce, results, uncommitted, now, reply)
 
     def _conclude(
@@ -201,7 +178,9 @@ class ProduceHandler:
                 else:
                     await asyncio.sleep(0)
                     continue
-            results.append(await self._append_prepared(request, produce, batch, begun))
+            results.append(
+                await self._appender.append_prepared(request, produce, part, batch, begun.uncommitted)
+            )
         return self._conclude(request, produce, results, begun.uncommitted, clock.monotonic(), reply)
 
     def _append_or_refuse(
@@ -212,41 +191,12 @@ class ProduceHandler:
         begun: _Unfinished,
         refused: PartitionErrors,
     ) -> ProduceResult:
-        code = self._refusal(part, refused)
-        if code is not None:
-            return self._unverified(request, part, code)
-        append = self._append if knows_zstd(request.version) else self._append_without_zstd
         clock = self._context.clock
         now = clock.monotonic()
-        result = append(part, produce.acks, now, clock.wall_ms(), begun.uncommitted)
+        refusal = self._refusal(request, part, refused)
+        result = refusal or self._appender.append(request, produce, part, now, begun.uncommitted)
         self._context.stalls.measured(now, clock.monotonic())
         return result
-
-    async def _append_prepared(
-        self, request: Request, produce: ProduceRequest, batch: LongPreparation, begun: _Unfinished
-    ) -> ProduceResult:
-        """Append the next batch once its records are prepared; once more if the topic's configuration has
-        changed meanwhile."""
-        clock = self._context.clock
-        part = produce.partitions[len(begun.results)]
-        while not request.connection.closed:
-            try:
-                records = await self._records.prepare(batch)
-            except KafkaError as error:
-                return self.failed(part.topic, part.partition, error.code, error.message)
-            part = part._replace(records=memoryview(records))
-            partition = self._replicas.get(part.topic, part.partition)
-            is_current = partition is not None and partition.log.config is batch.config
-            origin = Origin.PREPARED if is_current else Origin.CLIENT
-            now = clock.monotonic()
-            try:
-                result = self._append(part, produce.acks, now, clock.wall_ms(), begun.uncommitted, origin)
-            except LongPreparation as again:
-                batch = again
-            else:
-                self._context.stalls.measured(now, clock.monotonic())
-                return result
-        return self.failed(part.topic, part.partition, ErrorCode.NETWORK_EXCEPTION, "the client has left")
 
     # -- transactions that begin ------------------------------------------------------------------
 
@@ -289,71 +239,13 @@ class ProduceHandler:
             _EVENTS.error("request.failed", failure=error)
             connection.close()
 
-    def _unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:
-        if code is ErrorCode.TRANSACTION_ABORTABLE:
-            code = abortable_produce(request.version)
-        elif code in _COORDINATOR_AWAY:
-            code = ErrorCode.NOT_ENOUGH_REPLICAS
-        self._refused.note(part, code, self._context.clock.monotonic())
-        return self.failed(part.topic, part.partition, code, "the transaction was not verified")
-
-    def _refusal(self, part: ProducePartition, refused: PartitionErrors) -> ErrorCode | None:
-        """Why this partition, which may be asked for by its topic's id, is refused; None if it is not."""
+    def _refusal(
+        self, request: Request, part: ProducePartition, refused: PartitionErrors
+    ) -> ProduceResult | None:
+        """The result of a partition that the transaction coordinator refused; None for other partitions."""
         partition = self._replicas.get(part.topic, part.partition)
-        return None if partition is None else refused.get((partition.topic, partition.index))
-
-    def _append(
-        self,
-        part: ProducePartition,
-        acks: int,
-        now: float,
-        now_ms: int,
-        uncommitted: Uncommitted,
-        origin: Origin = Origin.CLIENT,
-    ) -> ProduceResult:
-        """Append one batch, and note in `uncommitted` if its commit has to be waited for. Raises
-        LongPreparation (see `Log.append_as_leader`)."""
-        try:
-            partition = self._partition(part)
-            if self._refused.by_partition:
-                self._refused.check(part, partition.log.producers, now)
-            appended = partition.append(part.records or b"", acks, now, now_ms, origin)
-        except KafkaError as error:
-            self._refused.note(part, error.code, now)
-            return self.failed(part.topic, part.partition, error.code, error.message)
-        except StorageError as error:
-            self._context.on_storage_failure(error)
-            return self.failed(part.topic, part.partition, ErrorCode.KAFKA_STORAGE_ERROR, None)
-        first_offset, last_offset, append_time_ms, log_start, _ = appended
-        if acks == -1 and partition.high_watermark <= last_offset:
-            uncommitted.append((partition, last_offset + 1, partition.role))
-        result = (part.topic, part.partition, 0, first_offset, append_time_ms, log_start, None, None)
-        return tuple.__new__(ProduceResult, result)
-
-    def _append_without_zstd(
-        self, part: ProducePartition, acks: int, now: float, now_ms: int, uncommitted: Uncommitted
-    ) -> ProduceResult:
-        """As `_append`, for versions from before there was zstd."""
-        if is_zstd(part.records or b""):
-            code = ErrorCode.UNSUPPORTED_COMPRESSION_TYPE
-            return self.failed(part.topic, part.partition, code, "there is no zstd in this version")
-        return self._append(part, acks, now, now_ms, uncommitted)
-
-    def _partition(self, part: ProducePartition) -> LocalReplica:
-        if part.topic in INTERNAL_TOPICS:
-            # They are their coordinators' state; nobody else writes there.
-            raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
-        partition = self._replicas.find(part.topic, part.partition)
-        if isinstance(part.topic, bytes) and partition.topic in INTERNAL_TOPICS:
-            raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
-        return partition
-
-    def failed(self, topic: TopicRef, partition: int, code: ErrorCode, message: str | None) -> ProduceResult:
-        """The result of a partition that was refused, with the leader's address where that is the reason."""
-        hint = leader_hint(self._context.metadata.image, topic, partition, code)
-        return ProduceResult(
-            topic, partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, message or None, hint
-        )
+        code = None if partition is None else refused.get((partition.topic, partition.index))
+        return None if code is None else self._appender.unverified(request, part, code)
 
     def _answer(self, request: Request, results: Sequence[ProduceResult]) -> list[ResponsePart]:
         header = request.header
@@ -386,10 +278,3 @@ def _send(answer: Sequence[ResponsePart] | None, reply: ResponseSlot) -> None:
         reply.release()
     else:
         reply.send(answer)
-
-
-def _refuse_all(produce: ProduceRequest, code: ErrorCode) -> list[ProduceResult]:
-    return [
-        ProduceResult(part.topic, part.partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, None, None)
-        for part in produce.partitions
-    ]

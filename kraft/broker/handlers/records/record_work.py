@@ -2,7 +2,8 @@
 
 Codecs run in threads of their own, since they leave the interpreter to others. What needs the interpreter
 goes on in turns. Memory is bounded over all connections: at most two batches that unpack to USUAL bytes, and
-one that unpacks to more, are prepared at a time. All others wait in the order in which they came.
+one that unpacks to more, are prepared at a time. All others wait in the order in which they came. Sampled
+batches have one more lane, so that ordinary producers do not wait behind recompression.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ USUAL: Final = 8 * 1024 * 1024
 """Bytes that the records of most batches unpack to at most."""
 _USUAL_AT_ONCE: Final = 2
 
-_THREADS: Final = ThreadPoolExecutor(_USUAL_AT_ONCE + 1, thread_name_prefix="records")
+_THREADS: Final = ThreadPoolExecutor(_USUAL_AT_ONCE + 3, thread_name_prefix="records")
 
 
 class _Lane(NamedTuple):
@@ -41,12 +42,15 @@ class RecordWork:
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
         self._usual = _Lane(USUAL, asyncio.Semaphore(_USUAL_AT_ONCE))
+        self._sampled = _Lane(USUAL, asyncio.Semaphore(1))
         self._large = _Lane(MOST, asyncio.Semaphore(1))
 
     async def prepare(self, batch: LongPreparation) -> Buffer:
         """The batch as it is to be appended. Raises KafkaError (see `prepare`)."""
         try:
-            return await self._prepare(batch, self._usual)
+            return await self._prepare(
+                batch, self._usual if batch.config.looks_into_records else self._sampled
+            )
         except MoreRoomNeededError:
             return await self._prepare(batch, self._large)
 

@@ -15,6 +15,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition
 from kafkawire.records import BatchHeader, read_header
 from logstore.producers.producers import ProducerStates
+from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 
 ON_THEIR_WAY: Final = 10.0
 """Seconds after a refusal in which batches may arrive that were sent before the client knew of it. A client
@@ -69,7 +70,7 @@ class RefusedBatches:
     def note(self, part: ProducePartition, code: ErrorCode, now: float) -> None:
         """A batch was refused. Nothing is to be remembered if its producer does not send it again, or if an
         earlier one is waited for."""
-        header = _header_of(part) if code.retriable else None
+        header = _header_of(part) if code.retriable and len(part.topic) <= MAX_NAME_LENGTH else None
         if header is None:
             return
         if self._count >= MOST:

@@ -58,7 +58,11 @@ def wrong_checksum(batch: bytes) -> bytes:
         ),
         pytest.param(lambda b: resealed(b, 21, ">h", 0x20), ErrorCode.INVALID_RECORD, id="control"),
         pytest.param(lambda b: resealed(b, 21, ">h", 0x08), ErrorCode.INVALID_TIMESTAMP, id="append time"),
-        pytest.param(lambda b: resealed(b, 21, ">h", 0x10), ErrorCode.INVALID_RECORD, id="no transaction"),
+        pytest.param(
+            lambda b: resealed(b, 21, ">h", 0x10),
+            ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            id="no transaction",
+        ),
         pytest.param(lambda b: b + b, ErrorCode.INVALID_RECORD, id="two batches"),
         pytest.param(lambda b: b[:-1], ErrorCode.INVALID_RECORD, id="cut off"),
         pytest.param(lambda b: b[: BATCH_OVERHEAD - 1], ErrorCode.INVALID_RECORD, id="cut off header"),

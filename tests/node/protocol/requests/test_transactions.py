@@ -384,7 +384,7 @@ def test_newer_producers_are_told_to_abort(client: Client, unharmed: str) -> Non
 def test_a_transaction_without_its_id_is_refused(client: Client, unharmed: str) -> None:
     assert client.add((unharmed, 0)) == [ErrorCode.NONE]
     refused = client.produce(unharmed, b"x", transactional=False)
-    assert refused.error_code == ErrorCode.INVALID_TXN_STATE
+    assert refused.error_code == ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 
 
 def test_a_producer_id_of_somebody_else_is_refused(client: Client, unharmed: str) -> None:

@@ -1,0 +1,182 @@
+"""Appends one produced batch to its partition, and builds the partition's result.
+
+Decoding every record would cost many times more than the rest of an append. A broken producer is usually
+broken from its first batch, so batches are sampled, separately for each connection and codec:
+
+1. The first FIRST_BATCHES batches are decoded.
+2. After these, one batch in SAMPLE_INTERVAL is decoded.
+3. After an invalid record, the next SAMPLE_INTERVAL batches are decoded.
+
+`logstore.preparation` lists the batches that are always decoded.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
+from kafkawire.codec.primitives import TopicRef
+from kafkawire.compression import Compression
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult, knows_zstd
+from kafkawire.records import BATCH_OVERHEAD
+from kafkawire.versions.transactions import abortable_produce
+from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.records.leader_hints import leader_hint
+from kraft.broker.handlers.records.record_work import RecordWork
+from kraft.broker.handlers.records.refused_batches import RefusedBatches
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.dispatch import Request
+from logstore.disk.storage import StorageError
+from logstore.log import Origin
+from logstore.preparation import LongPreparation
+from logstore.record_checks import MAX_RECORD_ERRORS, InvalidRecordsError
+from metadata.image import INTERNAL_TOPICS
+from replication.leader import ReplicaRole
+from replication.partition import LocalReplica
+
+FIRST_BATCHES: Final = 3
+SAMPLE_INTERVAL: Final = 2000
+_NO_OFFSET: Final = -1
+_ZSTD: Final = Compression.ZSTD.value
+_COORDINATOR_AWAY: Final = frozenset(
+    {
+        ErrorCode.CONCURRENT_TRANSACTIONS,
+        ErrorCode.NETWORK_EXCEPTION,
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.NOT_COORDINATOR,
+    }
+)
+"""The transaction could not be verified now. Not every producer knows these: NOT_ENOUGH_REPLICAS makes each
+of them repeat the request."""
+
+Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
+"""Partitions that do not have every replica of a batch yet, the offsets at which the batches end, and the
+roles in which the partitions took them."""
+
+
+class BatchAppender:
+    """Appends the produced batches of one broker."""
+
+    def __init__(self, context: BrokerContext) -> None:
+        self._context = context
+        self._replicas = context.replicas
+        self._records = RecordWork(context.turns)
+        self._refused = RefusedBatches()
+        self._accepted: WeakKeyDictionary[ClientConnection, list[int]] = WeakKeyDictionary()
+        """Accepted batches of each connection, by codec. Negative after an invalid record."""
+
+    def append(
+        self,
+        request: Request,
+        produce: ProduceRequest,
+        part: ProducePartition,
+        now: float,
+        uncommitted: Uncommitted,
+        origin: Origin = Origin.CLIENT,
+    ) -> ProduceResult:
+        """Append a batch, and add it to `uncommitted` if the response must wait for other replicas.
+
+        `now` is monotonic seconds. Raises LongPreparation: continue with `append_prepared`.
+        """
+        topic, index, records = part
+        flags = records[FLAGS_AT] if records and len(records) >= BATCH_OVERHEAD else 0
+        codec = flags & COMPRESSION_MASK
+        try:
+            accepted = self._accepted[request.connection]
+        except KeyError:
+            accepted = self._accepted[request.connection] = [0] * (COMPRESSION_MASK + 1)
+        count = accepted[codec]
+        if (count < FIRST_BATCHES or not count % SAMPLE_INTERVAL) and origin is Origin.CLIENT:
+            origin = Origin.SAMPLED
+        try:
+            if flags and origin is not Origin.PREPARED:
+                _check_flags(request, produce, flags)
+            partition = None if topic in INTERNAL_TOPICS else self._replicas.find(topic, index)
+            if partition is None or partition.topic in INTERNAL_TOPICS:  # only coordinators write there
+                return self.failed(topic, index, ErrorCode.INVALID_TOPIC_EXCEPTION, None)
+            if self._refused.by_partition:
+                self._refused.check(part, partition.log.producers, now)
+            now_ms = self._context.clock.wall_ms()
+            appended = partition.append(records or b"", produce.acks, now, now_ms, origin)
+        except KafkaError as error:
+            return self._refuse(request, produce, part, error)
+        except StorageError as error:
+            self._context.on_storage_failure(error)
+            return self.failed(topic, index, ErrorCode.KAFKA_STORAGE_ERROR, None)
+        first_offset, last_offset, append_time_ms, log_start, duplicate = appended
+        if not duplicate:
+            accepted[codec] = count + 1
+        if produce.acks == -1 and partition.high_watermark <= last_offset:
+            uncommitted.append((partition, last_offset + 1, partition.role))
+        result = (topic, index, 0, first_offset, append_time_ms, log_start, None, None, ())
+        return tuple.__new__(ProduceResult, result)
+
+    async def append_prepared(
+        self,
+        request: Request,
+        produce: ProduceRequest,
+        part: ProducePartition,
+        batch: LongPreparation,
+        uncommitted: Uncommitted,
+    ) -> ProduceResult:
+        """Prepare a batch in steps, then append it. Starts again if the topic's configuration changes."""
+        clock = self._context.clock
+        while not request.connection.closed:
+            try:
+                records = await self._records.prepare(batch)
+            except KafkaError as error:
+                return self._refuse(request, produce, part, error)
+            partition = self._replicas.get(part.topic, part.partition)
+            now = clock.monotonic()
+            try:
+                if partition is not None and partition.log.config == batch.config:
+                    prepared = part._replace(records=memoryview(records))
+                    result = self.append(request, produce, prepared, now, uncommitted, Origin.PREPARED)
+                else:
+                    result = self.append(request, produce, part, now, uncommitted)
+            except LongPreparation as again:
+                batch = again
+            else:
+                self._context.stalls.measured(now, clock.monotonic())
+                return result
+        return self.failed(part.topic, part.partition, ErrorCode.NETWORK_EXCEPTION, "the client disconnected")
+
+    def unverified(self, request: Request, part: ProducePartition, code: ErrorCode) -> ProduceResult:
+        """Refuse a batch whose transaction the coordinator did not confirm."""
+        if code is ErrorCode.TRANSACTION_ABORTABLE:
+            code = abortable_produce(request.version)
+        elif code in _COORDINATOR_AWAY:
+            code = ErrorCode.NOT_ENOUGH_REPLICAS
+        self._refused.note(part, code, self._context.clock.monotonic())
+        return self.failed(part.topic, part.partition, code, "the transaction was not verified")
+
+    def _refuse(
+        self, request: Request, produce: ProduceRequest, part: ProducePartition, error: KafkaError
+    ) -> ProduceResult:
+        self._refused.note(part, error.code, self._context.clock.monotonic())
+        result = self.failed(part.topic, part.partition, error.code, error.message)
+        if not isinstance(error, InvalidRecordsError):
+            return result
+        self._accepted[request.connection] = [-SAMPLE_INTERVAL] * (COMPRESSION_MASK + 1)
+        share = max(1, MAX_RECORD_ERRORS // len(produce.partitions))
+        return result._replace(record_errors=error.record_errors[:share])
+
+    def failed(self, topic: TopicRef, partition: int, code: ErrorCode, message: str | None) -> ProduceResult:
+        """The result of a refused batch. Names the current leader if the client asked the wrong broker."""
+        hint = leader_hint(self._context.metadata.image, topic, partition, code)
+        return ProduceResult(
+            topic, partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, message or None, hint
+        )
+
+
+def _check_flags(request: Request, produce: ProduceRequest, flags: int) -> None:
+    """Raise KafkaError if the request may not carry a batch with these attributes."""
+    if flags & TRANSACTIONAL and produce.transactional_id is None:
+        raise KafkaError(
+            ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a transactional batch needs a transactional id"
+        )
+    if flags & COMPRESSION_MASK == _ZSTD and not knows_zstd(request.version):
+        raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, "zstd needs Produce version 7 or later")

@@ -1,0 +1,180 @@
+"""Checks of the records in produced batches, and the errors that producers receive."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from kafkawire.compression import Compression, compress
+from kafkawire.errors import ErrorCode
+from kafkawire.produce import ProducePartition, ProduceResult
+from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header, records, stamp_max_timestamp
+from kraft.broker.handlers.records.batch_appender import FIRST_BATCHES, MAX_RECORD_ERRORS, SAMPLE_INTERVAL
+from kraft.broker.handlers.records.refused_batches import RefusedBatches
+from tests.produce_requests import CLOCK, Answer, OwnHandler, led_partition
+
+NOW_MS = CLOCK.wall_ms()
+DAY_MS = 86_400_000
+CODECS = [kind for kind in Compression if kind]
+
+
+class OneConnection:
+    """A producer's connection to the only replica of a topic."""
+
+    def __init__(self, **config: Any) -> None:
+        partition = led_partition("t", isr=(1,), **config)
+        self.log = partition.log
+        self.handler = OwnHandler(partition)
+        self.connection = Answer()
+
+    async def produce(self, batch: bytes) -> ProduceResult:
+        (result,) = await self.handler.send(("t", batch), connection=self.connection).results()
+        return result
+
+    async def gain_trust(self, kind: Compression = Compression.NONE) -> None:
+        for _ in range(FIRST_BATCHES):
+            assert not (await self.produce(good(kind))).error_code
+
+    def stored(self) -> bytes:
+        return self.log.read(0, 1 << 20, up_to=self.log.end_offset).bytes()
+
+
+def good(kind: Compression = Compression.NONE) -> bytes:
+    return build_batch([(NOW_MS, b"key", b"value")], compression=kind)
+
+
+def sealed(batch: bytes | bytearray) -> bytes:
+    """The batch with its length and checksum corrected, and NOW_MS as its max timestamp."""
+    data = bytearray(batch)
+    data[8:12] = (len(data) - 12).to_bytes(4, "big")
+    stamp_max_timestamp(data, 0, read_header(data), NOW_MS)
+    return bytes(data)
+
+
+def unreadable(kind: Compression) -> bytes:
+    """A batch whose fault only shows when its records are decoded."""
+    return sealed(good(kind)[:BATCH_OVERHEAD] + compress(kind, b"\x7e" * 20))
+
+
+def indexes(result: ProduceResult) -> list[int]:
+    return [index for index, _ in result.record_errors]
+
+
+@pytest.mark.parametrize("kind", Compression)
+async def test_the_first_batches_of_each_connection_and_codec_are_decoded(kind: Compression) -> None:
+    client = OneConnection()
+    await client.gain_trust(kind)
+    client.connection = Answer()
+    await client.gain_trust(Compression((kind + 1) % len(Compression)))
+    result = await client.produce(unreadable(kind))
+    assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [0])
+    assert client.log.end_offset == 2 * FIRST_BATCHES
+
+
+async def test_later_batches_are_sampled_and_a_fault_ends_the_trust() -> None:
+    client, bad = OneConnection(), unreadable(Compression.NONE)
+    await client.gain_trust()
+    for _ in range(SAMPLE_INTERVAL - FIRST_BATCHES):
+        assert not (await client.produce(bad)).error_code
+    assert (await client.produce(bad)).error_code == ErrorCode.INVALID_RECORD
+    await client.gain_trust()
+    assert (await client.produce(bad)).error_code == ErrorCode.INVALID_RECORD
+
+
+async def test_a_key_asks_for_all_batches_to_be_decoded() -> None:
+    client = OneConnection(validate_all_records=True)
+    await client.gain_trust()
+    assert (await client.produce(unreadable(Compression.NONE))).error_code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("kind", CODECS)
+async def test_a_payload_that_is_not_of_its_codec_is_refused(kind: Compression) -> None:
+    client = OneConnection()
+    if kind is not Compression.SNAPPY:  # a bare snappy block has no magic number
+        await client.gain_trust(kind)
+    end = client.log.end_offset
+    result = await client.produce(sealed(good(kind)[:BATCH_OVERHEAD] + b"no compression at all"))
+    assert (result.error_code, indexes(result)) == (ErrorCode.CORRUPT_MESSAGE, [0])
+    assert client.log.end_offset == end
+
+
+async def test_lz4_with_linked_blocks_is_refused() -> None:
+    client, batch = OneConnection(), good(Compression.LZ4)
+    await client.gain_trust(Compression.LZ4)
+    linked = sealed(batch.replace(b"\x4d\x18\x60\x40\x82", b"\x4d\x18\x40\x40\xc0"))
+    assert list(records(linked)) == list(records(batch)), "only Java's consumer cannot read it"
+    result = await client.produce(linked)
+    assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [0])
+
+
+async def test_an_implausible_record_count_is_checked() -> None:
+    client, batch = OneConnection(), bytearray(good(Compression.ZSTD))
+    await client.gain_trust(Compression.ZSTD)
+    batch[23:27], batch[57:61] = (2**30 - 1).to_bytes(4, "big"), (2**30).to_bytes(4, "big")
+    assert (await client.produce(sealed(batch))).error_code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("size", [1, 20_000])
+async def test_records_without_a_key_are_named(size: int) -> None:
+    batch = build_batch([(NOW_MS, key, bytes(size)) for key in (b"a", None, b"b", None)])
+    result = await OneConnection(cleanup_policy="compact").produce(batch)
+    assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [1, 3])
+    assert "record 1" in result.error_message
+
+
+async def test_the_record_errors_of_a_response_are_bounded() -> None:
+    batch = build_batch([(NOW_MS, None, None)] * (MAX_RECORD_ERRORS + 1))
+    results = await OneConnection(cleanup_policy="compact").handler.send(*[("t", batch)] * 4).results()
+    assert sum(len(result.record_errors) for result in results) == MAX_RECORD_ERRORS
+
+
+@pytest.mark.parametrize("shifts", [(0, -DAY_MS), (-DAY_MS, 0), (0, DAY_MS, 0)])
+async def test_the_timestamp_of_each_record_is_checked(shifts: tuple[int, ...]) -> None:
+    client = OneConnection(message_timestamp_before_max_ms=DAY_MS // 2)
+    await client.gain_trust()
+    result = await client.produce(build_batch([(NOW_MS + shift, None, b"") for shift in shifts]))
+    assert result.error_code == ErrorCode.INVALID_TIMESTAMP
+    assert indexes(result) == [index for index, shift in enumerate(shifts) if shift]
+
+
+async def test_a_wrong_max_timestamp_is_corrected() -> None:
+    client = OneConnection()
+    await client.produce(sealed(build_batch([(NOW_MS, None, b""), (NOW_MS + 9, None, b"")])))
+    assert read_header(client.stored()).max_timestamp == NOW_MS + 9
+
+
+async def test_a_transactional_batch_needs_a_transactional_id() -> None:
+    batch = build_batch(
+        [(NOW_MS, None, b"")], producer_id=1, producer_epoch=0, base_sequence=0, transactional=True
+    )
+    result = await OneConnection().produce(batch)
+    assert result.error_code == ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+
+
+@pytest.mark.parametrize(("codec", "fast", "tight"), [("gzip", 1, 9), ("lz4", 9, 12), ("zstd", -5, 9)])
+async def test_recompression_uses_the_topics_level(codec: str, fast: int, tight: int) -> None:
+    text = b" ".join(random.Random(1).choices([b"order", b"paid", b"sent", b"lost"], k=2000))
+    sizes = []
+    for level in (fast, tight):
+        client = OneConnection(compression_type=codec, **{f"compression_{codec}_level": level})
+        await client.produce(build_batch([(NOW_MS, None, text)]))
+        assert [record.value for record in records(client.stored())] == [text]
+        sizes.append(client.log.size)
+    assert sizes[0] > sizes[1]
+
+
+async def test_many_small_batches_are_not_decoded_in_one_turn() -> None:
+    client = OneConnection(cleanup_policy="compact")
+    client.handler.clock.monotonic = lambda: client.log.end_offset / 1000  # a batch takes 1 ms
+    answer = client.handler.send(*[("t", good())] * 100)
+    assert client.log.end_offset < 10
+    assert [result.base_offset for result in await answer.results()] == list(range(100))
+
+
+def test_names_too_long_for_a_topic_are_not_remembered() -> None:
+    batch = build_batch([(NOW_MS, None, b"")], producer_id=1, producer_epoch=0, base_sequence=0)
+    refused = RefusedBatches()
+    refused.note(ProducePartition("t" * 250, 0, memoryview(batch)), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 0.0)
+    assert not refused.by_partition
