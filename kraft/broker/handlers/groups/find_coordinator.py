@@ -23,6 +23,8 @@ TOPICS: Final = {0: CONSUMER_OFFSETS, 1: TRANSACTION_STATE}
 """The internal topic of each type of key: 0 a group, 1 a transactional id."""
 MANY: Final = 200
 """Number of keys above which all coordinators are checked for liveness, instead of each key's."""
+MANY_CHARACTERS: Final = 8192
+"""Total length above which keys count as many. Hashing takes about 0.1 µs a character."""
 
 
 class FindCoordinatorHandler:
@@ -40,7 +42,7 @@ class FindCoordinatorHandler:
             return self._all(keys, ErrorCode.INVALID_REQUEST, f"key type {message.key_type} is not served")
         if not self._context.internal_topics.exists(topic):
             return self._create(request, topic, keys)
-        if len(keys) > MANY or self._leaders_elsewhere(topic, keys):
+        if _are_many(keys) or self._leaders_elsewhere(topic, keys):
             return self._look(request, topic, keys)
         return self._answer(request, topic, keys)
 
@@ -53,7 +55,7 @@ class FindCoordinatorHandler:
 
     def _leaders_elsewhere(self, topic: str, keys: list[str]) -> set[int]:
         """Other brokers that coordinate these keys; for many keys, all other coordinators."""
-        if len(keys) > MANY:
+        if _are_many(keys):
             image = self._context.metadata.image.topics.get(topic)
             leaders = set() if image is None else {partition.leader for partition in image.partitions}
             return leaders - {NO_LEADER, self._context.node_id}
@@ -98,3 +100,7 @@ class FindCoordinatorHandler:
 
     def _all(self, keys: list[str], code: ErrorCode, message: str) -> FindCoordinatorResponse:
         return FindCoordinatorResponse(coordinators=[self._none(key, code, message) for key in keys])
+
+
+def _are_many(keys: list[str]) -> bool:
+    return len(keys) > MANY or sum(map(len, keys)) > MANY_CHARACTERS
