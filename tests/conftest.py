@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import subprocess
 import sys
@@ -25,6 +26,11 @@ def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """A developer's KRAFT_… variables must not configure the nodes that tests start."""
     for name in [name for name in os.environ if name.startswith("KRAFT_")]:
         monkeypatch.delenv(name)
+
+
+def pytest_configure() -> None:
+    """Collect garbage rarely: each full collection walks through all collected tests."""
+    gc.set_threshold(20_000, 10, 50)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -50,8 +50,9 @@ def test_cycles_are_looked_for_everywhere_once_in_a_while() -> None:
 
     gc.unfreeze()
     spared = LongLived(later)
-    counts = []
-    for _ in range(MOST_EXEMPTIONS + 1):
+    for number in range(1, MOST_EXEMPTIONS + 1):
         collect(spared)
-        counts.append(gc.get_freeze_count() > 0)
-    assert counts == [True] * MOST_EXEMPTIONS + [False]
+        assert spared.exemptions == number
+    assert gc.get_freeze_count() > 0
+    collect(spared)
+    assert gc.get_freeze_count() == 0
