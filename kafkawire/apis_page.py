@@ -24,10 +24,44 @@ controller; the broker sends them on.
 |---:|---|---|---:|---|
 """
 
+_NOT_SERVED = (
+    (
+        "4 to 7",
+        "LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown",
+        "ZooKeeper mode, replaced by KRaft (KIP-500)",
+    ),
+    ("22", "InitProducerId 6", "two-phase commit (KIP-939)"),
+    ("24", "AddPartitionsToTxn 4 and 5", "transaction verification (KIP-890); runs on node links"),
+    ("38 to 41", "Create, Renew, Expire and DescribeDelegationToken", "delegation tokens (KIP-48)"),
+    ("52 to 54", "Vote, BeginQuorumEpoch, EndQuorumEpoch", "metadata quorum (KIP-595); runs on node links"),
+    ("56", "AlterPartition", "ISR changes (KIP-497); runs on node links"),
+    ("58", "Envelope", "request forwarding (KIP-590); runs on node links"),
+    ("59", "FetchSnapshot", "Raft snapshots (KIP-630); runs on node links"),
+    ("62, 63", "BrokerRegistration, BrokerHeartbeat", "quorum controller (KIP-631); runs on node links"),
+    ("67", "AllocateProducerIds", "producer id blocks (KIP-730); runs on node links"),
+    ("70, 94", "ControllerRegistration, UnregisterController", "controller registration (KIP-919)"),
+    ("71, 72", "GetTelemetrySubscriptions, PushTelemetry", "client metrics (KIP-714)"),
+    ("73", "AssignReplicasToDirs", "JBOD in KRaft (KIP-858)"),
+    ("76 to 79", "ShareGroupHeartbeat, ShareGroupDescribe, ShareFetch, ShareAcknowledge", "queues (KIP-932)"),
+    ("80 to 82", "Add, Remove and UpdateRaftVoter", "controller membership changes (KIP-853)"),
+    ("83 to 87", "the five ShareGroupState requests", "queues (KIP-932)"),
+    ("88, 89, 93", "the three StreamsGroup requests", "Streams rebalance protocol (KIP-1071)"),
+    ("90 to 92", "Describe, Alter and DeleteShareGroupOffsets", "queues (KIP-932)"),
+)
+_NOT_SERVED_HEAD = """
+## Not served
+
+Nodes talk to each other over their own links (`node.listener`), so they cannot join an Apache Kafka cluster.
+
+| Key | Request | Feature |
+|---:|---|---|
+"""
+
 
 def render(apis: Iterable[Api]) -> str:
     """The page as Markdown."""
-    return _INTRODUCTION + "".join(map(_row, apis))
+    missing = "".join(f"| {' | '.join(row)} |\n" for row in _NOT_SERVED)
+    return _INTRODUCTION + "".join(map(_row, apis)) + _NOT_SERVED_HEAD + missing
 
 
 def _row(api: Api) -> str:

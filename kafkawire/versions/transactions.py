@@ -39,6 +39,11 @@ def offset_commit_adds_offsets(version: int) -> bool:
     return version >= 5
 
 
+def offset_commit_has_topic_ids(version: int) -> bool:
+    """Whether TxnOffsetCommit has topic ids, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319)."""
+    return version >= 6
+
+
 def known_offset_commit_code(version: int, code: ErrorCode) -> ErrorCode:
     """The error as a client of this TxnOffsetCommit version knows it: those of the first ones may break at a
     coordinator that is loading (KAFKA-7296)."""

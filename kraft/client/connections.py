@@ -28,8 +28,17 @@ CONNECTION_FAILURES = (OSError, TimeoutError)
 """Exceptions of a call to an unreachable broker. The request may or may not have been executed."""
 
 
-_BY_NAME = {ApiKey.PRODUCE: 12, ApiKey.FETCH: 12, ApiKey.OFFSET_COMMIT: 9, ApiKey.OFFSET_FETCH: 9}
+_BY_NAME = {
+    ApiKey.PRODUCE: 12,
+    ApiKey.FETCH: 12,
+    ApiKey.OFFSET_COMMIT: 9,
+    ApiKey.OFFSET_FETCH: 9,
+    ApiKey.TXN_OFFSET_COMMIT: 5,
+}
 """The last versions that refer to topics by name, as this client does."""
+
+_NEGOTIATION_VERSION = 4
+"""The version of ApiVersions. Version 5 names the expected broker, and needs Kafka 4.4."""
 
 _SOFTWARE = ApiVersionsRequest("kraft-client", "1")
 
@@ -123,8 +132,7 @@ class Connection(asyncio.BufferedProtocol):
 
     async def negotiate(self) -> None:
         """Ask for the broker's API versions, and select the newest common version of each API."""
-        version = APIS[ApiKey.API_VERSIONS].max_version
-        response: ApiVersionsResponse = await self._send(ApiKey.API_VERSIONS, version, _SOFTWARE)
+        response: ApiVersionsResponse = await self._send(ApiKey.API_VERSIONS, _NEGOTIATION_VERSION, _SOFTWARE)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
             response = await self._send(ApiKey.API_VERSIONS, 0, _SOFTWARE)
         if response.error_code:

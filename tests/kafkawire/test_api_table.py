@@ -12,6 +12,7 @@ from kio.schema.index import api_key_map, schema_name_map
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.apis_page import render
 from kafkawire.errors import ErrorCode, KafkaError
+from tests.kafkawire.kio_versions import versions_in_kio
 
 PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"
 
@@ -28,7 +29,7 @@ def test_table_has_every_key_once() -> None:
 def test_minimum_versions_are_those_of_kafka(api: Any) -> None:
     known = schema_name_map[api_key_map[api.key]]
     assert api.min_version == min(known)
-    assert api.max_version <= max(known)
+    assert max(versions_in_kio(api)) <= max(known)
     assert api.advertised_min == (0 if api.key == ApiKey.PRODUCE else api.min_version)
 
 

@@ -23,6 +23,7 @@ from kafkawire.frequent.group_traffic import (
 )
 from kafkawire.frequent.metadata_client import MetadataRequest
 from kafkawire.frequent.transaction_client import EndTxnRequest, TxnOffset, TxnOffsetCommitRequest
+from tests.kafkawire.kio_versions import versions_in_kio
 
 INT16 = st.integers(-(2**15), 2**15 - 1)
 INT32 = st.integers(-(2**31), 2**31 - 1)
@@ -48,7 +49,8 @@ def versions(*keys: ApiKey) -> Any:
         [
             pytest.param(key, version, id=f"{key.name}-{version}")
             for key in keys
-            for version in range(max(1, APIS[key].min_version), APIS[key].max_version + 1)
+            for version in versions_in_kio(APIS[key])
+            if version >= 1
         ],
     )
 

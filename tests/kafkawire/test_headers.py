@@ -12,13 +12,14 @@ from hypothesis import strategies as st
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.headers import RequestHeader, encode_request_header, parse_request_header
+from tests.kafkawire.kio_versions import versions_in_kio
 
 CLIENT_IDS = st.one_of(st.none(), st.text(max_size=20))
 CORRELATIONS = st.integers(-(2**31), 2**31 - 1)
 
 
 @given(
-    st.sampled_from([(key, version) for key, api in APIS.items() for version in range(api.max_version + 1)]),
+    st.sampled_from([(key, version) for key, api in APIS.items() for version in versions_in_kio(api)]),
     CORRELATIONS,
     CLIENT_IDS,
 )
@@ -46,7 +47,7 @@ def test_tagged_fields_are_skipped() -> None:
     assert parse_request_header(memoryview(tagged + b"x")).body == len(tagged)
 
 
-@pytest.mark.parametrize("call", [(9999, 3), (ApiKey.METADATA, 99), (ApiKey.API_VERSIONS, 5)])
+@pytest.mark.parametrize("call", [(9999, 3), (ApiKey.METADATA, 99), (ApiKey.API_VERSIONS, 6)])
 def test_unknown_calls_are_read_up_to_the_client_id(call: tuple[int, int]) -> None:
     frame = struct.pack(">hhih2s", *call, 5, 2, b"me") + b"\xff\xff"
     assert parse_request_header(memoryview(frame)) == RequestHeader(*call, 5, "me", 12)

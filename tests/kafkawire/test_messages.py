@@ -19,11 +19,12 @@ from hypothesis import strategies as st
 from kafkawire import messages
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
+from tests.kafkawire.kio_versions import versions_in_kio
 
 EVERY_VERSION = [
     pytest.param(key, version, id=f"{api.name}-{version}")
     for key, api in APIS.items()
-    for version in range(api.min_version, api.max_version + 1)
+    for version in versions_in_kio(api)
 ]
 
 # Some messages have these fields as sets, under one name. Their bytes are compared all the same.
@@ -280,3 +281,29 @@ assert "kafka" not in sys.modules
 def test_one_api_imports_one_declaration() -> None:
     done = subprocess.run([sys.executable, "-c", IMPORTS], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+def test_requests_that_are_newer_than_kio() -> None:
+    versions = messages.decode_request(ApiKey.API_VERSIONS, 5, b"\x02a\x021\x03id\x00\x00\x00\x07\x00")
+    assert (versions.client_software_version, versions.cluster_id, versions.node_id) == ("1", "id", 7)
+    partitions = b"\x02" + struct.pack(">iqi", 4, 99, -1) + b"\x00\x00"
+    topics = b"\x02" + uuid.UUID(int=5).bytes + partitions + b"\x00"
+    body = b"\x02t\x02g" + struct.pack(">qhi", 1, 2, 3) + b"\x02m\x00" + topics + b"\x00"
+    (topic,) = messages.decode_request(ApiKey.TXN_OFFSET_COMMIT, 6, body).topics
+    assert (topic.topic_id, topic.partitions[0].committed_offset) == (uuid.UUID(int=5), 99)
+
+
+def test_responses_that_are_newer_than_kio() -> None:
+    def round_trip(key: ApiKey, version: int, body: bytes) -> Any:
+        payload = bytes(9) + body  # correlation id, header tags and throttle time
+        response = messages.decode_response(key, version, payload)
+        assert messages.encode_response(key, version, 0, response)[4:] == payload
+        return response
+
+    (group,) = round_trip(ApiKey.DELETE_GROUPS, 3, b"\x02\x02g\x00\x45\x03no\x00\x00").results
+    assert (group.error_code, group.error_message) == (69, "no")
+    body = b"\x00\x00\x02\x00\x00\x02/\x01" + struct.pack(">qq", 9, 8) + b"\x01\x00\x00"
+    (directory,) = round_trip(ApiKey.DESCRIBE_LOG_DIRS, 5, body).results
+    assert (directory.usable_bytes, directory.is_cordoned) == (8, True)
+    body = b"\x02" + uuid.UUID(int=5).bytes + b"\x01\x00\x00"
+    assert round_trip(ApiKey.TXN_OFFSET_COMMIT, 6, body).topics[0].topic_id == uuid.UUID(int=5)

@@ -171,6 +171,7 @@ async def test_the_server_hears_of_a_killed_client_at_once(loopback: Any) -> Non
     assert server.links == ()
 
 
+@pytest.mark.cluster
 async def test_the_client_notices_a_server_that_has_stopped(loopback: Any) -> None:
     process, port = await other_process(loopback)
     down = asyncio.Event()
@@ -191,6 +192,7 @@ async def test_the_server_notices_a_client_that_has_stopped(loopback: Any) -> No
     await loopback.soon(closed)
 
 
+@pytest.mark.cluster
 async def test_notifications_to_a_peer_that_does_not_read_are_bounded(loopback: Any) -> None:
     process, port = await other_process(loopback)
     down = asyncio.Event()

@@ -272,7 +272,7 @@ class ConsumerGroups:
         progress = group.progress_of(member.member_id)
         if command.generation < progress.epoch and self._owned_then(progress, command):
             return
-        _check_member_epoch(group, member, command.generation, transactional=transactional)
+        _check_member_epoch(group, member, command.generation, knows_epochs=command.tells_missing_group)
 
     def _owned_then(self, progress: Progress, command: CommitOffsets) -> bool:
         """Whether the member owns every partition that it commits, and did so in the epoch that it names. It
@@ -291,7 +291,7 @@ class ConsumerGroups:
             return
         group = self.groups[command.group_id]
         member = group.check_member(command.member_id or "", None)
-        _check_member_epoch(group, member, command.member_epoch, transactional=False)
+        _check_member_epoch(group, member, command.member_epoch, knows_epochs=True)
 
     def topics_in_use(self, group_id: str) -> Callable[[str], bool]:
         """Tells whether a member subscribes to a topic. An expression not matched yet may name any topic."""
@@ -348,13 +348,13 @@ def _removal_size(due: Due) -> int:
 
 
 def _check_member_epoch(
-    group: ConsumerGroup, member: ConsumerMember, epoch: int, *, transactional: bool
+    group: ConsumerGroup, member: ConsumerMember, epoch: int, *, knows_epochs: bool
 ) -> None:
     expected = group.progress_of(member.member_id).epoch
     if epoch != expected:
         code = (
             ErrorCode.ILLEGAL_GENERATION
-            if member.classic is not None or transactional
+            if member.classic is not None or not knows_epochs
             else ErrorCode.STALE_MEMBER_EPOCH
         )
         raise KafkaError(code, f"the member's epoch is {expected}, not {epoch}")

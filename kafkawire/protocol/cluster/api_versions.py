@@ -10,6 +10,8 @@ class ApiVersionsRequest(Message):
 
     client_software_name: Annotated[str | None, Since(3), NEVER_NULL] = ""
     client_software_version: Annotated[str | None, Since(3), NEVER_NULL] = ""
+    cluster_id: Annotated[str | None, Since(5)] = None
+    node_id: Annotated[Int32, Since(5)] = -1
 
     def after_decoding(self, version: int) -> None:
         """Versions before 3 do not name the client software."""

@@ -1,6 +1,8 @@
 """The messages of DeleteGroups (key 42)."""
 
-from kafkawire.codec.declarations import Int16, Int32, Message
+from typing import Annotated
+
+from kafkawire.codec.declarations import Int16, Int32, Message, Since
 
 
 class DeleteGroupsRequest(Message):
@@ -15,6 +17,7 @@ class DeleteGroupsResponse(Message):
     class DeletableGroupResult(Message):
         group_id: str = ""
         error_code: Int16 = 0
+        error_message: Annotated[str | None, Since(3)] = None
 
     throttle_time_ms: Int32 = 0
     results: list[DeletableGroupResult] = []

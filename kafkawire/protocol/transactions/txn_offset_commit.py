@@ -1,8 +1,9 @@
 """The messages of TxnOffsetCommit (key 28)."""
 
 from typing import Annotated
+from uuid import UUID
 
-from kafkawire.codec.declarations import Int16, Int32, Int64, Message, Since
+from kafkawire.codec.declarations import Int16, Int32, Int64, Message, Since, Until
 
 
 class TxnOffsetCommitRequest(Message):
@@ -15,7 +16,8 @@ class TxnOffsetCommitRequest(Message):
             committed_leader_epoch: Annotated[Int32, Since(2)] = -1
             committed_metadata: str | None = ""
 
-        name: str = ""
+        name: Annotated[str, Until(5)] = ""
+        topic_id: Annotated[UUID | None, Since(6)] = None
         partitions: list[TxnOffsetCommitRequestPartition] = []
 
     transactional_id: str = ""
@@ -36,7 +38,8 @@ class TxnOffsetCommitResponse(Message):
             partition_index: Int32 = 0
             error_code: Int16 = 0
 
-        name: str = ""
+        name: Annotated[str, Until(5)] = ""
+        topic_id: Annotated[UUID | None, Since(6)] = None
         partitions: list[TxnOffsetCommitResponsePartition] = []
 
     throttle_time_ms: Int32 = 0

@@ -17,7 +17,7 @@ def frame_handlers(context: BrokerContext, fetch: FetchHandler) -> Mapping[ApiKe
     return {
         **records.frame_handlers(context, fetch),
         **groups.frame_handlers(context),
-        **cluster.frame_handlers(),
+        **cluster.frame_handlers(context),
     }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any, cast
+from uuid import UUID
 
 import pytest
 
@@ -21,11 +22,10 @@ class Loading:
     """A broker that leads the group's partition and is still reading it."""
 
     def __init__(self) -> None:
-        self.topics = self.replicas = self.groups = self
+        topic = SimpleNamespace(name="t", partition=lambda index: index)
+        self.topics = SimpleNamespace(get={"t": topic}.get, by_id={UUID(int=1): topic})
+        self.replicas = self.groups = self
         self.transactions = SimpleNamespace(verification=self)
-
-    def partition(self, topic: str, index: int) -> object:
-        return (topic, index)
 
     def get(self, topic: str, index: int) -> object:
         return (topic, index)
@@ -56,7 +56,7 @@ async def test_only_those_who_know_of_loading_are_told_of_it(version: int) -> No
         generation_id=-1,
         member_id="",
         group_instance_id=None,
-        topics=[topic(name="t", partitions=[part])],
+        topics=[topic(name="t", topic_id=UUID(int=1), partitions=[part])],
     )
     handler = TxnOffsetCommitHandler(cast("BrokerContext", Loading()))
     request = cast("Request", SimpleNamespace(version=version))

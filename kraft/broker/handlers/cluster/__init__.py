@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from kafkawire.apis import ApiKey
 from kraft.broker.context import BrokerContext
@@ -15,10 +16,10 @@ from kraft.broker.handlers.cluster.update_features import UpdateFeaturesHandler
 from kraft.broker.network.dispatch import FrameHandler, MessageHandler
 
 
-def frame_handlers() -> Mapping[ApiKey, FrameHandler]:
+def frame_handlers(context: BrokerContext) -> Mapping[ApiKey, FrameHandler]:
     """Frequent requests: their handlers read and write the bytes themselves."""
     return {
-        ApiKey.API_VERSIONS: api_versions,
+        ApiKey.API_VERSIONS: partial(api_versions, context),
     }
 
 

@@ -1,7 +1,8 @@
-"""ApiVersions (key 18): the requests and versions that this broker serves. Versions 0-4.
+"""ApiVersions (key 18): the requests and versions that this broker serves. Versions 0-5.
 
 A connection may send it twice. From version 3 the client names its software; an invalid name gets
-INVALID_REQUEST (KIP-511).
+INVALID_REQUEST (KIP-511). From version 5 the client may name the cluster and broker that it expects; any
+other broker responds with REBOOTSTRAP_REQUIRED (KIP-1242).
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.features import FEATURES, FINALIZED_EPOCH, supported_features
 from kafkawire.messages import decode_request, encode_response
-from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
+from kafkawire.protocol.cluster.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
@@ -22,19 +24,30 @@ _CORRELATION = slice(4, 8)
 """The position of the correlation id in a response frame."""
 
 
-def api_versions(request: Request) -> Sequence[bytes]:
+def api_versions(context: BrokerContext, request: Request) -> Sequence[bytes]:
     """Respond with the API table."""
-    message = decode_request(ApiKey.API_VERSIONS, request.version, request.body)
+    message: ApiVersionsRequest = decode_request(ApiKey.API_VERSIONS, request.version, request.body)
     correlation_id = request.header.correlation_id
-    name, version = message.client_software_name, message.client_software_version
-    if name is not None:
-        if not (_SOFTWARE.fullmatch(name) and _SOFTWARE.fullmatch(version)):
-            refusal = ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST, api_keys=[])
-            return [encode_response(ApiKey.API_VERSIONS, request.version, correlation_id, refusal)]
-        request.connection.client_software = (name, version)
+    if code := _error(context, message):
+        return [
+            encode_response(ApiKey.API_VERSIONS, request.version, correlation_id, ApiVersionsResponse(code))
+        ]
+    if message.client_software_name and message.client_software_version:
+        request.connection.client_software = (message.client_software_name, message.client_software_version)
     frame = bytearray(_table(request.version))
     frame[_CORRELATION] = correlation_id.to_bytes(4, "big", signed=True)
     return [bytes(frame)]
+
+
+def _error(context: BrokerContext, message: ApiVersionsRequest) -> ErrorCode:
+    software = (message.client_software_name, message.client_software_version)
+    if not all(each is None or _SOFTWARE.fullmatch(each) for each in software):
+        return ErrorCode.INVALID_REQUEST
+    if (message.cluster_id is None) != (message.node_id == -1):
+        return ErrorCode.INVALID_REQUEST
+    if (message.cluster_id, message.node_id) not in ((None, -1), (context.cluster_id, context.node_id)):
+        return ErrorCode.REBOOTSTRAP_REQUIRED
+    return ErrorCode.NONE
 
 
 @cache

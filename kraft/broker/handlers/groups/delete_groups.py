@@ -1,8 +1,8 @@
-"""DeleteGroups (key 42): delete groups without members, and their offsets. Versions 0-2."""
+"""DeleteGroups (key 42): delete groups without members, and their offsets. Versions 0-3."""
 
 from __future__ import annotations
 
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import KafkaError
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import answer_each
@@ -17,16 +17,11 @@ class DeleteGroupsHandler:
 
     async def __call__(self, request: Request, message: DeleteGroupsRequest) -> DeleteGroupsResponse:
         names = list(dict.fromkeys(message.groups_names))
-        codes = await answer_each(names, self._delete, request.connection)
-        results = [
-            DeleteGroupsResponse.DeletableGroupResult(group_id=name, error_code=code)
-            for name, code in zip(names, codes, strict=True)
-        ]
-        return DeleteGroupsResponse(results=results)
+        return DeleteGroupsResponse(results=await answer_each(names, self._delete, request.connection))
 
-    async def _delete(self, group_id: str) -> ErrorCode:
+    async def _delete(self, group_id: str) -> DeleteGroupsResponse.DeletableGroupResult:
         try:
             await self._groups.delete(group_id)
         except KafkaError as error:
-            return error.code
-        return ErrorCode.NONE
+            return DeleteGroupsResponse.DeletableGroupResult(group_id, error.code, error.message or None)
+        return DeleteGroupsResponse.DeletableGroupResult(group_id)

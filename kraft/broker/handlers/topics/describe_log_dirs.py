@@ -1,4 +1,4 @@
-"""DescribeLogDirs (key 35): the replicas in this broker's log directories. Versions 1-4."""
+"""DescribeLogDirs (key 35): the replicas in this broker's log directories. Versions 1-5."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""TxnOffsetCommit (key 28): commits a group's offsets within a transaction. Versions 0-5.
+"""TxnOffsetCommit (key 28): commits a group's offsets within a transaction. Versions 0-6.
 
 The group coordinator verifies with the transaction coordinator that the offsets were added to the
 transaction. From version 5 the group coordinator adds them itself (KIP-890).
+Version 6 refers to topics by id (KIP-1319).
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ from kafkawire.versions.transactions import (
     abortable_offset_commit,
     known_offset_commit_code,
     offset_commit_adds_offsets,
+    offset_commit_has_topic_ids,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.topic_names import are_same
+from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
 from kraft.broker.network.dispatch import Request
 from metadata.image import CONSUMER_OFFSETS
 
@@ -39,17 +41,19 @@ class TxnOffsetCommitHandler:
 
     async def __call__(self, request: Request, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
         known = self._context.replicas.topics
+        by_id = offset_commit_has_topic_ids(request.version)
+        asked = [(each, find_topic(known, each.name, each.topic_id, by_id=by_id)) for each in message.topics]
         offsets = tuple(
             NewOffset(
-                topic.name,
+                found.name,
                 part.partition_index,
                 part.committed_offset,
                 part.committed_leader_epoch,
                 part.committed_metadata or "",
             )
-            for topic in message.topics
+            for topic, found in asked
             for part in topic.partitions
-            if known.partition(topic.name, part.partition_index) is not None
+            if found is not None and found.partition(part.partition_index) is not None
         )
         try:
             codes = iter(await self._commit(request, message, offsets) if offsets else ())
@@ -57,17 +61,17 @@ class TxnOffsetCommitHandler:
             codes = iter((known_offset_commit_code(request.version, error.code),) * len(offsets))
         make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
         topics = []
-        for topic in message.topics:
+        for topic, found in asked:
             partitions = [
                 make.TxnOffsetCommitResponsePartition(
                     partition_index=part.partition_index,
-                    error_code=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                    if known.partition(topic.name, part.partition_index) is None
+                    error_code=why_unknown(by_id=by_id and found is None)
+                    if found is None or found.partition(part.partition_index) is None
                     else next(codes),
                 )
                 for part in topic.partitions
             ]
-            topics.append(make(name=topic.name, partitions=partitions))
+            topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
         return TxnOffsetCommitResponse(topics=topics)
 
     async def _commit(
@@ -85,7 +89,7 @@ class TxnOffsetCommitHandler:
             message.member_id,
             message.group_instance_id,
             producer=producer,
-            tells_missing_group=False,
+            tells_missing_group=offset_commit_has_topic_ids(request.version),
         )
         known = self._context.replicas.topics
         await self._verify(request, message, producer)

@@ -98,7 +98,7 @@ def test_an_unknown_api_or_version_closes(connect: Any, unharmed: str, key: int,
     assert wire.is_closed()
 
 
-@pytest.mark.parametrize("version", [5, 99, 32767, -1])
+@pytest.mark.parametrize("version", [6, 99, 32767, -1])
 def test_an_unknown_version_of_api_versions_is_answered_in_version_0(
     wire: Any, unharmed: str, version: int
 ) -> None:
@@ -176,3 +176,16 @@ def test_many_connections_do_not_disturb_each_other(connect: Callable[[], Any], 
             wire.close()
         else:
             assert wire.response(ApiKey.API_VERSIONS, 1, number).error_code == ErrorCode.NONE
+
+
+def test_a_client_that_expects_another_broker_must_rebootstrap(wire: Any) -> None:
+    def error(cluster_id: str | None, node_id: int) -> int:
+        software = {"client_software_name": "test", "client_software_version": "1"}
+        return wire.call(
+            ApiKey.API_VERSIONS, 5, cluster_id=cluster_id, node_id=node_id, **software
+        ).error_code
+
+    ours = wire.call(ApiKey.DESCRIBE_CLUSTER, 0).cluster_id
+    assert error(ours, 1) == error(None, -1) == ErrorCode.NONE
+    assert error(ours, 2) == error("another", 1) == ErrorCode.REBOOTSTRAP_REQUIRED
+    assert error(ours, -1) == error(None, 1) == ErrorCode.INVALID_REQUEST

@@ -7,7 +7,9 @@ import struct
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -274,7 +276,7 @@ def test_a_deleted_topic_does_not_keep_a_transaction_open(
 
 
 def commit_offset(
-    client: Client, group: str, topic: str, *, version: int = 3, partition: int = 0, **changes: Any
+    client: Client, group: str, topic: str | UUID, *, version: int = 3, partition: int = 0, **changes: Any
 ) -> int:
     reply = client.wire.call(
         ApiKey.TXN_OFFSET_COMMIT,
@@ -283,7 +285,7 @@ def commit_offset(
         **client.identity(**{"generation_id": -1, "member_id": "", "group_instance_id": None, **changes}),
         topics=[
             {
-                "name": topic,
+                "topic_id" if isinstance(topic, UUID) else "name": topic,
                 "partitions": [
                     {
                         "partition_index": partition,
@@ -723,6 +725,19 @@ def test_offsets_are_added_as_they_are_committed(
         new_client.go_on(commit=commit)
     new_client.over()
     assert offset_of(new_client, group, topic) == (expected, ErrorCode.NONE)
+
+
+def test_offsets_are_committed_by_topic_id(new_client: NewClient, topic: str) -> None:
+    group, topic_id = f"copying-{next(_numbers)}", UUID(bytes=new_client.wire.topic_id(topic))
+    until(lambda: find(new_client.wire, group, 0) == ErrorCode.NONE)
+    commit = partial(commit_offset, new_client, group, version=6)
+    until(lambda: commit(topic_id, member_id="m", generation_id=1) == ErrorCode.GROUP_ID_NOT_FOUND)
+    assert commit(UUID(int=1)) == ErrorCode.UNKNOWN_TOPIC_ID
+    assert commit(topic_id, partition=9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert commit(topic_id) == ErrorCode.NONE
+    new_client.go_on(commit=True)
+    new_client.over()
+    assert offset_of(new_client, group, topic) == (7, ErrorCode.NONE)
 
 
 def test_a_stranger_adds_nothing(new_client: NewClient, unharmed: str) -> None:
