@@ -147,7 +147,7 @@ class Housekeeping:
         """Delete a group without members, and as many of its offsets as fit into one decision; False: there
         are more, so it has to be asked for again."""
         keys, more = first_part(
-            dict.fromkeys(self._offsets.keys_of(group_id)),
+            self._offsets.keys_of(group_id),
             lambda each: tombstone_size(each.group_id, each.topic),
             self._room(),
         )

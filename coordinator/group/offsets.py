@@ -118,10 +118,14 @@ class Offsets:
                 yield OffsetKey(group_id, topic, partition), committed
 
     def keys_of(self, group_id: str) -> Iterator[OffsetKey]:
-        """The offsets of a group, and those that open transactions are about to commit; some come twice."""
-        yield from self._unstable.get(group_id, ())
-        for key, _ in self.of(group_id):
-            yield key
+        """The committed and pending offsets of a group, each once."""
+        pending = self._unstable.get(group_id, {})
+        yield from pending
+        yield from (key for key, _ in self.of(group_id) if key not in pending)
+
+    def __contains__(self, key: OffsetKey) -> bool:
+        committed = self._groups.get(key.group_id, {}).get(key.topic, ())
+        return key.partition in committed or key in self._unstable.get(key.group_id, ())
 
     def has(self, group_id: str) -> bool:
         """Whether the group has offsets, or may have when an open transaction ends."""
@@ -148,7 +152,10 @@ class Offsets:
         pending = self._unstable.get(group_id, {})
         topics = self._groups.get(group_id, {})
         for topic in tuple(topics) if deleted is None else topics.keys() & deleted.keys():
+            topic_id = self._topics.id_of(topic)
             for partition, committed in topics[topic].items():
+                if committed.topic_id == topic_id:
+                    continue
                 key = OffsetKey(group_id, topic, partition)
                 if self._is_gone(topic, committed, deleted) and self._all_gone(key, pending, deleted):
                     yield key
@@ -231,11 +238,15 @@ class Offsets:
         """The offsets that have had their time, counted from their commit or from `since_ms`, whichever was
         later, and are not of a topic that is in use."""
         unstable = self._unstable.get(group_id, ())
-        return (
-            key
-            for key, committed in self.of(group_id)
-            if not in_use(key.topic) and key not in unstable and self._is_over(committed, now_ms, since_ms)
-        )
+        for topic, partitions in self._groups.get(group_id, {}).items():
+            if in_use(topic):
+                continue
+            for partition, committed in partitions.items():
+                if (
+                    self._is_over(committed, now_ms, since_ms)
+                    and (group_id, topic, partition) not in unstable
+                ):
+                    yield OffsetKey(group_id, topic, partition)
 
     def _is_over(self, committed: CommittedOffset, now_ms: int, since_ms: int | None) -> bool:
         if committed.expires_ms != NO_EXPIRY:

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-BYTES_AT_ONCE: Final = 250_000
+BYTES_AT_ONCE: Final = 100_000
 """Bytes of keys that one decision takes back at most, if the topic has so much room."""
 
 

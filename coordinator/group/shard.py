@@ -230,13 +230,12 @@ class GroupShard:
         uses_topic = self._topics_in_use(command.group_id)
         out = Effects()
         codes = []
-        known = frozenset(self.offsets.keys_of(command.group_id))
         for topic, partition in command.partitions:
             if uses_topic(topic):
                 codes.append(ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
                 continue
             key = OffsetKey(command.group_id, topic, partition)
-            if key in known:
+            if key in self.offsets:
                 self.offsets.forget([key], out)
             codes.append(ErrorCode.NONE)
         return out.decision(tuple(codes))

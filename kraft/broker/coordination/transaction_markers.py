@@ -35,6 +35,8 @@ WRITE_MARKERS: Final = "transactions.write_markers"
 COMMIT_TIMEOUT: Final = 5.0
 """Seconds that a marker may take until every in-sync replica has it; then it is sent again."""
 CALL_TIMEOUT: Final = 2 * COMMIT_TIMEOUT
+MARKERS_AT_ONCE: Final = 50
+"""Markers that one call appends in one pass of the event loop."""
 
 
 _NOT_READY: Final = frozenset(
@@ -84,9 +86,14 @@ class MarkerWriter:
     async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
         """Write all of them; returns when each is committed or refused."""
         # First all appends, so that the replicas fetch them together, then the waiting.
-        pending = [
-            [self._write(marker, topic, index) for topic, index in marker.partitions] for marker in markers
-        ]
+        pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
+        written = 0
+        for marker, codes in zip(markers, pending, strict=True):
+            for topic, index in marker.partitions:
+                codes.append(self._write(marker, topic, index))
+                written += 1
+                if written % MARKERS_AT_ONCE == 0:
+                    await asyncio.sleep(0)
         return [[await code for code in codes] for codes in pending]
 
     def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:

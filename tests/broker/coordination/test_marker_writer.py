@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -57,3 +58,17 @@ async def test_whoever_writes_markers_is_told_of_no_coordinator(code: ErrorCode,
     writer = MarkerWriter(cast("Replicas", Here()), Refusing(code), cast("Clock", None), fail)
     marker = Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, ((CONSUMER_OFFSETS, 3),))
     assert await writer.write([marker]) == [[told]]
+
+
+async def test_the_markers_of_a_large_transaction_are_written_in_steps(make_replica: Any, clock: Any) -> None:
+    replica = make_replica("orders")
+    replica.lead()
+    replicas: Any = SimpleNamespace(find=lambda *_: replica.partition)
+    writer = MarkerWriter(replicas, Refusing(ErrorCode.NOT_COORDINATOR), clock, pytest.fail)
+    partitions = tuple(("orders", index) for index in range(300))
+    writing = asyncio.create_task(
+        writer.write([Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, partitions)])
+    )
+    await asyncio.sleep(0)
+    assert 0 < replica.partition.log.end_offset < 300
+    assert await writing == [[ErrorCode.NONE] * 300]

@@ -510,8 +510,8 @@ def test_only_a_group_without_members_can_be_deleted(groups: Any) -> None:
 def test_a_group_with_very_many_offsets_is_deleted_in_parts(groups: Any) -> None:
     for partition in range(300):
         groups.commit(topic="t" * 249, partition=partition)
-    replies = [groups.do(groups.shard.delete, "g").reply for _ in range(2)]
-    assert replies == [False, True]
+    replies = [groups.do(groups.shard.delete, "g").reply for _ in range(4)]
+    assert replies == [False, False, False, True]
     assert list(groups.shard.offsets.of("g")) == []
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.decision import size_of
-from coordinator.group.commands import DeleteOffsets
+from coordinator.group.commands import CommitOffsets, DeleteOffsets, NewOffset
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from kafkawire.errors import ErrorCode
 
@@ -92,3 +92,14 @@ def test_offsets_stay_while_an_expression_waits_to_be_matched(groups: Any) -> No
     assert deleted.reply == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
     groups.pass_time(0.5)
     assert len(groups.beat("a", 1).assignment) == 1
+
+
+def test_deleting_costs_the_same_in_a_group_with_more_offsets(groups: Any) -> None:
+    costs = []
+    for count in (2000, 8000):
+        groups.do(
+            groups.shard.commit, CommitOffsets("g", tuple(NewOffset("t", each, 1) for each in range(count)))
+        )
+        one = allocated_by(lambda: groups.shard.delete_offsets(DeleteOffsets("g", (("t", 0),)), 0, 0))
+        costs.append(one + allocated_by(lambda: groups.shard.delete("g", 0, 0)))
+    assert costs[1] < 1.5 * costs[0]
