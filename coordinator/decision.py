@@ -45,7 +45,10 @@ class LogRecord(msgspec.Struct, frozen=True):
 
 def size_of(records: Iterable[LogRecord]) -> int:
     """Bytes that the records take in a batch, at most."""
-    return sum(len(each.key) + len(each.value or b"") + RECORD_OVERHEAD for each in records)
+    size = 0
+    for each in records:
+        size += len(each.key) + len(each.value or b"") + RECORD_OVERHEAD
+    return size
 
 
 class TransactionMarker(msgspec.Struct, frozen=True):

@@ -41,7 +41,6 @@ from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import (
     GroupKey,
     OffsetKey,
-    OtherKey,
     decode_group,
     decode_key,
     storable,
@@ -88,17 +87,16 @@ class GroupShard:
     def replay(self, record: LogRecord) -> None:
         """See `Shard`."""
         key = decode_key(record.key)
-        match key:
-            case OffsetKey():
-                self.offsets.replay(key, record)
-                if record.value is not None and not record.transactional:
-                    self._ensure(key.group_id)
-            case GroupKey(group_id):
-                self._replay_group(group_id, record.value)
-            case OtherKey():
-                ended = self.consumer.replay(record)
-                if ended is not None and self.offsets.has(ended):
-                    self.classic.ensure(ended)
+        if isinstance(key, OffsetKey):
+            self.offsets.replay(key, record)
+            if record.value is not None and not record.transactional:
+                self._ensure(key.group_id)
+        elif isinstance(key, GroupKey):
+            self._replay_group(key.group_id, record.value)
+        else:
+            ended = self.consumer.replay(record)
+            if ended is not None and self.offsets.has(ended):
+                self.classic.ensure(ended)
 
     def _replay_group(self, group_id: str, value: bytes | None) -> None:
         if value is None:
@@ -131,7 +129,12 @@ class GroupShard:
 
     def next_deadline(self) -> float:
         """See `Shard`."""
-        return min(self._sessions.earliest, self.consumer.next_deadline(), self._housekeeping.next_deadline())
+        # Called after every request: comparisons are cheaper than `min`.
+        earliest = self._sessions.earliest
+        consumer, housekeeping = self.consumer.next_deadline(), self._housekeeping.next_deadline()
+        if earliest <= consumer and earliest <= housekeeping:
+            return earliest
+        return consumer if consumer < housekeeping else housekeeping  # noqa: FURB136 - see above
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
         """See `Shard`."""

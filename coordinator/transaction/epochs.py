@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
-from coordinator.transaction.states import Transaction
+from coordinator.transaction.states import Prepared, Transaction
+from kafkawire.errors import ErrorCode, KafkaError
 
 
 class EpochBump(NamedTuple):
@@ -32,3 +33,9 @@ def next_epoch(transaction: Transaction, spare_producer_id: int) -> TransactionO
     if not transaction.epochs_used_up:
         return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
     return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
+
+
+def check_not_becoming(transaction: Transaction, producer: TransactionOwner | None) -> None:
+    """The client knows already who it is going to be: it has to wait until the others do."""
+    if isinstance(transaction.state, Prepared) and producer == transaction.successor:
+        raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)

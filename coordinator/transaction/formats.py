@@ -99,7 +99,7 @@ def _encode_partitions(transaction: Transaction) -> bytes:
     parts = [unsigned(len(topics) + 1)]
     for topic, indexes in topics.items():
         parts += (compact_string(topic), unsigned(len(indexes) + 1))
-        parts += (_INT32.pack(index) for index in indexes)
+        parts += map(_INT32.pack, indexes)
         parts.append(b"\x00")  # no tagged fields
     return b"".join(parts)
 

@@ -36,7 +36,7 @@ from coordinator.transaction.commands import (
     VerifyPartitions,
 )
 from coordinator.transaction.deadlines import Deadlines
-from coordinator.transaction.epochs import EpochBump, may_bump, next_epoch
+from coordinator.transaction.epochs import EpochBump, check_not_becoming, may_bump, next_epoch
 from coordinator.transaction.formats import check_id, decode_key, decode_value, encode_key, encode_value
 from coordinator.transaction.states import (
     TRANSACTION_V2,
@@ -74,6 +74,8 @@ class TransactionShard:
         self._timeouts = Deadlines()
         self._expires_at = 0.0
         self._inherited: list[Decided] = []
+        self._written: tuple[bytes, Transaction] | None = None
+        """The value of the last decided record and its meaning, so that `replay` need not decode it."""
         self._aging: list[str] = []
         """Ids whose age has yet to be looked at."""
 
@@ -81,18 +83,31 @@ class TransactionShard:
 
     def replay(self, record: LogRecord) -> None:
         """See `Shard`. Raises KafkaError(CORRUPT_MESSAGE)."""
+        written = self._written
+        if written is not None and record.value is written[0]:
+            self._put(written[1])
+            return
         transactional_id = decode_key(record.key)
         if transactional_id is None:
             return
-        self._prepared.pop(transactional_id, None)
         if record.value is None:
+            self._prepared.pop(transactional_id, None)
             self._transactions.pop(transactional_id, None)
             self._bumps.pop(transactional_id, None)
             return
-        transaction = decode_value(transactional_id, record.value)
-        self._transactions[transactional_id] = transaction
-        if isinstance(transaction.state, PrepareCommit | PrepareAbort):
-            self._prepared[transactional_id] = transaction
+        self._put(decode_value(transactional_id, record.value))
+
+    def _put(self, transaction: Transaction) -> None:
+        self._transactions[transaction.transactional_id] = transaction
+        if isinstance(transaction.state, Prepared):
+            self._prepared[transaction.transactional_id] = transaction
+        else:
+            self._prepared.pop(transaction.transactional_id, None)
+
+    def _write(self, transaction: Transaction, reply: Any) -> ShardDecision[Any]:
+        value = encode_value(transaction)
+        self._written = (value, transaction)
+        return ShardDecision((LogRecord(encode_key(transaction.transactional_id), value),), reply)
 
     def replay_marker(self, marker: TransactionMarker) -> None:
         """Nobody writes in transactions here."""
@@ -174,7 +189,7 @@ class TransactionShard:
         if transaction is None:
             return self._first_epoch(command, now_ms)
         current, expected = transaction.producer, command.expected
-        self._check_not_becoming(transaction, expected)
+        check_not_becoming(transaction, expected)
         bump = self._bumps.get(command.transactional_id)
         repeats = expected is not None and bump == EpochBump(expected, current)
         if expected is not None and not repeats and not may_bump(transaction, expected, bump):
@@ -197,7 +212,7 @@ class TransactionShard:
             self._bumps.pop(command.transactional_id, None)
         else:
             self._bumps[command.transactional_id] = EpochBump(expected, following)
-        return _write(transaction.initialised(following, command.timeout_ms, now_ms), following)
+        return self._write(transaction.initialised(following, command.timeout_ms, now_ms), following)
 
     def _first_epoch(
         self, command: InitProducer, now_ms: int
@@ -206,7 +221,7 @@ class TransactionShard:
         if command.spare_producer_id == NO_PRODUCER_ID:
             return ShardDecision((), SpareWanted())
         producer = TransactionOwner(command.spare_producer_id, 0)
-        return _write(
+        return self._write(
             Transaction(
                 command.transactional_id, producer.producer_id, 0, command.timeout_ms, NotBegun(), now_ms
             ),
@@ -234,11 +249,11 @@ class TransactionShard:
         CONCURRENT_TRANSACTIONS (the one before is not over in every partition).
         """
         transaction = self._of(command.transactional_id, command.producer)
-        if isinstance(transaction.state, PrepareCommit | PrepareAbort):
+        if isinstance(transaction.state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         if isinstance(transaction.state, Ongoing) and command.partitions <= transaction.state.partitions:
             return ShardDecision((), None)
-        decision = _write(
+        decision = self._write(
             transaction.with_partitions(command.partitions, now_ms, command.client_version), None
         )
         if size_of(decision.records) + ENDING_SIZE > self._room():
@@ -253,7 +268,7 @@ class TransactionShard:
         Raises as `add_partitions`.
         """
         transaction = self._of(command.transactional_id, command.producer)
-        if isinstance(transaction.state, PrepareCommit | PrepareAbort):
+        if isinstance(transaction.state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         added = transaction.partitions
         return tuple(
@@ -289,7 +304,7 @@ class TransactionShard:
                 raise KafkaError(ErrorCode.PRODUCER_FENCED)
             return self._repeated(known, command)
         transaction = self._of(command.transactional_id, command.producer)
-        if isinstance(transaction.state, PrepareCommit | PrepareAbort):
+        if isinstance(transaction.state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
         # What the client believes to have begun, and nothing was added to, can be aborted.
         if command.kind is ControlType.COMMIT and not isinstance(transaction.state, Ongoing):
@@ -317,33 +332,27 @@ class TransactionShard:
     def _seal(self, transaction: Transaction, kind: ControlType, now_ms: int) -> ShardDecision[Any]:
         self._timeouts.clear(transaction.transactional_id)
         sealed = transaction.ended(kind, now_ms)
-        return _write(sealed, self._decided(sealed))
+        return self._write(sealed, self._decided(sealed))
 
     def complete(self, decided: Decided, now_ms: int) -> ShardDecision[None]:
         """Every partition knows how the transaction ended. Nothing happens if it is not the present one."""
         if not self.is_undelivered(decided):
             return ShardDecision((), None)
-        return _write(self._prepared[decided.transactional_id].completed(now_ms), None)
+        return self._write(self._prepared[decided.transactional_id].completed(now_ms), None)
 
     def _of(self, transactional_id: str, producer: TransactionOwner) -> Transaction:
         check_id(transactional_id)
         transaction = self._transactions.get(transactional_id)
         if transaction is None or transaction.producer_id != producer.producer_id:
             if transaction is not None:
-                self._check_not_becoming(transaction, producer)
+                check_not_becoming(transaction, producer)
             raise KafkaError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
         if transaction.producer_epoch != producer.producer_epoch:
             raise KafkaError(ErrorCode.PRODUCER_FENCED)
         return transaction
 
-    @staticmethod
-    def _check_not_becoming(transaction: Transaction, producer: TransactionOwner | None) -> None:
-        """The client knows already who it is going to be: it has to wait until the others do."""
-        if isinstance(transaction.state, PrepareCommit | PrepareAbort) and producer == transaction.successor:
-            raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
-
     def _decided(self, transaction: Transaction) -> Decided:
-        assert isinstance(transaction.state, PrepareCommit | PrepareAbort)
+        assert isinstance(transaction.state, Prepared)
         return Decided(
             transaction.transactional_id,
             transaction.producer,
@@ -381,8 +390,3 @@ def _kind(state: Prepared) -> ControlType:
 def _invalid_end(transaction: Transaction, command: EndTransaction) -> KafkaError:
     asked, state = command.kind.name.lower(), transaction.status.title
     return KafkaError(ErrorCode.INVALID_TXN_STATE, f"{asked} in state {state}")
-
-
-def _write(transaction: Transaction, reply: Any) -> ShardDecision[Any]:
-    record = LogRecord(encode_key(transaction.transactional_id), encode_value(transaction))
-    return ShardDecision((record,), reply)

@@ -223,7 +223,7 @@ class Transaction(msgspec.Struct, frozen=True):
     def ended(self, kind: ControlType, now_ms: int) -> Transaction:
         """The fate of the transaction is decided, at a time that no other record of this id has: by it one
         transaction is told from the next. One that nothing was added to may be aborted as well."""
-        assert not isinstance(self.state, PrepareCommit | PrepareAbort)
+        assert not isinstance(self.state, Prepared)
         make = PrepareCommit if kind is ControlType.COMMIT else PrepareAbort
         begun = isinstance(self.state, Ongoing)
         state = make(self.partitions, self.started_ms if begun else now_ms)
@@ -231,7 +231,7 @@ class Transaction(msgspec.Struct, frozen=True):
 
     def completed(self, now_ms: int) -> Transaction:
         """Every partition knows of it."""
-        assert isinstance(self.state, PrepareCommit | PrepareAbort)
+        assert isinstance(self.state, Prepared)
         make = CompleteCommit if isinstance(self.state, PrepareCommit) else CompleteAbort
         rotates = self.next_producer_id != NO_PRODUCER_ID
         return replace(

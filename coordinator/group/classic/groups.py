@@ -41,6 +41,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 _CLIENT_ID_KEPT = 256
 """Characters of a client id that become part of a member id: the whole has to fit into a record."""
 
+_RENEWED_BY_COMMITS = Stable | PreparingRebalance
 _MAX_PENDING = 10_000
 """Members of one group that were given an id and have not come back with it."""
 
@@ -332,17 +333,11 @@ class ClassicGroups:
         group, member = self._member(
             command.group_id, command.generation, command.member_id, command.instance_id
         )
-        match group.state:
-            case Stable() | CompletingRebalance():
-                self.rebalancing.heard_of(group, member, now)
-                return ErrorCode.NONE
-            case PreparingRebalance():
-                self.rebalancing.heard_of(group, member, now)
-                return ErrorCode.REBALANCE_IN_PROGRESS
-            case Empty() | Removed():
-                raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-            case _:
-                assert_never(group.state)
+        # A group with a member is neither empty nor removed.
+        self.rebalancing.heard_of(group, member, now)
+        return (
+            ErrorCode.REBALANCE_IN_PROGRESS if isinstance(group.state, PreparingRebalance) else ErrorCode.NONE
+        )
 
     def _member(
         self, group_id: str, generation: int, member_id: str, instance_id: str | None
@@ -390,5 +385,5 @@ class ClassicGroups:
 
     def committed(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """A commit keeps a session alive."""
-        if isinstance(group.state, Stable | PreparingRebalance):
+        if isinstance(group.state, _RENEWED_BY_COMMITS):
             self.rebalancing.heard_of(group, member, now)

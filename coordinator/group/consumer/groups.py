@@ -128,7 +128,10 @@ class ConsumerGroups:
 
     def next_deadline(self) -> float:
         """When to call `tick` (monotonic seconds)."""
-        return -inf if self._late else min(self.timeouts.timers.earliest, self.background.next_deadline())
+        if self._late:
+            return -inf
+        members, rounds = self.timeouts.timers.earliest, self.background.next_deadline()
+        return members if members < rounds else rounds  # noqa: FURB136 - called after every request
 
     def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:
         """Members that were too late are out, as many of a group together as fit into one decision: each

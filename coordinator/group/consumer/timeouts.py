@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from enum import Enum
+from enum import StrEnum
 from typing import NamedTuple
 
 from coordinator.group.consumer.members import MemberState, Progress
 from coordinator.group.timers import Timers
 
 
-class Wait(Enum):
+class Wait(StrEnum):
     """What a member has to do in time."""
 
     HEARTBEAT = "send a heartbeat"
