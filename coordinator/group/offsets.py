@@ -12,7 +12,6 @@ from typing import Final
 from coordinator.decision import LogRecord, TransactionMarker
 from coordinator.group.commands import CommitOffsets, FetchedOffset, FetchedOffsets, FetchOffsets
 from coordinator.group.config import GroupConfig
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import (
     MAX_STRING,
     NO_EXPIRY,
@@ -24,6 +23,7 @@ from coordinator.group.formats import (
     encode_offset_key,
 )
 from coordinator.group.outcome import Effects
+from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 

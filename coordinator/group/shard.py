@@ -37,7 +37,6 @@ from coordinator.group.consumer.commands import (
 from coordinator.group.consumer.config import TimingOf
 from coordinator.group.consumer.groups import ConsumerGroupWorld
 from coordinator.group.consumer.migration import Migration
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import (
     GroupKey,
     OffsetKey,
@@ -49,6 +48,7 @@ from coordinator.group.housekeeping import Housekeeping
 from coordinator.group.offsets import Offsets
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import BYTES_AT_ONCE
+from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 
 DEFAULT_ROOM: Final = 1_000_000

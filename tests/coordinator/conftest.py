@@ -25,8 +25,8 @@ from coordinator.group.commands import (
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import ConsumerGroupConfig, Timing
-from coordinator.group.consumer.topics import KnownTopic, KnownTopics
 from coordinator.group.shard import GroupShard
+from coordinator.group.topics import KnownTopic, KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 from logstore.config import LogConfig

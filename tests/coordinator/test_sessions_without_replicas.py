@@ -12,7 +12,7 @@ import pytest
 from coordinator.group.commands import JoinGroup, JoinReply, Protocol, SyncGroup
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
-from coordinator.group.consumer.topics import KnownTopic
+from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.coordination.groups import GroupCoordinator
 from kraft.broker.coordination.runtime import RuntimeWorld

@@ -14,7 +14,7 @@ import msgspec
 
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import NOTHING, PartitionSet
-from coordinator.group.consumer.topics import KnownTopics
+from coordinator.group.topics import KnownTopics
 from coordinator.work import Work
 from kafkawire.aliases import TopicIdPartition
 

@@ -21,9 +21,9 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.records import GroupChange, TargetChange, TargetEpochChange
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
+from coordinator.group.topics import KnownTopics
 from coordinator.work import in_steps
 
 DELAY: Final = 0.25

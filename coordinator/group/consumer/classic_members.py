@@ -38,8 +38,8 @@ from coordinator.group.consumer.members import (
     by_topic,
 )
 from coordinator.group.consumer.timeouts import Wait
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.outcome import Effects
+from coordinator.group.topics import KnownTopics
 from kafkawire.consumer_protocol import (
     MalformedProtocolError,
     Subscription,

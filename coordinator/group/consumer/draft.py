@@ -23,8 +23,8 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.outcome import Effects
+from coordinator.group.topics import KnownTopics
 from coordinator.work import at_once
 
 

@@ -32,9 +32,9 @@ from coordinator.group.consumer.heartbeats import advance, find_member, updated
 from coordinator.group.consumer.members import JOINING, LEAVING_FOR_NOW, NOTHING, ConsumerMember, Progress
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
+from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 
 TOMBSTONES = 3

@@ -12,8 +12,8 @@ from coordinator.group.consumer.config import ConsumerGroupConfig
 from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_FOR_NOW, ConsumerMember, Progress
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import storable
+from coordinator.group.topics import KnownTopics
 from coordinator.patterns import compiled
 from kafkawire.errors import ErrorCode, KafkaError
 

@@ -35,9 +35,9 @@ from coordinator.group.consumer.records import (
     TargetChange,
     TargetEpochChange,
 )
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import encode_group_key
 from coordinator.group.outcome import Effects
+from coordinator.group.topics import KnownTopics
 from kafkawire.consumer_protocol import (
     EmbeddedAssignment,
     MalformedProtocolError,

@@ -12,8 +12,8 @@ from coordinator.group.commands import Heartbeat, ListedGroup
 from coordinator.group.config import GroupConfig
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.consumer.config import TimingOf
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.shard import GroupShard
+from coordinator.group.topics import KnownTopics
 from coordinator.placement import partition_of
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.coordination.listing import listing

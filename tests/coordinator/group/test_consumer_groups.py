@@ -16,8 +16,8 @@ from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.members import ConsumerMember
 from coordinator.group.consumer.records import MemberChange
-from coordinator.group.consumer.topics import KnownTopics
 from coordinator.group.formats import encode_group_key
+from coordinator.group.topics import KnownTopics
 from coordinator.work import at_once
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.delta import MetadataDelta

@@ -10,8 +10,8 @@ import pytest
 
 from coordinator.decision import TransactionOwner
 from coordinator.group.commands import DeleteOffsets
-from coordinator.group.consumer.topics import KnownTopic
 from coordinator.group.formats import encode_offset_key
+from coordinator.group.topics import KnownTopic
 from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 
