@@ -6,6 +6,7 @@ and two megabytes. Nodes trust the cluster's secret, and never one of them.
 
 from __future__ import annotations
 
+import gc
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -34,6 +35,10 @@ def no_authorities() -> Iterator[None]:
 
 def import_node() -> Callable[[NodeConfig], int]:
     """`kraft.node.main`. For a process that is a node and nothing else."""
+    # Imports create many objects and hardly any garbage. Collecting them would take a tenth of the start.
+    gc.disable()
     with no_authorities():
         from kraft.node import main
+    gc.freeze()
+    gc.enable()
     return main
