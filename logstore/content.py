@@ -20,7 +20,7 @@ from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import note_batch, restore_producers
+from logstore.producers.replay import note_batch, rebuild_producers, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
 from logstore.segments.segment import Segment
@@ -328,10 +328,7 @@ class LogContent:
         """The segment at `base_offset` was mended: find out what its damage has hidden of the producers."""
         if self.producers.incomplete:
             verifications = self.producers.verifications
-            self._snapshots.remove_after(base_offset)
-            self.producers = restore_producers(
-                self._snapshots, self.segments.all, self.end_offset, self.now_ms
-            )
+            self.producers = rebuild_producers(self._snapshots, self.segments.all, base_offset, self.now_ms)
             self.producers.verifications = verifications
 
     def sync_names(self) -> None:

@@ -17,6 +17,8 @@ OFFSET_INDEX = ".index"
 TIME_INDEX = ".timeindex"
 ABORTED_INDEX = ".txnindex"
 PRODUCER_SNAPSHOT = ".snapshot"
+INCOMPLETE_SNAPSHOTS = ".incomplete"
+"""An empty file: the producer snapshots from its offset on lack the effect of a corrupt batch."""
 DELETED = ".deleted"
 """Behind the name of a file that is to go once nobody can be reading it any more."""
 

@@ -10,7 +10,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, parse_control_record, records
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
-from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.segment import Segment
 
 _EARLIER_ENTRIES = 8
@@ -60,21 +60,53 @@ def restore_producers(
     """The producers of a log that ends at `end`: the latest snapshot, and the batches behind it. They are
     `incomplete` where a batch is damaged. Raises StorageError."""
     start, states = snapshots.load(at_most=end)
-    if start is None or not segments or start < segments[0].base_offset:
-        start = segments[0].base_offset if segments else end
+    first = segments[0].base_offset if segments else end
+    if start is None or start < first:
+        # A snapshot from before the first segment may hold transactions whose markers are deleted.
+        start, states = first, ProducerStates()
     elif len(states):
         _remember_earlier(states, segments, start)
     for segment in segments:
-        if segment.next_offset <= start or segment.base_offset >= end:
-            continue
-        try:
-            for position, header in segment.scan(segment.locate(start)):
-                if header.base_offset >= end:
-                    break
-                note_stored_batch(states, segment, position, header, now_ms)
-        except KafkaError:
-            states.incomplete = True
+        if segment.next_offset > start and segment.base_offset < end:
+            _replay(states, segment, start, end, now_ms)
     return states
+
+
+def rebuild_producers(
+    snapshots: SnapshotFiles, segments: Sequence[Segment], start: int, now_ms: int
+) -> ProducerStates:
+    """Replay the segments from base offset `start` on, and rewrite their snapshots and transaction indexes.
+
+    Needed after a repair: the corrupt batch may have begun or ended a transaction. Raises StorageError.
+    """
+    snapshots.remove_after(start)
+    states = restore_producers(snapshots, segments, start, now_ms)
+    for segment in segments:
+        if segment.base_offset < start:
+            continue
+        if segment.base_offset > start:
+            snapshots.save(segment.base_offset, states)
+        aborted = _replay(states, segment, segment.base_offset, segment.next_offset, now_ms)
+        if not states.incomplete and list(aborted) != list(segment.aborted):
+            segment.aborted = aborted
+            segment.save_aborted()
+    return states
+
+
+def _replay(
+    states: ProducerStates, segment: Segment, start: int, end: int, now_ms: int
+) -> AbortedTransactions:
+    """Apply a segment's batches in [start, end) to `states`; return the transactions that they abort."""
+    aborted = AbortedTransactions()
+    try:
+        for position, header in segment.scan(segment.locate(start)):
+            if header.base_offset >= end:
+                break
+            if transaction := note_stored_batch(states, segment, position, header, now_ms):
+                aborted.append(transaction)
+    except KafkaError:
+        states.incomplete = True
+    return aborted
 
 
 def _remember_earlier(states: ProducerStates, segments: Sequence[Segment], start: int) -> None:

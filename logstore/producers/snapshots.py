@@ -15,7 +15,14 @@ from struct import Struct
 
 from crc32c import crc32c
 
-from logstore.disk.files import PRODUCER_SNAPSHOT, offset_in_name, path_of, read_whole, write_whole
+from logstore.disk.files import (
+    INCOMPLETE_SNAPSHOTS,
+    PRODUCER_SNAPSHOT,
+    offset_in_name,
+    path_of,
+    read_whole,
+    write_whole,
+)
 from logstore.disk.storage import Storage
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 
@@ -88,15 +95,17 @@ class SnapshotFiles:
         self._storage = storage
         self._directory = directory
 
-    def offsets(self) -> list[int]:
-        """Offsets of all snapshots, ascending."""
+    def offsets(self, suffix: str = PRODUCER_SNAPSHOT) -> list[int]:
+        """Offsets of all snapshots, or of the files with another suffix, ascending."""
         names = self._storage.list(self._directory)
-        found = (offset_in_name(name, PRODUCER_SNAPSHOT) for name in names)
+        found = (offset_in_name(name, suffix) for name in names)
         return [offset for offset in found if offset is not None]
 
     def save(self, offset: int, states: ProducerStates) -> str:
         """Write the snapshot at `offset` and return its path; raises StorageError."""
         path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
+        if states.incomplete and not self._is_incomplete(offset):
+            write_whole(self._storage, path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS), b"")
         write_whole(self._storage, path, encode_snapshot(states))
         return path
 
@@ -107,14 +116,21 @@ class SnapshotFiles:
                 continue
             path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
             try:
-                return offset, ProducerStates(decode_snapshot(read_whole(self._storage, path) or b""))
+                states = ProducerStates(decode_snapshot(read_whole(self._storage, path) or b""))
             except CorruptSnapshotError:
                 self._storage.remove(path)
+            else:
+                states.incomplete = self._is_incomplete(offset)
+                return offset, states
         return None, ProducerStates()
+
+    def _is_incomplete(self, offset: int) -> bool:
+        return any(first <= offset for first in self.offsets(INCOMPLETE_SNAPSHOTS))
 
     def remove_after(self, offset: int) -> None:
         """Remove the snapshots past `offset`: what they tell of is gone."""
-        self._remove(found for found in self.offsets() if found > offset)
+        for suffix in (PRODUCER_SNAPSHOT, INCOMPLETE_SNAPSHOTS):
+            self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
 
     def remove_strays(self, segment_bases: Iterable[int]) -> None:
         """Remove the snapshots that belong to no segment, except the latest of them."""
@@ -125,6 +141,6 @@ class SnapshotFiles:
         """Remove one; nothing happens if it is not there."""
         self._remove((offset,))
 
-    def _remove(self, offsets: Iterable[int]) -> None:
+    def _remove(self, offsets: Iterable[int], suffix: str = PRODUCER_SNAPSHOT) -> None:
         for offset in offsets:
-            self._storage.remove(path_of(self._directory, offset, PRODUCER_SNAPSHOT))
+            self._storage.remove(path_of(self._directory, offset, suffix))

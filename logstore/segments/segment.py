@@ -12,7 +12,6 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
 from logstore.disk.files import ABORTED_INDEX, LOG, path_of, read_whole, write_whole
@@ -98,11 +97,6 @@ class Segment:
 
     # Writing.
 
-    def append(self, data: Buffer, size: int, next_offset: int, max_timestamp: int) -> None:
-        """Write one batch behind the last; after a StorageError nothing of it counts."""
-        self.file.write_at(self.size, data)
-        self.note(size, next_offset, max_timestamp)
-
     def note(self, size: int, next_offset: int, max_timestamp: int) -> None:
         """Count in a batch that is in the file already, right behind the last one."""
         position = self.size
@@ -127,12 +121,16 @@ class Segment:
     def save(self, *, durable: bool = False) -> list[str]:
         """Save indexes and aborted transactions; returns what is to be synced. Raises StorageError."""
         paths = self.indexes.save(self._storage, self._directory, self.base_offset, durable=durable)
+        self.save_aborted()
+        return paths
+
+    def save_aborted(self) -> None:
+        """Write the transaction index; raises StorageError."""
         if len(self.aborted):
             # It does not show when this file is missing, so it is never left to chance.
             write_whole(self._storage, self.path(ABORTED_INDEX), self.aborted.encode(), durable=True)
         else:
             self._storage.remove(self.path(ABORTED_INDEX))
-        return paths
 
     def seal(self) -> list[str]:
         """Save, and give back the memory that only the last segment needs; returns what is to be synced.

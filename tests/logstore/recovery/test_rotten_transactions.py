@@ -1,0 +1,62 @@
+"""Corruption that hides the start or the end of a transaction leaves no trace after the repair."""
+
+from __future__ import annotations
+
+import pytest
+
+from kafkawire.records import ControlType, build_batch, build_control_batch
+from logstore.config import LogConfig
+from logstore.log import Origin
+from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, look_at_all, repair
+
+MAGIC_BIT = 8 * 16
+MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
+
+
+def written(history: str, segment_bytes: int = 100) -> Replica:
+    """A log with a batch for each letter: t(ransactional), p(lain), C(ommit), A(bort). `|` is a restart."""
+    replica = Replica(LogConfig(segment_bytes=segment_bytes))
+    producer = {"producer_id": PRODUCER, "producer_epoch": 0}
+    for letter in history:
+        if letter == "|":
+            replica.close_cleanly()
+            replica.reopen()
+            continue
+        if letter in MARKERS:
+            batch = build_control_batch(MARKERS[letter], timestamp=NOW_MS, coordinator_epoch=0, **producer)
+        else:
+            options = {"transactional": True, **producer} if letter == "t" else {}
+            batch = build_batch([(NOW_MS, None, b"")], **options)
+        replica.log.append_as_leader(batch, 0, NOW_MS, origin=Origin.COORDINATOR)
+    return replica
+
+
+def restart(replica: Replica) -> None:
+    replica.close_cleanly()
+    replica.reopen()
+
+
+@pytest.mark.parametrize("restarts_first", [False, True])
+@pytest.mark.parametrize("history", ["tCtAp", "ptAp", "tCp"])
+def test_transactions_are_as_before_after_a_repair(do_all: DoAll, history: str, restarts_first: bool) -> None:
+    healthy, replica, end = written(history).log, written(history), len(history)
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
+    replica.log = replica.open(recovery_point=2)
+    if restarts_first:
+        restart(replica)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, healthy, do_all)
+    for _ in range(2):
+        assert replica.log.aborted_transactions(0, end) == healthy.aborted_transactions(0, end)
+        assert replica.log.last_stable_offset(end) == end
+        restart(replica)
+
+
+def test_a_snapshot_from_before_the_first_segment_opens_no_transaction() -> None:
+    replica = written("t|Cp", segment_bytes=200)
+    replica.log.advance_start(2)
+    assert replica.log.apply_retention(NOW_MS, 3) == 1
+    replica.close_cleanly()
+    replica.storage.flip_bit(f"{DIRECTORY}/{2:020d}.snapshot", MAGIC_BIT)
+    assert replica.open(recovery_point=3).last_stable_offset(3) == 3
