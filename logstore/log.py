@@ -29,7 +29,7 @@ from logstore.recovery.recovery import LoadedLog, LogLoader
 from logstore.retention import delete_expired_segments
 from logstore.segments.deletion import ExpiredFile
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
-from logstore.segments.timestamps import TimestampOffset, first_at_or_after, youngest
+from logstore.time_search import TimeSearch, TimestampOffset, find_by_time, find_max_timestamp
 from logstore.validation import (
     OffsetsOutOfOrder,
     Origin,
@@ -294,15 +294,13 @@ class Log:
         """Where the largest epoch up to `epoch` ended; (-1, -1) if that cannot be known (KIP-279)."""
         return self._content.epochs.end_offset_for(epoch, self._content.end_offset)
 
-    def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimestampOffset | None:
+    def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimeSearch:
         """The first record before `up_to` that is not older; raises StorageError, KafkaError."""
-        return first_at_or_after(
-            self._content.segments, timestamp_ms, start=self._content.start_offset, up_to=up_to
-        )
+        return find_by_time(self._content, timestamp_ms, up_to)
 
-    def max_timestamp(self, up_to: int) -> TimestampOffset | None:
+    def max_timestamp(self, up_to: int) -> TimeSearch:
         """The first of the youngest records before `up_to`; raises StorageError, KafkaError."""
-        return youngest(self._content.segments, start=self._content.start_offset, up_to=up_to)
+        return find_max_timestamp(self._content, up_to)
 
     # Transactions.
 

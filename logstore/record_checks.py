@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, raw_records
 from logstore.config import CREATE_TIME, LogConfig
-from logstore.segments.indexes import NO_TIMESTAMP
+from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
 from logstore.steps import RECORDS_PER_STEP, LogSteps
 
 MAX_RECORD_ERRORS = 1000
@@ -27,12 +27,12 @@ class InvalidRecordsError(KafkaError):
 
 
 def check_records(header: BatchHeader, payload: memoryview, config: LogConfig, now_ms: int) -> LogSteps[int]:
-    """Check the decompressed records of a batch, and return their largest timestamp in ms.
+    """Check the decompressed records of a batch, and return the max timestamp (ms) for its header.
 
     Raises InvalidRecordsError: INVALID_TIMESTAMP if any timestamp is out of range, else INVALID_RECORD.
     """
     earliest = now_ms - config.message_timestamp_before_max_ms
-    latest = now_ms + config.message_timestamp_after_max_ms
+    latest = min(now_ms + config.message_timestamp_after_max_ms, MAX_TIMESTAMP)
     needs_keys, keeps_timestamps = config.compacts, config.message_timestamp_type == CREATE_TIME
     code, largest, index = ErrorCode.INVALID_RECORD, NO_TIMESTAMP, 0
     errors: list[tuple[int, str]] = []
@@ -56,4 +56,4 @@ def check_records(header: BatchHeader, payload: memoryview, config: LogConfig, n
         errors.append((min(index, header.record_count - 1), malformed.message))
     if errors:
         raise InvalidRecordsError(code, errors[:MAX_RECORD_ERRORS])
-    return largest
+    return largest if keeps_timestamps else header.max_timestamp

@@ -7,6 +7,7 @@ two steps the world may change; the generator may be closed at any of them.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Generator, Sequence
 from typing import Any, Generic, TypeVar
 
@@ -16,7 +17,7 @@ from logstore.disk.storage import StorageError
 T = TypeVar("T")
 
 RECORDS_PER_STEP = 64
-"""Records, or batch headers, that one step decodes."""
+"""Records that one step decodes."""
 
 
 class Aside(Generic[T]):
@@ -66,6 +67,19 @@ def run(steps: LogSteps[T]) -> T:
             return result
         if step is not None:
             step()
+
+
+def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
+    """Call `check` before each step. If it raises, the steps are closed."""
+    with contextlib.closing(steps):
+        while True:
+            check()
+            try:
+                step = next(steps)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            yield step
 
 
 def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:

@@ -112,7 +112,7 @@ class BatchHeader(NamedTuple):
         largest one out. -1 for a batch that compaction has emptied: no record is that young."""
         if not self.record_count:
             return -1
-        if self.max_timestamp >= self.base_timestamp or self.has_delete_horizon:
+        if self.max_timestamp >= self.base_timestamp or self.attributes & (DELETE_HORIZON | LOG_APPEND_TIME):
             return self.max_timestamp
         return self.base_timestamp
 

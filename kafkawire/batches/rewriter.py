@@ -96,9 +96,14 @@ def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[Ra
         raise _invalid(f"{size - position} bytes follow the last record")
 
 
+def _int64(value: int) -> int:
+    """Wrap around as Java's long does: a producer chooses both the base timestamp and the delta."""
+    return (value + 2**63) % 2**64 - 2**63
+
+
 def with_base_timestamp(record: RawRecord, base_timestamp: int) -> bytes:
     """The record as it is encoded in a batch with another base timestamp (ms)."""
-    body = b"\x00" + zigzag(record.timestamp - base_timestamp) + record.encoded[record.rest :]
+    body = b"\x00" + zigzag(_int64(record.timestamp - base_timestamp)) + record.encoded[record.rest :]
     return zigzag(len(body)) + body
 
 
@@ -109,14 +114,20 @@ def rebuild_batch(
 
     `delete_horizon_ms`, if it is not None, is set; the records' timestamps then have to count from it.
     """
+    largest = max(record.timestamp for record in kept)
+    return shortened_batch(header, len(kept), largest, section, delete_horizon_ms)
+
+
+def shortened_batch(
+    header: BatchHeader, count: int, largest_timestamp: int, section: bytes, delete_horizon_ms: int | None
+) -> bytes:
+    """Like `rebuild_batch`, given only the number of kept records and their largest timestamp (ms)."""
     attributes, base_timestamp = header.attributes, header.base_timestamp
     if delete_horizon_ms is not None:
         attributes |= DELETE_HORIZON
         base_timestamp = delete_horizon_ms
-    max_timestamp = header.max_timestamp
-    if not header.log_append_time:
-        max_timestamp = max(record.timestamp for record in kept)
-    return _seal(header, attributes, base_timestamp, max_timestamp, len(kept), section)
+    max_timestamp = header.max_timestamp if header.log_append_time else _int64(largest_timestamp)
+    return _seal(header, attributes, base_timestamp, max_timestamp, count, section)
 
 
 def recompress_batch(

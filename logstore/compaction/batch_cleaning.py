@@ -13,41 +13,42 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple, assert_never
 
+from kafkawire.batches.rewriter import shortened_batch
 from kafkawire.compression import Compression, compress
 from kafkawire.records import (
     BatchHeader,
     RawRecord,
     empty_batch,
     placeholder_batch,
-    raw_records,
-    rebuild_batch,
-    records_section,
     with_base_timestamp,
 )
 from logstore.compaction.cleaned_transactions import CleanedTransactions
 from logstore.compaction.key_offsets import KeyOffsets
 from logstore.producers.replay import control_of
 from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
+from logstore.segments.stored_records import SMALL_SECTION, visit_payload, visit_records
 from logstore.steps import Aside, LogSteps
 
-RECORDS_PER_STEP = 64
-_SMALL = 32 * 1024
-"""Bytes that are compressed or decompressed at once; more is done aside."""
+
+class _KeptRecords:
+    """The records of a batch that survive, as one uncompressed section."""
+
+    def __init__(self) -> None:
+        self.section = bytearray()
+        self.count = 0
+        self.largest_timestamp = NO_TIMESTAMP
+        self.has_tombstone = False
+
+    def add(self, record: RawRecord) -> None:
+        self.section += record.encoded
+        self.count += 1
+        self.largest_timestamp = max(self.largest_timestamp, record.timestamp)
+        self.has_tombstone |= record.is_tombstone
 
 
-def read_records(header: BatchHeader, data: bytes) -> LogSteps[bytes]:
-    """The records section of a batch, decompressed; raises KafkaError."""
-    if header.compression is Compression.NONE or len(data) <= _SMALL:
-        return records_section(header, data)
-    aside = Aside(lambda: records_section(header, data))
-    yield aside
-    return aside.result
-
-
-def _compressed(kind: Compression, section: bytes) -> LogSteps[bytes]:
-    if kind is Compression.NONE:
-        return section
-    if len(section) <= _SMALL:
+def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
+    if kind is Compression.NONE or len(section) <= SMALL_SECTION:
         return compress(kind, section)
     aside = Aside(lambda: compress(kind, section))
     yield aside
@@ -82,24 +83,24 @@ class BatchCleaner:
         self._keys = keys
         self._transactions = transactions
         self._now_ms = now_ms
-        self._horizon_ms = now_ms + delete_retention_ms
+        self._horizon_ms = min(now_ms + delete_retention_ms, MAX_TIMESTAMP)
 
     def clean(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
         """What is left of the batch, at least what `stay` asks for; raises KafkaError."""
         if header.is_control:
             return (yield from self._clean_marker(header, data, stay))
-        kept: list[RawRecord] = []
+        kept = _KeptRecords()
+
+        def sift(record: RawRecord) -> None:
+            if self._stays(record, header):
+                kept.add(record)
+
         if not self._transactions.pass_data(header):
-            payload = yield from read_records(header, data)
-            for number, record in enumerate(raw_records(header, payload)):
-                if self._stays(record, header):
-                    kept.append(record)
-                if number % RECORDS_PER_STEP == RECORDS_PER_STEP - 1:
-                    yield None
-        if not kept:
+            yield from visit_records(header, data, sift)
+        if not kept.count:
             return CleanedBatch(_remainder(header, stay))
-        needs_horizon = self._begins_their_time(header) and any(record.is_tombstone for record in kept)
-        if len(kept) == header.record_count and not needs_horizon:
+        needs_horizon = self._begins_their_time(header) and kept.has_tombstone
+        if kept.count == header.record_count and not needs_horizon:
             return CleanedBatch(data)
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon)))
 
@@ -126,16 +127,22 @@ class BatchCleaner:
             return CleanedBatch(_remainder(header, stay))
         if not header.record_count or header.has_delete_horizon:
             return CleanedBatch(data)
-        kept = list(raw_records(header, records_section(header, data)))
+        kept = _KeptRecords()
+        yield from visit_records(header, data, kept.add)
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon=True)))
 
-    def _rebuild(self, header: BatchHeader, kept: list[RawRecord], needs_horizon: bool) -> LogSteps[bytes]:
+    def _rebuild(self, header: BatchHeader, kept: _KeptRecords, needs_horizon: bool) -> LogSteps[bytes]:
+        section = kept.section
         if needs_horizon:
-            section = b"".join(with_base_timestamp(record, self._horizon_ms) for record in kept)
-        else:
-            section = b"".join(record.encoded for record in kept)
-        section = yield from _compressed(header.compression, section)
-        return rebuild_batch(header, kept, section, self._horizon_ms if needs_horizon else None)
+            section = bytearray()
+            yield from visit_payload(
+                header._replace(record_count=kept.count),
+                memoryview(kept.section),
+                lambda record: section.extend(with_base_timestamp(record, self._horizon_ms)),
+            )
+        compressed = yield from _compressed(header.compression, section)
+        horizon_ms = self._horizon_ms if needs_horizon else None
+        return shortened_batch(header, kept.count, kept.largest_timestamp, compressed, horizon_ms)
 
 
 def _remainder(header: BatchHeader, stay: Stay) -> bytes | None:

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import contextlib
 
-from kafkawire.records import BatchHeader, raw_records
-from logstore.compaction.batch_cleaning import RECORDS_PER_STEP, BatchCleaner, Stay, read_records
+from kafkawire.records import BatchHeader, RawRecord
+from logstore.compaction.batch_cleaning import BatchCleaner, Stay
 from logstore.compaction.cleanable import Dirt, find_dirt, groups
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.compaction.cleaned_transactions import CleanedTransactions
@@ -20,6 +20,7 @@ from logstore.compaction.key_offsets import KeyOffsets
 from logstore.content import LogContent
 from logstore.producers.replay import control_of
 from logstore.segments.segment import Segment
+from logstore.segments.stored_records import visit_records
 from logstore.steps import Aside, LogSteps
 
 DEFAULT_CHUNK = 512 * 1024
@@ -210,14 +211,13 @@ class _Cleaning:
 
     def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
         """False if not all of its keys fit any more."""
-        payload = yield from read_records(header, data)
-        for number, record in enumerate(raw_records(header, payload)):
-            counts = record.key is not None and record.offset >= self._dirt.first_offset
-            if counts and not keys.add(record.key or b"", record.offset):
+
+        def overflows(record: RawRecord) -> bool:
+            if record.key is None or record.offset < self._dirt.first_offset:
                 return False
-            if number % RECORDS_PER_STEP == RECORDS_PER_STEP - 1:
-                yield None
-        return True
+            return not keys.add(record.key, record.offset)
+
+        return not (yield from visit_records(header, data, overflows))
 
     # Copying what stays.
 

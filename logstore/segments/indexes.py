@@ -10,6 +10,7 @@ from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY, CorruptIndexError,
 from logstore.segments.scan import in_order, scan_headers
 
 NO_TIMESTAMP = -1
+MAX_TIMESTAMP = 2**63 - 1
 
 _REBUILD_CHUNK = 64 * 1024
 _LAST_TIME = Struct(">qi")

@@ -11,7 +11,8 @@ from kafkawire.records import build_batch
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
-from logstore.segments.timestamps import TimestampOffset
+from logstore.steps import run
+from logstore.time_search import TimestampOffset
 
 DIRECTORY = "/data/t-0"
 NOW_MS = 1_700_000_000_000
@@ -64,15 +65,15 @@ def test_the_youngest_committed_record_is_found_near_the_end(storage: CountingSt
     log.advance_start(start)
     storage.reads = 0
     last = COUNT - 2
-    assert log.max_timestamp(COUNT - 1) == TimestampOffset(NOW_MS + last, last, 1)
-    assert log.max_timestamp(COUNT) == TimestampOffset(NOW_MS + last + 1, last + 1, 1)
+    assert run(log.max_timestamp(COUNT - 1)) == TimestampOffset(NOW_MS + last, last, 1)
+    assert run(log.max_timestamp(COUNT)) == TimestampOffset(NOW_MS + last + 1, last + 1, 1)
     assert storage.reads < FEW
 
 
 def test_a_time_is_found_behind_many_records_of_one_time(storage: CountingStorage) -> None:
     log = filled(storage, same_time=True)
     storage.reads = 0
-    assert log.offset_for_time(NOW_MS + 1, up_to=COUNT) == TimestampOffset(NOW_MS + 1, COUNT - 10, 1)
+    assert run(log.offset_for_time(NOW_MS + 1, up_to=COUNT)) == TimestampOffset(NOW_MS + 1, COUNT - 10, 1)
     assert storage.reads < FEW
 
 

@@ -16,6 +16,7 @@ from kafkawire.records import build_batch, headers, read_header, records, stamp
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
+from logstore.steps import run
 
 DIRECTORY = "/data/topic-0"
 START_MS = 1_700_000_000_000
@@ -341,12 +342,12 @@ class LogModel(RuleBasedStateMachine):
             for record in records(batch.data):
                 if record.timestamp >= wanted and record.offset >= self.start and expected is None:
                     expected = (record.timestamp, record.offset, batch.epoch)
-        assert self.log.offset_for_time(wanted, up_to=self.end) == expected
-        assert self.log.offset_for_time(wanted, up_to=self.start) is None
+        assert run(self.log.offset_for_time(wanted, up_to=self.end)) == expected
+        assert run(self.log.offset_for_time(wanted, up_to=self.start)) is None
 
     @rule()
     def find_youngest(self) -> None:
-        found = self.log.max_timestamp(self.end)
+        found = run(self.log.max_timestamp(self.end))
         stamps = [
             record
             for batch in self.visible()
@@ -354,7 +355,7 @@ class LogModel(RuleBasedStateMachine):
             if record.offset >= self.start
         ]
         if not stamps:
-            assert found is None
+            assert found is None or found.offset < self.start == self.end
         else:
             best = max(record.timestamp for record in stamps)
             first = next(record for record in stamps if record.timestamp == best)

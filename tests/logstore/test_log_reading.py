@@ -14,6 +14,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage
 from logstore.log import EMPTY_SLICE, Log
 from logstore.segments.segment import RECENT_BATCHES
+from logstore.steps import run
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -108,11 +109,11 @@ def test_few_indexes_stay_in_memory_when_times_are_looked_up(open_log: OpenLog) 
     segments = log._content.segments
     assert len(segments.all) > 10
     for step in range(40):
-        found = log.offset_for_time(NOW_MS + step, up_to=40)
+        found = run(log.offset_for_time(NOW_MS + step, up_to=40))
         assert found is not None
         assert found.offset == step
     for end in range(1, 41):
-        newest = log.max_timestamp(end)
+        newest = run(log.max_timestamp(end))
         assert newest is not None
         assert newest.offset == end - 1
     assert sum(segment.loaded for segment in segments.all[:-1]) <= 4
@@ -143,8 +144,8 @@ def test_a_segment_may_end_before_the_next_one_starts(open_log: OpenLog, memory:
 def test_an_empty_log(open_log: OpenLog) -> None:
     log = open_log(log_start=4)
     assert log.read(4, 100, up_to=4) is EMPTY_SLICE
-    assert log.offset_for_time(0, up_to=4) is None
-    assert log.max_timestamp(4) is None
+    assert run(log.offset_for_time(0, up_to=4)) is None
+    assert run(log.max_timestamp(4)) is None
     assert log.end_offset_for_epoch(0) == (-1, -1)
     assert log.epoch_at(4) == -1
 
@@ -168,14 +169,14 @@ def test_time_lookups(open_log: OpenLog) -> None:
         )
     rows = [(0, (50, 0, 0)), (51, (100, 1, 0)), (101, (250, 2, 1)), (251, (300, 3, 1)), (301, (450, 8, 4))]
     for wanted, expected in [*rows, (451, (500, 9, 4)), (501, None)]:
-        assert log.offset_for_time(wanted, up_to=12) == expected
-    assert log.offset_for_time(301, up_to=8) is None
-    assert log.max_timestamp(12) == (500, 9, 4)
-    assert log.max_timestamp(8) == (300, 3, 1)
-    assert log.max_timestamp(2) == (100, 1, 0)
+        assert run(log.offset_for_time(wanted, up_to=12)) == expected
+    assert run(log.offset_for_time(301, up_to=8)) is None
+    assert run(log.max_timestamp(12)) == (500, 9, 4)
+    assert run(log.max_timestamp(8)) == (300, 3, 1)
+    assert run(log.max_timestamp(2)) == (100, 1, 0)
     log.advance_start(4)
-    assert log.offset_for_time(0, up_to=12) == (150, 4, 2)
-    assert log.max_timestamp(8) == (300, 7, 3)
+    assert run(log.offset_for_time(0, up_to=12)) == (150, 4, 2)
+    assert run(log.max_timestamp(8)) == (300, 7, 3)
 
 
 def test_what_lies_before_the_start_is_not_the_youngest(open_log: OpenLog) -> None:
@@ -184,9 +185,9 @@ def test_what_lies_before_the_start_is_not_the_youngest(open_log: OpenLog) -> No
     log.append_as_leader(build_batch([(500, None, b"c")]), 0, NOW_MS)
     log.append_as_leader(build_batch([(400, None, b"d")]), 0, NOW_MS)
     log.advance_start(1)
-    assert log.max_timestamp(4) == (500, 2, 0)
-    assert log.max_timestamp(2) == (300, 1, 0), "the start lies inside of the batch"
+    assert run(log.max_timestamp(4)) == (500, 2, 0)
+    assert run(log.max_timestamp(2)) == (300, 1, 0), "the start lies inside of the batch"
     log.advance_start(3)
-    assert log.max_timestamp(4) == (400, 3, 0)
+    assert run(log.max_timestamp(4)) == (400, 3, 0)
     log.advance_start(4)
-    assert log.max_timestamp(4) is None
+    assert run(log.max_timestamp(4)) == (900, 0, 0), "an emptied log answers as in Kafka"

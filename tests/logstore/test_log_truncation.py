@@ -13,6 +13,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
+from logstore.steps import run
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -102,11 +103,11 @@ def test_timestamps_are_cut(open_log: OpenLog, segment_bytes: int) -> None:
         append(log, 1, timestamp=NOW_MS + step)
     for end, youngest in ((5, (9, 3)), (3, (3, 1)), (1, (1, 0))):
         log.truncate_to(end)
-        assert log.max_timestamp(end) == (NOW_MS + youngest[0], youngest[1], 1)
-        assert log.offset_for_time(NOW_MS + youngest[0] + 1, up_to=end) is None
+        assert run(log.max_timestamp(end)) == (NOW_MS + youngest[0], youngest[1], 1)
+        assert run(log.offset_for_time(NOW_MS + youngest[0] + 1, up_to=end)) is None
     append(log, 1, timestamp=NOW_MS + 2)
     append(log, 1, timestamp=NOW_MS)
-    assert log.max_timestamp(3) == (NOW_MS + 2, 1, 1)
+    assert run(log.max_timestamp(3)) == (NOW_MS + 2, 1, 1)
 
 
 def test_aborted_transactions_are_cut(open_log: OpenLog) -> None:
@@ -255,4 +256,4 @@ def test_indexes_that_were_never_synced_are_not_believed(seed: int) -> None:
     storage.crash()
     log = Log.open(storage, DIRECTORY, config, now_ms=NOW_MS, recovery_point=4)
     for step in range(4):
-        assert log.offset_for_time(NOW_MS + step, up_to=4) == (NOW_MS + step, step, 1)
+        assert run(log.offset_for_time(NOW_MS + step, up_to=4)) == (NOW_MS + step, step, 1)

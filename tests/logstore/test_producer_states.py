@@ -18,6 +18,7 @@ from kafkawire.records import (
 )
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo, Origin
+from logstore.steps import run
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -299,7 +300,7 @@ def test_batches_without_times_in_their_headers_expire(
     assert log.segment_count == 2
     assert log.apply_retention(NOW_MS + 1200, 12) == 0
     assert log.apply_retention(NOW_MS + 1201, 12) == 1
-    found = log.offset_for_time(NOW_MS + 250, up_to=12)
+    found = run(log.offset_for_time(NOW_MS + 250, up_to=12))
     assert found is not None
     assert found.offset == 6
 

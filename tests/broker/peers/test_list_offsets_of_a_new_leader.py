@@ -35,7 +35,7 @@ def test_old_clients_hear_a_code_that_they_know(version: int, code: ErrorCode) -
     topic = make.ListOffsetsTopic
     asked = topic.ListOffsetsPartition(partition_index=0, timestamp=-1, current_leader_epoch=-1)
     message = make(isolation_level=0, topics=[topic(name="t", partitions=[asked])])
-    context: Any = SimpleNamespace(replicas=NewLeader())
+    context: Any = SimpleNamespace(replicas=NewLeader(), turns=Turns(lambda: 0.0))
     request: Any = SimpleNamespace(version=version)
-    answer: Any = Turns(lambda: 0.0).begin(ListOffsetsHandler(context)(request, message))
+    answer: Any = context.turns.begin(ListOffsetsHandler(context)(request, message))
     assert answer.topics[0].partitions[0].error_code == code

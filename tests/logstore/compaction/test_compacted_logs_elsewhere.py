@@ -10,7 +10,7 @@ from kafkawire.records import BatchHeader, ControlType, build_batch, build_contr
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, Origin
-from logstore.steps import LogStep
+from logstore.steps import LogStep, run
 
 OpenLog = Callable[..., Log]
 DoAll = Callable[[Iterable[LogStep]], int]
@@ -87,7 +87,7 @@ def test_a_new_follower_copies_what_is_left(
     assert len(batches(leader)) < 20
     assert follower.aborted_transactions(0, 38) == leader.aborted_transactions(0, 38) == [(8, 30)]
     for when in range(NOW_MS - 1, NOW_MS + 40, 3):
-        assert follower.offset_for_time(when, up_to=38) == leader.offset_for_time(when, up_to=38)
+        assert run(follower.offset_for_time(when, up_to=38)) == run(leader.offset_for_time(when, up_to=38))
     after = elsewhere(config)
     assert (batches(after), after.recovered, after.end_offset) == (batches(leader), None, 38)
     clean(follower, do_all)

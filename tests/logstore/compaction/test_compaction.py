@@ -35,7 +35,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 from logstore.log import Log, Origin
-from logstore.steps import LogStep, LogSteps
+from logstore.steps import LogStep, LogSteps, run
 from tests.long_appends import append_prepared
 
 OpenLog = Callable[..., Log]
@@ -292,10 +292,10 @@ def test_an_empty_batch_has_no_time(open_log: OpenLog, do_all: DoAll) -> None:
     put(log, (b"k0", b"p"), now=NOW_MS + 1000, producer_id=5, producer_epoch=0, base_sequence=0)
     fill(log)
     do_all(cleaning(log))
-    newest = log.max_timestamp(log.end_offset)
+    newest = run(log.max_timestamp(log.end_offset))
     assert newest is not None
     assert (newest.timestamp, newest.offset) == (NOW_MS, offsets(log)[0])
-    assert log.offset_for_time(NOW_MS + 1, up_to=log.end_offset) is None
+    assert run(log.offset_for_time(NOW_MS + 1, up_to=log.end_offset)) is None
 
 
 # Transactions.

@@ -27,7 +27,7 @@ from logstore.compaction.compaction import CleaningAborted
 from logstore.compaction.key_offsets import ENTRY_BYTES
 from logstore.config import LogConfig
 from logstore.log import Log, Origin
-from logstore.steps import LogSteps
+from logstore.steps import LogSteps, run
 
 DIRECTORY = "/data/topic-0"
 START_MS = 1_700_000_000_000
@@ -374,7 +374,7 @@ class CompactionModel(RuleBasedStateMachine):
     @rule(share=st.floats(0, 1))
     def find_by_time(self, share: float) -> None:
         wanted = START_MS + int((self.now - START_MS) * share)
-        found = self.log.offset_for_time(wanted, up_to=self.end)
+        found = run(self.log.offset_for_time(wanted, up_to=self.end))
         if found is not None:
             assert found.timestamp >= wanted
 

@@ -13,6 +13,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import Storage, StorageError
 from logstore.log import Log
+from logstore.steps import run
 
 OpenLog = Callable[..., Log]
 NOW_MS = 1_700_000_000_000
@@ -243,7 +244,7 @@ def test_a_damaged_index_is_rebuilt(
         found = log.read(offset, 1, up_to=40)
         assert found.next_offset == offset + 1
         assert log.read(offset, 10_000, up_to=offset + 1) == found
-        time = log.offset_for_time(NOW_MS + offset, up_to=40)
+        time = run(log.offset_for_time(NOW_MS + offset, up_to=40))
         assert time == (NOW_MS + offset, offset, 1)
     append(log, 1)
     log.close()

@@ -7,8 +7,10 @@ request's version lacks gets UNSUPPORTED_VERSION. A repeated partition gets INVA
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import asyncio
+from collections.abc import Mapping
 
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kafkawire.versions.offset_positions import (
@@ -23,8 +25,11 @@ from kafkawire.versions.offset_positions import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.fetched import READ_COMMITTED
-from kraft.broker.network.dispatch import Request
+from kraft.broker.handlers.records.record_work import RecordWork
+from kraft.broker.network.dispatch import Eventually, Request
 from kraft.broker.network.turns import Steps
+from logstore.log import TimestampOffset
+from logstore.steps import guarded
 from replication.partition import LocalReplica
 
 _AskedPartition = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition
@@ -33,13 +38,7 @@ _Partition = ListOffsetsResponse.ListOffsetsTopicResponse.ListOffsetsPartitionRe
 _UNKNOWN = -1
 
 
-class _Found(NamedTuple):
-    timestamp: int
-    offset: int
-    epoch: int
-
-
-_NOTHING = _Found(_UNKNOWN, _UNKNOWN, _UNKNOWN)
+_NOTHING = TimestampOffset(_UNKNOWN, _UNKNOWN, _UNKNOWN)
 
 
 class ListOffsetsHandler:
@@ -47,8 +46,55 @@ class ListOffsetsHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
+        self._records = RecordWork(context.turns)
 
-    def __call__(self, request: Request, message: ListOffsetsRequest) -> Steps[ListOffsetsResponse]:
+    def __call__(self, request: Request, message: ListOffsetsRequest) -> Eventually[ListOffsetsResponse]:
+        if any(_is_search(asked) for topic in message.topics for asked in topic.partitions):
+            return self._search_and_respond(request, message)
+        return self._respond(request, message, {})
+
+    async def _search_and_respond(self, request: Request, message: ListOffsetsRequest) -> ListOffsetsResponse:
+        read_committed = message.isolation_level == READ_COMMITTED
+        searched: dict[PartitionName, _Partition] = {}
+        for topic in message.topics:
+            for asked in topic.partitions:
+                key = topic.name, asked.partition_index
+                if _is_search(asked) and key not in searched and not request.connection.closed:
+                    searched[key] = await self._search(request, topic.name, asked, read_committed)
+                    await asyncio.sleep(0)
+        return await self._context.turns.finish(self._respond(request, message, searched), request.connection)
+
+    async def _search(
+        self, request: Request, topic: str, asked: _AskedPartition, read_committed: bool
+    ) -> _Partition:
+        def check_wanted() -> None:
+            if partition.role is not role or request.connection.closed:
+                raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+        try:
+            partition = self._replica(request, topic, asked)
+            role, log = partition.leads(), partition.log
+            end = partition.latest_offset(read_committed=read_committed)
+            if asked.timestamp == MAX_TIMESTAMP:
+                steps = log.max_timestamp(end)
+            else:
+                steps = log.offset_for_time(asked.timestamp, up_to=end)
+            found = await self._records.search(guarded(steps, check_wanted))
+        except KafkaError as error:
+            return self._partition(asked.partition_index, known_code(request.version, error.code), _NOTHING)
+        request.connection.position_told(partition.key)
+        return self._partition(asked.partition_index, ErrorCode.NONE, found or _NOTHING)
+
+    def _replica(self, request: Request, topic: str, asked: _AskedPartition) -> LocalReplica:
+        if not means_something(request.version, asked.timestamp):
+            raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
+        partition = self._context.replicas.find(topic, asked.partition_index)
+        partition.check_epoch(asked.current_leader_epoch)
+        return partition
+
+    def _respond(
+        self, request: Request, message: ListOffsetsRequest, searched: Mapping[PartitionName, _Partition]
+    ) -> Steps[ListOffsetsResponse]:
         read_committed = message.isolation_level == READ_COMMITTED
         make = ListOffsetsResponse.ListOffsetsTopicResponse
         topics: dict[str, dict[int, _Partition]] = {}
@@ -59,7 +105,8 @@ class ListOffsetsHandler:
                 partitions[index] = (
                     self._partition(index, ErrorCode.INVALID_REQUEST, _NOTHING)
                     if index in partitions
-                    else self._answer(request, topic.name, asked, read_committed)
+                    else searched.get((topic.name, index))
+                    or self._answer(request, topic.name, asked, read_committed)
                 )
                 yield
         return ListOffsetsResponse(
@@ -72,16 +119,15 @@ class ListOffsetsHandler:
         code = ErrorCode.NONE
         found = _NOTHING
         try:
-            _check(request.version, asked.timestamp)
-            partition = self._context.replicas.find(topic, asked.partition_index)
-            found = _find(partition, asked.timestamp, asked.current_leader_epoch, read_committed)
+            partition = self._replica(request, topic, asked)
+            found = _position(partition, asked.timestamp, read_committed)
             request.connection.position_told(partition.key)
         except KafkaError as error:
             code = known_code(request.version, error.code)
         return self._partition(asked.partition_index, code, found)
 
     @staticmethod
-    def _partition(index: int, code: ErrorCode, found: _Found) -> _Partition:
+    def _partition(index: int, code: ErrorCode, found: TimestampOffset) -> _Partition:
         return _Partition(
             partition_index=index,
             error_code=code,
@@ -91,24 +137,17 @@ class ListOffsetsHandler:
         )
 
 
-def _check(version: int, timestamp: int) -> None:
-    if not means_something(version, timestamp):
-        raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
+def _is_search(asked: _AskedPartition) -> bool:
+    """Whether the answer needs the log's records."""
+    return asked.timestamp not in (LATEST, EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD)
 
 
-def _find(partition: LocalReplica, timestamp: int, claimed_epoch: int, read_committed: bool) -> _Found:
-    partition.check_epoch(claimed_epoch)
+def _position(partition: LocalReplica, timestamp: int, read_committed: bool) -> TimestampOffset:
     leader = partition.leads()
     log = partition.log
     if timestamp == LATEST:
         end = partition.latest_offset(read_committed=read_committed)
-        return _Found(_UNKNOWN, end, leader.epoch)
+        return TimestampOffset(_UNKNOWN, end, leader.epoch)
     if timestamp in (EARLIEST, EARLIEST_LOCAL):
-        return _Found(_UNKNOWN, log.start_offset, log.epoch_at(log.start_offset))
-    if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
-        return _NOTHING
-    end = partition.latest_offset(read_committed=read_committed)
-    found = (
-        log.max_timestamp(end) if timestamp == MAX_TIMESTAMP else log.offset_for_time(timestamp, up_to=end)
-    )
-    return _NOTHING if found is None else _Found(found.timestamp, found.offset, found.epoch)
+        return TimestampOffset(_UNKNOWN, log.start_offset, log.epoch_at(log.start_offset))
+    return _NOTHING

@@ -1,4 +1,4 @@
-"""Prepares large batches of producers (see `logstore.preparation`) while the event loop serves others.
+"""Prepares large produced batches, and searches stored batches, while the event loop serves others.
 
 Codecs run in threads of their own, since they leave the interpreter to others. What needs the interpreter
 goes on in turns. Memory is bounded over all connections: at most two batches that unpack to USUAL bytes, and
@@ -11,12 +11,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from kafkawire.aliases import Buffer
 from kraft.broker.network.turns import Turns
 from logstore.preparation import MOST, LongPreparation, MoreRoomNeededError
 from logstore.steps import Aside, LogSteps
+
+T = TypeVar("T")
 
 USUAL: Final = 8 * 1024 * 1024
 """Bytes that the records of most batches unpack to at most."""
@@ -32,12 +34,8 @@ class _Lane(NamedTuple):
     turn: asyncio.Semaphore
 
 
-class _Outcome(NamedTuple):
-    prepared: Buffer
-
-
 class RecordWork:
-    """Prepares the batches of one broker."""
+    """Runs the work on records of one request handler."""
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
@@ -57,20 +55,31 @@ class RecordWork:
     async def _prepare(self, batch: LongPreparation, lane: _Lane) -> Buffer:
         async with lane.turn:
             steps = batch.steps(lane.limit)
-            while True:
-                step = await self._turns.finish(_until_aside(steps))
-                if isinstance(step, _Outcome):
-                    return step.prepared
-                await asyncio.get_running_loop().run_in_executor(_THREADS, step)
+            return await self._finish(steps, await self._turns.finish(_until_aside(steps)))
+
+    async def search(self, steps: LogSteps[T]) -> T:
+        """Run a search of a log. Searches that decompress large batches run one at a time."""
+        step = await self._turns.finish(_until_aside(steps))
+        if not isinstance(step, Aside):
+            return step
+        async with self._large.turn:
+            return await self._finish(steps, step)
+
+    async def _finish(self, steps: LogSteps[T], step: Aside[object] | T) -> T:
+        while isinstance(step, Aside):
+            await asyncio.get_running_loop().run_in_executor(_THREADS, step)
+            step = await self._turns.finish(_until_aside(steps))
+        return step
 
 
-def _until_aside(steps: LogSteps[Buffer]) -> Generator[None, None, Aside[object] | _Outcome]:
+def _until_aside(steps: LogSteps[T]) -> Generator[None, None, Aside[object] | T]:
     """Take the steps up to the next one for a thread, or to the end."""
     while True:
         try:
             step = next(steps)
         except StopIteration as end:
-            return _Outcome(end.value)
+            result: T = end.value
+            return result
         if step is not None:
             return step
         yield

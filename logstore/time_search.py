@@ -1,0 +1,188 @@
+"""Finds offsets by timestamp, in steps (see `logstore.steps`).
+
+A search decodes records, and scans a whole segment if its time index is empty.
+
+Source: `UnifiedLog.fetchOffsetByTimestamp`, `LogSegment.findOffsetByTimestamp`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import NamedTuple
+
+from kafkawire.records import BatchHeader, RawRecord
+from logstore.content import LogContent
+from logstore.segments.indexes import NO_TIMESTAMP
+from logstore.segments.segment import Segment
+from logstore.segments.segments import Segments
+from logstore.segments.stored_records import visit_records
+from logstore.steps import LogSteps
+
+
+class TimestampOffset(NamedTuple):
+    """A record's timestamp (ms), its offset and the leader epoch of its batch."""
+
+    timestamp: int
+    offset: int
+    epoch: int
+
+
+TimeSearch = LogSteps[TimestampOffset | None]
+
+
+def find_by_time(content: LogContent, timestamp: int, up_to: int) -> TimeSearch:
+    """See `Log.offset_for_time`."""
+    return _restarting(
+        content,
+        lambda: _first_at_or_after(content.segments, timestamp, start=content.start_offset, up_to=up_to),
+    )
+
+
+def find_max_timestamp(content: LogContent, up_to: int) -> TimeSearch:
+    """See `Log.max_timestamp`."""
+
+    def search() -> TimeSearch:
+        # As in Kafka, a log emptied by DeleteRecords names its latest record until the segment is deleted.
+        emptied = content.start_offset == content.end_offset
+        start = content.segments.first_offset if emptied else content.start_offset
+        return _youngest(content.segments, start=start, up_to=up_to)
+
+    return _restarting(content, search)
+
+
+def _restarting(content: LogContent, search: Callable[[], TimeSearch]) -> TimeSearch:
+    """Run a search, and start it again if segments are truncated, replaced or deleted between two steps."""
+
+    def layout() -> tuple[int, int, int]:
+        return content.cuts, content.replacements, content.segments.first_offset
+
+    while True:
+        before = layout()
+        with contextlib.closing(search()) as steps:
+            while layout() == before:
+                try:
+                    step = next(steps)
+                except StopIteration as end:
+                    found: TimestampOffset | None = end.value
+                    return found
+                yield step
+
+
+def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to: int) -> TimeSearch:
+    """The first record in [start, up_to) that is not older than `timestamp`; None if there is none.
+
+    Raises StorageError, KafkaError.
+    """
+    for segment in segments.all:
+        if segment.base_offset >= up_to:
+            return None
+        largest, _ = segment.largest_timestamp
+        # The index knows none where producers left the largest timestamp out of their headers.
+        if segment.next_offset > start and (largest >= timestamp or largest == NO_TIMESTAMP):
+            found = yield from _first_in(segment, timestamp, start)
+            segments.keep_warm(segment)
+            if found is not None:
+                return found if found.offset < up_to else None
+    return None
+
+
+def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
+    for position, header in segment.scan(_place_before(segment, timestamp, start)):
+        if header.largest_timestamp >= timestamp:
+            batch = segment.file.read_at(position, header.size)
+            if found := (yield from _first_in_batch(header, batch, timestamp, start)):
+                return found
+        yield None
+    return None
+
+
+def _first_in_batch(header: BatchHeader, batch: bytes, timestamp: int, start: int) -> TimeSearch:
+    found = None
+
+    def matches(record: RawRecord) -> bool:
+        nonlocal found
+        if (own := _timestamp_of(header, record)) >= timestamp and record.offset >= start:
+            found = TimestampOffset(own, record.offset, header.partition_leader_epoch)
+        return found is not None
+
+    yield from visit_records(header, batch, matches)
+    return found
+
+
+def _timestamp_of(header: BatchHeader, record: RawRecord) -> int:
+    return header.max_timestamp if header.log_append_time else record.timestamp
+
+
+def _place_before(segment: Segment, timestamp: int, start: int) -> int:
+    """The position of a batch from `start` on, with none before it that has the timestamp. The next one that
+    has is near, where times grow: both indexes get their entries at the same batches."""
+    position = 0
+    if segment.largest_timestamp[0] != NO_TIMESTAMP:
+        reached = segment.indexes.times.reached(timestamp)
+        position = segment.position_before(segment.next_offset if reached is None else reached)
+    return max(position, segment.locate(start)) if start > segment.base_offset else position
+
+
+def _youngest(segments: Segments, *, start: int, up_to: int) -> TimeSearch:
+    """The first of the records with the largest timestamp in [start, up_to); None if there is none.
+
+    Raises StorageError, KafkaError.
+    """
+    best = NO_TIMESTAMP
+    for segment in segments.all:
+        if segment.next_offset > start and segment.base_offset < up_to:
+            best = max(best, (yield from _largest_between(segment, start, up_to)))
+            if segment.loaded:
+                segments.keep_warm(segment)
+    if best == NO_TIMESTAMP:
+        return None
+    return (yield from _first_at_or_after(segments, best, start=start, up_to=up_to))
+
+
+def _largest_between(segment: Segment, start: int, up_to: int) -> LogSteps[int]:
+    timestamp, offset = segment.largest_timestamp
+    if timestamp == NO_TIMESTAMP:
+        return (yield from _largest_from(segment, segment.locate(start), start, up_to))
+    if offset >= up_to:
+        # Only what came since the last entry is not in the index.
+        position = segment.position_before(up_to)
+        known = segment.indexes.times.largest_before(up_to)
+        timestamp = max(known, (yield from _largest_from(segment, position, segment.base_offset, up_to)))
+    if segment.base_offset < start and not _is_reached_from(segment, timestamp, start):
+        return (yield from _largest_from(segment, segment.locate(start), start, up_to))
+    return timestamp
+
+
+def _is_reached_from(segment: Segment, timestamp: int, start: int) -> bool:
+    """Whether the first batch with the timestamp lies behind `start`: what was deleted does not count."""
+    for _, header in segment.scan(_place_before(segment, timestamp, segment.base_offset)):
+        if header.largest_timestamp >= timestamp:
+            return header.base_offset >= start
+    return False
+
+
+def _largest_from(segment: Segment, position: int, start: int, up_to: int) -> LogSteps[int]:
+    largest = NO_TIMESTAMP
+    for at, header in segment.scan(position):
+        if header.next_offset > up_to:
+            break
+        if header.base_offset < start:
+            batch = segment.file.read_at(at, header.size)
+            largest = max(largest, (yield from _largest_in_batch(header, batch, start)))
+        else:
+            largest = max(largest, header.largest_timestamp)
+        yield None
+    return largest
+
+
+def _largest_in_batch(header: BatchHeader, batch: bytes, start: int) -> LogSteps[int]:
+    largest = NO_TIMESTAMP
+
+    def note(record: RawRecord) -> None:
+        nonlocal largest
+        if record.offset >= start:
+            largest = max(largest, _timestamp_of(header, record))
+
+    yield from visit_records(header, batch, note)
+    return largest
