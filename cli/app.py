@@ -5,13 +5,14 @@ Commands import what they run only when they run it, so that `--help` and a node
 
 from __future__ import annotations
 
+import os
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from cli.options import BootstrapServer, TopicName
+from cli.options import BootstrapServer, ConfigFile, ConfigOverrides, OfTopic, TopicName
 
 app = typer.Typer(
     name="kraft-node",
@@ -20,6 +21,10 @@ app = typer.Typer(
 )
 topics_app = typer.Typer(help="Create, list, describe and delete topics.", no_args_is_help=True)
 app.add_typer(topics_app, name="topics")
+configs_app = typer.Typer(
+    help="Check and show a configuration without starting a node.", no_args_is_help=True
+)
+app.add_typer(configs_app, name="configs")
 
 
 def _show_version(asked: bool) -> None:
@@ -125,6 +130,22 @@ def dev(
     from cli.dev import DevOptions, run_dev
 
     raise typer.Exit(run_dev(DevOptions(controllers, brokers, data_dir, port, tuple(set_ or ()))))
+
+
+@configs_app.command("check")
+def check_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: OfTopic = False) -> None:
+    """List all mistakes in the file and the environment. Exit status 2 if there are any."""
+    from cli.configs import ConfigsOptions, check
+
+    raise typer.Exit(check(ConfigsOptions(file, os.environ, set_ or (), topic)))
+
+
+@configs_app.command("show")
+def show_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: OfTopic = False) -> None:
+    """Show the effective value of each key, and its origin."""
+    from cli.configs import ConfigsOptions, show
+
+    raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))
 
 
 @topics_app.command("create")

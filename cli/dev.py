@@ -17,7 +17,7 @@ import msgspec
 from cli.output import announce, counted
 from kraft.complaints import MISUSE, complain, complaints_in
 from kraft.config import ConfigError
-from kraft.config_sources import from_assignments
+from kraft.config.sources import from_assignments
 from kraft.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
 from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError

@@ -9,10 +9,12 @@ from typing import Final
 
 import msgspec
 
+from cli.configs import report_mistakes
 from cli.node_import import import_node
-from kraft.complaints import MISUSE, complain
+from kraft.complaints import complain
 from kraft.config import ConfigError, NodeConfig, ProcessConfig, Setting, build_config
-from kraft.config_sources import from_assignments, from_environment, read_file
+from kraft.config.machine import MachineDefaults, user_secret
+from kraft.config.sources import collect_settings
 from kraft.events import LogFormat
 from kraft.formatting import FormatError
 from kraft.process.parent_exit import die_with_parent
@@ -42,13 +44,11 @@ class RunOptions(msgspec.Struct, frozen=True):
 
 def gather_config(options: RunOptions, environment: Mapping[str, str]) -> NodeConfig:
     """The node's configuration: file < environment < `--set` < named flags. Raises ConfigError."""
-    given: dict[str, Setting] = {}
-    if options.config is not None:
-        given |= read_file(str(options.config))
-    given |= from_environment(environment)
-    given |= from_assignments(options.assignments)
+    path = None if options.config is None else str(options.config)
+    given = collect_settings(path, environment, options.assignments)
     given |= {key: Setting(text, flag) for key, (flag, text) in options.flags.items() if text is not None}
-    return build_config(given, ProcessConfig(LogFormat(options.log_format), options.ready_fd))
+    machine = MachineDefaults(local_secret=lambda: user_secret(environment))
+    return build_config(given, ProcessConfig(LogFormat(options.log_format), options.ready_fd), machine)
 
 
 def run_node(options: RunOptions) -> int:
@@ -58,7 +58,7 @@ def run_node(options: RunOptions) -> int:
     try:
         config = gather_config(options, os.environ)
     except ConfigError as error:
-        return complain(str(error), MISUSE)
+        return report_mistakes(error)
     main = import_node()
     try:
         return main(config)

@@ -7,7 +7,8 @@ from cli.session import administer
 from cli.tables import print_lines
 from kraft.client.admin import Admin
 from kraft.complaints import MISUSE, complain
-from kraft.config_sources import ConfigError, from_assignments
+from kraft.config import ConfigError
+from kraft.config.sources import from_assignments
 
 
 def create(

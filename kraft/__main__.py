@@ -7,6 +7,7 @@ travel inside `kraft/_server`, which goes first on the path of the node's own pr
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -33,6 +34,11 @@ def main() -> None:
             from cli.run import run_node
 
             sys.exit(run_node(options))
+    match sys.argv[1:]:
+        case ["configs", "check" | "show" as command, file] if not file.startswith("-"):
+            from cli.configs import ConfigsOptions, check, show
+
+            sys.exit((check if command == "check" else show)(ConfigsOptions(file, os.environ)))
     from cli.app import app
     from cli.usage import invoke
 

@@ -22,7 +22,7 @@ from datetime import UTC, datetime
 from enum import Enum
 from typing import TextIO
 
-_ROOT = "kraft"
+ROOT_LOGGER = "kraft"
 _FIELDS = "kraft_fields"
 _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/+,@")
 _RESERVED = frozenset({"at", "level", "from", "event", "node", "trace"})
@@ -42,7 +42,7 @@ class Events:
 
     def __init__(self, source: str, **bound: object) -> None:
         self._source = source
-        self._logger = logging.getLogger(f"{_ROOT}.{source}")
+        self._logger = logging.getLogger(f"{ROOT_LOGGER}.{source}")
         self._bound = bound
 
     def bind(self, **values: object) -> Events:
@@ -77,7 +77,7 @@ def _parts(record: logging.LogRecord) -> tuple[str, str, dict[str, object]]:
     """Source, event and values of a record, whoever logged it."""
     fields = getattr(record, _FIELDS, None)
     if isinstance(fields, dict):
-        return record.name.removeprefix(f"{_ROOT}."), record.getMessage(), fields
+        return record.name.removeprefix(f"{ROOT_LOGGER}."), record.getMessage(), fields
     return record.name, "log", {"message": record.getMessage()}
 
 
@@ -147,4 +147,4 @@ def configure_logging(
         root.removeHandler(old)
     root.addHandler(handler)
     root.setLevel(logging.WARNING)
-    logging.getLogger(_ROOT).setLevel(level)
+    logging.getLogger(ROOT_LOGGER).setLevel(level)

@@ -176,6 +176,8 @@ def _process(
         arguments += ["--set", f"advertised.listeners=PLAINTEXT://{HOST}:{node.public_kafka_port}"]
     for key, value in settings.items():
         arguments += ["--set", f"{key}={value}"]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("KRAFT_")}
+    environment = {
+        name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
+    }
     environment["KRAFT_CLUSTER_SECRET"] = secret
     return ManagedProcess(node.name, arguments, plan.directory / f"{node.name}.log", environment)

@@ -20,10 +20,12 @@ from kraft.broker.peers.lifecycle import BrokerSupersededError
 from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.clock import Clock, SystemClock
 from kraft.complaints import complain
-from kraft.config import NodeConfig
+from kraft.config import Address, NodeConfig
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
+from kraft.discovery import discover_voters
 from kraft.events import Events, configure_logging
 from kraft.formatting import DirectoryIds, FormatError, claim_directories, directories_of, locked_directories
+from kraft.listening import ListenError, NodePorts, local_address
 from kraft.process.huge_pages import gather_heap
 from kraft.process.long_lived import LongLived
 from kraft.process.loop_watch import LoopWatch
@@ -37,7 +39,6 @@ from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.server.server import NodeServer
 from logstore.disk.storage import LocalStorage, Storage, StorageError, StorageFullError
 from metadata.controller.decision import ControllerConfig
-from metadata.records import Endpoint, PeerEndpoint
 
 LEAVE_TIMEOUT = 10.0
 """Seconds that a controlled shutdown may take before the node stops all the same."""
@@ -88,11 +89,12 @@ class Node:
         broke it."""
         self._identity = claim_directories(self._storage, self._config)
         try:
-            await self._run()
+            if controllers := await self._find_controllers():
+                await self._run(controllers)
         except (StorageError, KafkaError) as failure:  # of parts that were not running yet, or no more
             raise _explained(failure) from failure
 
-    async def _run(self) -> None:
+    async def _run(self, controllers: dict[int, Address]) -> None:
         config = self._config
         server = NodeServer(
             config.node_id,
@@ -102,7 +104,7 @@ class Node:
         )
         async with contextlib.AsyncExitStack() as stack:
             member = self._quorum_member() if config.is_controller else None
-            broker = self._broker(stack) if config.is_broker else None
+            broker = self._broker(stack, controllers) if config.is_broker else None
             for role in (member, broker):
                 if role is not None:
                     role.register(server.handlers)
@@ -110,7 +112,9 @@ class Node:
             watch.start()
             stack.callback(watch.stop)
             add_status_routes(server.app, config.node_id, self._identity.cluster_id, member, broker, watch)
-            reached = await self._listen(server, broker)
+            ports = NodePorts(config.network)
+            reached = await self._listen(ports, server, broker)
+            self._spawn(stack, ports.check_advertised())
             addresses = self._addresses(reached)
             stack.push_async_callback(server.close)
             if member is not None:
@@ -153,24 +157,32 @@ class Node:
 
     # -- parts ------------------------------------------------------------------------------------
 
-    async def _listen(self, server: NodeServer, broker: BrokerServer | None) -> BrokerAddresses:
-        """Bind every port; says where the node is reached."""
-        network = self._config.network
-        endpoints: list[Endpoint] = []
-        where = network.node_listener
+    async def _find_controllers(self) -> dict[int, Address]:
+        """The addresses at which the broker reaches the controllers. Empty if the node is stopped first."""
+        config = self._config
+        voters = dict(config.cluster.voters)
+        if voters.keys() == {config.node_id}:
+            return {config.node_id: local_address(config.network.node_listener)}
+        if voters:
+            return voters
+        discovery = asyncio.create_task(discover_voters(config.cluster.bootstrap_servers, self._peer))
+        stopping = asyncio.create_task(self._stopping.wait())
         try:
+            await asyncio.wait((discovery, stopping), return_when=asyncio.FIRST_COMPLETED)
+            return discovery.result() if discovery.done() else {}
+        finally:
+            await _cancel(stopping)
+            await _cancel(discovery)
+
+    async def _listen(
+        self, ports: NodePorts, server: NodeServer, broker: BrokerServer | None
+    ) -> BrokerAddresses:
+        try:
+            return await ports.bind(server, None if broker is None else broker.listeners)
+        except ListenError as error:
             if broker is not None:
-                for listener, advertised in zip(network.listeners, network.advertised_listeners, strict=True):
-                    where = listener.address
-                    port = await broker.listeners.bind(listener.name, where.host, where.port)
-                    reached = advertised.address
-                    endpoints.append(Endpoint(listener.name, reached.host, reached.port or port))
-            where = network.node_listener
-            port = await server.start(where.host, where.port)
-        except OSError as error:
-            raise NodeFailureError(f"cannot listen on {where}: {error.strerror or error}") from error
-        node = network.advertised_node_listener
-        return BrokerAddresses(tuple(endpoints), PeerEndpoint(node.host, node.port or port))
+                await broker.listeners.close()
+            raise NodeFailureError(str(error)) from error.__cause__
 
     def _addresses(self, reached: BrokerAddresses) -> NodeAddresses:
         kafka = (reached.endpoints[0].host, reached.endpoints[0].port) if reached.endpoints else None
@@ -210,7 +222,7 @@ class Node:
         controller = ControllerConfig.from_settings(self._identity.cluster_id, config.static)
         return QuorumMember(place, controller, self._storage, self._clock, self._rng, self._peer, self._fail)
 
-    def _broker(self, stack: contextlib.AsyncExitStack) -> BrokerServer:
+    def _broker(self, stack: contextlib.AsyncExitStack, controllers: dict[int, Address]) -> BrokerServer:
         config = self._config
         identity = BrokerIdentity(
             node_id=config.node_id,
@@ -224,7 +236,7 @@ class Node:
             BrokerConfiguration(config.node_id, config.static),
             LogDirectories(self._storage, config.log_dirs, self._clock),
             self._clock,
-            {voter.node_id: (voter.address.host, voter.address.port) for voter in config.cluster.voters},
+            controllers,
             self._peer,
             self._fail,
         )
@@ -251,7 +263,7 @@ def quorum_config(config: NodeConfig) -> QuorumConfig:
     )
 
 
-async def _cancel(task: asyncio.Task[None]) -> None:
+async def _cancel(task: asyncio.Task[object]) -> None:
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await asyncio.wait([task])
@@ -291,6 +303,8 @@ def main(config: NodeConfig) -> int:
     configure_logging(config.process.log_format, node_id=config.node_id)
     raise_limit()
     events = Events("node")
+    for warning in config.warnings:
+        events.warning("config.warning", reason=warning)
     if config.ignored:
         events.info("config.without_effect", keys=",".join(config.ignored))
 

@@ -13,6 +13,9 @@ METADATA_FEED = "metadata.feed"
 """Stream; the argument is the offset to begin at. Items, each a map: `snapshot` and `next_offset`;
 `first_offset`, `term` and `records`; `leader` (None while nobody is) and `term`."""
 
+QUORUM_VOTERS = "quorum.voters"
+"""Call without an argument; every controller responds with a list of [node id, host, port]."""
+
 DESCRIBE_QUORUM = "quorum.describe"
 """Call without an argument; the active controller answers with a QuorumDescription."""
 

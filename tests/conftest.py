@@ -24,7 +24,7 @@ PROCESS_FOLDERS = [Path(__file__).with_name(name) for name in ("node", "interop"
 @pytest.fixture(autouse=True)
 def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """A developer's KRAFT_… variables must not configure the nodes that tests start."""
-    for name in [name for name in os.environ if name.startswith("KRAFT_")]:
+    for name in [name for name in os.environ if name.startswith(("KRAFT_", "KAFKA_"))]:
         monkeypatch.delenv(name)
 
 

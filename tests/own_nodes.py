@@ -10,7 +10,7 @@ from pathlib import Path
 from kafkawire.aliases import Buffer
 from kraft.clock import SystemClock
 from kraft.config import build_config
-from kraft.config_sources import from_assignments
+from kraft.config.sources import from_assignments
 from kraft.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.node import Node
 from kraft.readiness import NodeAddresses

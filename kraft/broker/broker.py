@@ -7,7 +7,6 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Mapping
-from functools import partial
 
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.context import BrokerContext
@@ -26,8 +25,9 @@ from kraft.broker.handlers import frame_handlers, message_handlers
 from kraft.broker.handlers.records.fetch import FetchHandler
 from kraft.broker.handlers.records.fetch_sessions import ClientSessions
 from kraft.broker.network.connection import ConnectionLimits
+from kraft.broker.network.connection_quota import ConfiguredQuotas
 from kraft.broker.network.dispatch import Dispatcher
-from kraft.broker.network.listener import ConnectionQuota, Listeners
+from kraft.broker.network.listener import Listeners
 from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
@@ -207,8 +207,9 @@ class BrokerServer:
         self._growth = InternalTopicGrowth(
             self._identity.node_id, self._configuration, self.metadata, self.controller
         )
+        quotas = ConfiguredQuotas(self._configuration, lambda: self.metadata.image)
         self.listeners = Listeners(
-            self._dispatcher(), self._connection_limits(), self._connection_quota, now=self._clock.monotonic
+            self._dispatcher(), self._connection_limits(), quotas, now=self._clock.monotonic
         )
 
     def _heartbeats(self) -> HeartbeatSettings:
@@ -226,10 +227,6 @@ class BrokerServer:
             max_request_memory=request_memory if request_memory > 0 else REQUEST_MEMORY,
             max_idle=configuration.seconds("connections.max.idle.ms"),
         )
-
-    def _connection_quota(self) -> ConnectionQuota:
-        limit = partial(self._configuration.current, self.metadata.image)
-        return ConnectionQuota(limit("max.connections"), limit("max.connections.per.ip"))
 
     def _dispatcher(self) -> Dispatcher:
         context = BrokerContext(

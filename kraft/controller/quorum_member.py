@@ -21,9 +21,10 @@ from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.storage.disk import DiskWorker
 from kraft.quorum.storage.stored import QuorumStore
 from kraft.transport.client.client import MakePeer
+from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import Handlers
 from logstore.disk.storage import Storage
-from metadata.calls import QuorumDescription, QuorumReplica
+from metadata.calls import QUORUM_VOTERS, QuorumDescription, QuorumReplica
 from metadata.controller.decision import ControllerConfig
 from metadata.image import BrokerImage
 
@@ -81,6 +82,8 @@ class QuorumMember:
         """Add what this controller answers."""
         self._links.register(handlers)
         self.endpoints.register(handlers)
+        voters = [[node_id, *address] for node_id, address in self._place.voters.items()]
+        handlers.handle(QUORUM_VOTERS, lambda _link, _value: CallResult(voters))
 
     async def run(self) -> None:
         """Vote, and lead when elected, until cancelled."""

@@ -56,6 +56,8 @@ NONCE_SIZE: Final = 32
 SESSION_ID_SIZE: Final = 16
 MAX_ROLE: Final = 64
 MAX_CLUSTER_ID: Final = 128
+ANY_NODE: Final = -1
+"""Stands for the id of a bootstrap server. The server names its id, and proves it as usual."""
 
 HELLO_PATH: Final = "/kraft/hello"
 PROOF_PATH: Final = "/kraft/proof"
@@ -219,7 +221,7 @@ class Gatekeeper:
         incarnation = mine.incarnation if client.incarnation else ""
         told = (incarnation,) if incarnation else ()
         answer = cbor2.dumps([mine.cluster_id, mine.node_id, server_nonce, *told])
-        if client.cluster_id != mine.cluster_id or expected != mine.node_id:
+        if client.cluster_id != mine.cluster_id or expected not in {mine.node_id, ANY_NODE}:
             wanted = f"looks for node {expected} of its cluster and found {mine}"
             return answer, AuthenticationError(f"{client} {wanted}. {_advice(client, mine)}")
         server = Identity(mine.node_id, mine.cluster_id, "", incarnation)
@@ -329,7 +331,8 @@ class Introduction:
                 found = Identity(node_id, cluster_id, "", process)
             case _:
                 raise ProtocolError("a challenge that is not [cluster id, node id, nonce, incarnation]")
-        expected = Identity(self._peer_id, self._identity.cluster_id, "", found.incarnation)
+        peer_id = found.node_id if self._peer_id == ANY_NODE else self._peer_id
+        expected = Identity(peer_id, self._identity.cluster_id, "", found.incarnation)
         if found != expected:
             raise AuthenticationError(
                 f"{self._identity} expects {expected} there and found {found}. {_advice(expected, found)}"

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Final
 
 from msgspec.structs import replace
 
 from metadata.configs.group_keys import GROUPS
+from metadata.configs.network_keys import NETWORK
 from metadata.configs.node_keys import FAILURE_DETECTION, PLACE, broker_setting, controller_setting
-from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS
+from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
     INT_MAX,
     LONG_MAX,
+    NO_EFFECT,
     Between,
     ConfigKey,
     ConfigType,
@@ -29,13 +33,16 @@ _RETENTION: Final = PositiveOrUnlimited()
 
 TOPICS: Final = (
     broker_setting(
-        "auto.create.topics.enable", _BOOLEAN, True, "Whether asking for an unknown topic creates it."
+        "auto.create.topics.enable",
+        _BOOLEAN,
+        True,
+        "Create an unknown topic when a client requests its metadata.",
     ),
     broker_setting(
         "num.partitions",
         _INT,
         1,
-        "Partitions of a topic whose creator does not say.",
+        "Default number of partitions of a new topic.",
         Between(1, INT_MAX),
         scope=Scope.NODE,
     ),
@@ -43,7 +50,7 @@ TOPICS: Final = (
         "default.replication.factor",
         _INT,
         1,
-        "Replicas of a topic whose creator does not say.",
+        "Default replication factor of a new topic.",
         Between(1, 32767),
         scope=Scope.NODE,
     ),
@@ -52,10 +59,14 @@ TOPICS: Final = (
         "auto.leader.rebalance.enable",
         _BOOLEAN,
         True,
-        "Whether leadership returns to preferred leaders by itself.",
+        "Move leadership back to the preferred leaders automatically.",
     ),
     controller_setting(
-        "leader.imbalance.check.interval.seconds", _LONG, 300, "How often that is looked at.", _POSITIVE
+        "leader.imbalance.check.interval.seconds",
+        _LONG,
+        300,
+        "Interval between checks of the leader balance.",
+        _POSITIVE,
     ),
 )
 
@@ -64,41 +75,49 @@ REPLICA_FETCHING: Final = (
         "replica.lag.time.max.ms",
         _LONG,
         30_000,
-        "After how long a follower that does not catch up leaves the ISR.",
+        "Time after which a lagging follower is removed from the ISR.",
         _POSITIVE,
     ),
     broker_setting(
-        "replica.fetch.wait.max.ms", _INT, 500, "How long a follower's fetch waits for records.", _NATURAL
+        "replica.fetch.wait.max.ms",
+        _INT,
+        500,
+        "Maximum time that a follower's fetch waits for records.",
+        _NATURAL,
     ),
     broker_setting(
         "replica.fetch.min.bytes",
         _INT,
         1,
-        "How many bytes a follower's fetch waits for. Accepted, without effect.",
+        "Minimum size of a response to a follower's fetch. Accepted, without effect.",
         _NATURAL,
     ),
     broker_setting(
-        "replica.fetch.max.bytes", _INT, 1_048_576, "Bytes in a follower's fetch, or one batch.", _NATURAL
+        "replica.fetch.max.bytes",
+        _INT,
+        1_048_576,
+        "Maximum size of a response to a follower's fetch. A larger batch is still sent.",
+        _NATURAL,
     ),
     broker_setting(
         "replica.fetch.response.max.bytes",
         _INT,
         10_485_760,
-        "Bytes in a follower's fetch as well; the smaller of the two keys counts.",
+        "Same as `replica.fetch.max.bytes`; the smaller value applies.",
         _NATURAL,
     ),
     broker_setting(
         "replica.fetch.backoff.ms",
         _INT,
         1000,
-        "How long a follower waits after a failed fetch. Accepted, without effect.",
+        "Pause after a follower's fetch has failed. Accepted, without effect.",
         _NATURAL,
     ),
     broker_setting(
         "replica.high.watermark.checkpoint.interval.ms",
         _LONG,
         5000,
-        "How often high watermarks are written to disk.",
+        "Interval between checkpoints of the high watermarks.",
         _POSITIVE,
     ),
     *(
@@ -112,8 +131,8 @@ REPLICA_FETCHING: Final = (
             update=Update.PER_BROKER,
         )
         for name, what in (
-            ("leader.replication.throttled.rate", "that throttled replicas may take from their leaders here"),
-            ("follower.replication.throttled.rate", "that throttled replicas here may take"),
+            ("leader.replication.throttled.rate", "that this broker sends to throttled replicas"),
+            ("follower.replication.throttled.rate", "that this broker's throttled replicas fetch"),
             (
                 "replica.alter.log.dirs.io.max.bytes.per.second",
                 "that may be copied between log directories of a broker",
@@ -122,87 +141,33 @@ REPLICA_FETCHING: Final = (
     ),
 )
 
-NETWORK: Final = (
-    broker_setting(
-        "socket.request.max.bytes",
-        _INT,
-        104_857_600,
-        "The longest request; a longer one closes the connection.",
-        _POSITIVE,
-    ),
-    broker_setting(
-        "queued.max.requests",
-        _INT,
-        500,
-        "Requests that may wait for their reply before reading stops. Accepted, without effect.",
-        _POSITIVE,
-    ),
-    broker_setting(
-        "queued.max.request.bytes", _LONG, -1, "Memory for all requests that arrive; -1 is 512 MiB."
-    ),
-    broker_setting("connections.max.idle.ms", _LONG, 600_000, "After how long an idle connection is closed."),
-    broker_setting(
-        "max.connections",
-        _INT,
-        INT_MAX,
-        "Client connections in all; further ones wait until one of them closes.",
-        _NATURAL,
-        update=Update.CLUSTER_WIDE,
-    ),
-    broker_setting(
-        "max.connections.per.ip",
-        _INT,
-        INT_MAX,
-        "Client connections from one address; one more is closed.",
-        _NATURAL,
-        update=Update.CLUSTER_WIDE,
-    ),
-    broker_setting(
-        "max.incremental.fetch.session.cache.slots", _INT, 1000, "Fetch sessions that are kept.", _NATURAL
-    ),
-    broker_setting(
-        "fetch.max.bytes",
-        _INT,
-        57_671_680,
-        "Bytes in the reply to one fetch, at most.",
-        Between(1024, INT_MAX),
-    ),
-    broker_setting(
-        "request.timeout.ms",
-        _INT,
-        30_000,
-        "How long a request to another node may take. Accepted, without effect.",
-        _POSITIVE,
-    ),
-)
-
 LOG_MANAGER: Final = (
     broker_setting(
         "log.retention.check.interval.ms",
         _LONG,
         300_000,
-        "How often logs are looked through for what is to be deleted.",
+        "Interval between checks for expired segments.",
         _POSITIVE,
     ),
     broker_setting(
         "log.flush.scheduler.interval.ms",
         _LONG,
         LONG_MAX,
-        "As `log.flush.interval.ms`, where that is not given.",
+        "Used if `log.flush.interval.ms` is not set.",
         _NATURAL,
     ),
     broker_setting(
         "log.flush.offset.checkpoint.interval.ms",
         _INT,
         60_000,
-        "How often recovery points are written to disk.",
+        "Interval between checkpoints of the recovery points.",
         _NATURAL,
     ),
     broker_setting(
         "log.flush.start.offset.checkpoint.interval.ms",
         _INT,
         60_000,
-        "How often log start offsets are written to disk. Accepted, without effect.",
+        "Interval between checkpoints of the log start offsets. Accepted, without effect.",
         _NATURAL,
     ),
     broker_setting("log.retention.minutes", _INT, None, "As `log.retention.ms`, in minutes.", _RETENTION),
@@ -211,12 +176,12 @@ LOG_MANAGER: Final = (
     broker_setting(
         "log.roll.jitter.hours", _INT, 0, "As `log.roll.jitter.ms`, in hours.", Between(0, INT_MAX)
     ),
-    broker_setting("log.cleaner.enable", _BOOLEAN, True, "Whether compacted topics are compacted."),
+    broker_setting("log.cleaner.enable", _BOOLEAN, True, "Run log compaction."),
     broker_setting(
         "log.cleaner.backoff.ms",
         _LONG,
         15_000,
-        "How long compaction rests when no log is due.",
+        "Pause when no log needs compaction.",
         _NATURAL,
         update=Update.CLUSTER_WIDE,
     ),
@@ -224,7 +189,7 @@ LOG_MANAGER: Final = (
         "log.cleaner.dedupe.buffer.size",
         _LONG,
         134_217_728,
-        "Memory for the keys of a log that is compacted. If they do not fit, the log is compacted in parts.",
+        "Memory for keys during compaction. A log with more keys is compacted in several passes.",
         _POSITIVE,
         update=Update.CLUSTER_WIDE,
     ),
@@ -232,7 +197,7 @@ LOG_MANAGER: Final = (
         "log.cleaner.io.buffer.size",
         _INT,
         524_288,
-        "How much compaction reads and writes at once.",
+        "Size of each read and write during compaction.",
         _POSITIVE,
         update=Update.CLUSTER_WIDE,
     ),
@@ -240,7 +205,7 @@ LOG_MANAGER: Final = (
         "log.cleaner.io.max.bytes.per.second",
         ConfigType.DOUBLE,
         1.7976931348623157e308,
-        "How much compaction reads and writes per second, in all.",
+        "Limit on the sum of compaction's reads and writes.",
         Between(1, None),
         update=Update.CLUSTER_WIDE,
     ),
@@ -256,22 +221,21 @@ LOG_MANAGER: Final = (
         "log.scrub.interval.ms",
         _LONG,
         604_800_000,
-        "Ours. How often the checksums of all that is stored are verified. What was there when the node "
-        "started is looked at right away.",
+        "Ours. Interval between verifications of all stored checksums. The first one begins at start.",
         _POSITIVE,
     ),
     broker_setting(
         "log.scrub.io.max.bytes.per.second",
         _LONG,
         4_194_304,
-        "Ours. How much of what is stored is verified per second.",
+        "Ours. Limit on the reads that verify checksums.",
         _POSITIVE,
     ),
     broker_setting(
         "log.cleaner.io.buffer.load.factor",
         ConfigType.DOUBLE,
         0.9,
-        "How full the keys' memory may get. Accepted, without effect.",
+        "Load factor of compaction's key map. Accepted, without effect.",
         update=Update.CLUSTER_WIDE,
     ),
 )
@@ -296,25 +260,29 @@ PRODUCERS: Final = (
         "producer.id.expiration.ms",
         _INT,
         86_400_000,
-        "How long an idle producer's sequences are remembered.",
+        "Time after which an idle producer's state expires.",
         _POSITIVE,
         update=Update.CLUSTER_WIDE,
     ),
     broker_setting(
-        "producer.id.expiration.check.interval.ms", _INT, 600_000, "Accepted, without effect.", _POSITIVE
+        "producer.id.expiration.check.interval.ms",
+        _INT,
+        600_000,
+        "Interval between checks for expired producers. Accepted, without effect.",
+        _POSITIVE,
     ),
     broker_setting(
         "transactional.id.expiration.ms",
         _INT,
         604_800_000,
-        "How long an idle transactional id is remembered.",
+        "Time after which an idle transactional id expires.",
         _POSITIVE,
     ),
     broker_setting(
         "transaction.max.timeout.ms",
         _INT,
         900_000,
-        "The longest transaction timeout that is granted.",
+        "Maximum transaction timeout that a producer may request.",
         _POSITIVE,
     ),
     broker_setting(
@@ -331,7 +299,7 @@ PRODUCERS: Final = (
         "transaction.state.log.min.isr",
         _INT,
         2,
-        "`min.insync.replicas` of `__transaction_state`, or as many as it has replicas.",
+        "`min.insync.replicas` of `__transaction_state`, capped at its number of replicas.",
         _POSITIVE,
     ),
     broker_setting(
@@ -345,38 +313,39 @@ PRODUCERS: Final = (
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         _INT,
         10_000,
-        "How often transactions are looked through for what timed out. Accepted, without effect.",
+        "Interval between checks for timed-out transactions. Accepted, without effect.",
         _POSITIVE,
     ),
     broker_setting(
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         _INT,
         3_600_000,
-        "How often transactional ids are looked through for what expired.",
+        "Interval between checks for expired transactional ids.",
         _POSITIVE,
     ),
 )
 
 _MORE: Final = {
-    "min.insync.replicas": " All nodes go by the value in the metadata (KIP-966), where the first active "
-    "controller puts its file's. It can be changed for all brokers, not for one, and not be removed.",
+    "min.insync.replicas": " All nodes use the value in the metadata (KIP-966), which the first active "
+    "controller takes from its file. It can be changed only for the whole cluster, and cannot be deleted.",
 }
 
 
 def _behind_topic_keys(own: frozenset[str]) -> tuple[ConfigKey, ...]:
     """The broker keys that give topic keys their defaults, first synonyms only; others are in `own`."""
     keys = []
-    for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION):
+    for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION, *UNUSED):
         for synonym in topic_key.synonyms[:1]:
             if synonym.name in own:
                 continue
             only = len(topic_key.synonyms) == 1
+            more = _MORE.get(synonym.name, "") if topic_key.obeyed else f" {NO_EFFECT}"
             keys.append(
                 replace(
                     topic_key,
                     name=synonym.name,
                     default=topic_key.default if only else None,
-                    doc=f"Default of the topic key `{topic_key.name}`.{_MORE.get(synonym.name, '')}",
+                    doc=f"Default of the topic key `{topic_key.name}`.{more}",
                     limits=_RETENTION if synonym.name == "log.retention.ms" else topic_key.limits,
                     scope=Scope.NODE,
                     update=Update.CLUSTER_WIDE,
@@ -387,7 +356,7 @@ def _behind_topic_keys(own: frozenset[str]) -> tuple[ConfigKey, ...]:
 
 
 _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
-    ("Placing a node", PLACE),
+    ("Identity, addresses and directories", PLACE),
     ("Failure detection and quorum", FAILURE_DETECTION),
     ("Topics", TOPICS),
     ("Replication", REPLICA_FETCHING),
@@ -406,3 +375,8 @@ NODE_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ),
 )
 """Every key of a node, under the headings of the documentation."""
+
+BROKER_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
+    {key.name: key for _, keys in NODE_KEY_GROUPS for key in keys}
+)
+"""Every key of a node, by name: those of its file, and the dynamic ones."""

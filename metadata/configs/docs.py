@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from metadata.configs.ignored_keys import IGNORED_KEY_GROUPS
+from metadata.configs.foreign_keys import foreign_keys
 from metadata.configs.keys import (
+    BROKER_KEYS,
     GROUP_KEYS,
     NODE_KEY_GROUPS,
     TOPIC_KEY_GROUPS,
@@ -15,24 +16,93 @@ from metadata.configs.keys import (
     Update,
     format_value,
 )
+from metadata.configs.types import NO_EFFECT, Unsupported
 
 _INTRODUCTION: Final = """\
 # Configuration
 
 This page is written by `python -m metadata.configs.docs`; a test compares it with the table.
 
-Names, types, defaults and meanings are Kafka's unless a key says "Ours" or tells Kafka's default.
+Keys have Kafka's names, types, defaults and meanings. Exceptions say "Ours" or give Kafka's default.
 
-A node reads its keys from flags (`--node-id 1`, `--set node.id=1`), from the environment
-(`KRAFT_NODE_ID=1`) and from its file; where several name a key the first of these wins. An unknown key or a
-bad value is an error that names it. Some of Kafka's keys [have no effect here](#accepted-without-effect) and
-are accepted, so that a file of Kafka's can be used; a node that is given some says so when it starts.
-Keys that change "at start" are read when a node starts. "Cluster-wide" ones can be changed while brokers run
-(`kafka-configs --entity-type brokers`).
+    kraft-node configs check server.properties    # all mistakes with their lines; exit status 2 if any
+    kraft-node configs show server.properties     # each effective value and its origin
+    kraft-node configs check --topic orders.properties
+    kraft-node run --config server.properties
 
-Topic keys are set when a topic is created or later; where a topic has no value of its own, the node key
-beside it counts. Groups have keys as well, which can be set before the group is there
-(`kafka-configs --entity-type groups`).
+Tables: [topics](#topics), [groups](#groups), [nodes](#nodes), [all of Kafka's keys](#kafkas-broker-keys).
+
+## Sources
+
+Later rows win.
+
+| Source | Example | An unknown key is |
+| --- | --- | --- |
+| file | `node.id=1` | an error, or a warning if it looks like a plugin's key |
+| variables of the `apache/kafka` image | `KAFKA_NODE_ID=1`, `CLUSTER_ID=…` | a warning |
+| our variables | `KRAFT_NODE_ID=1` | a warning |
+| flags | `--set node.id=1`, `--node-id 1` | an error |
+
+In a variable's name, `_` stands for a dot, `__` for an underscore and `___` for a dash.
+
+Properties files follow Java's syntax, in UTF-8, Latin-1, or UTF-16 with a byte order mark. If a key is set
+twice, the last value wins, with a warning. A file named `*.toml` is TOML, where tables are prefixes of keys:
+
+```toml
+node.id = 1
+process.roles = ["broker", "controller"]
+listeners = ["PLAINTEXT://localhost:9092"]
+"max.connections" = 1000  # quote a key that is also the prefix of another key
+"max.connections.per.ip" = 100
+
+[log]
+dirs = ["/var/lib/kraft/a", "/var/lib/kraft/b"]
+retention.hours = 24
+```
+
+## The cluster secret
+
+Nodes authenticate each other with `cluster.secret`. Without the key, the first case that fits applies:
+
+1. **All controllers are named by loopback addresses**, as in Kafka's example files. The nodes of one user
+   share a generated secret in `~/.local/state/kraft-node/cluster.secret` (or under `XDG_STATE_HOME`).
+   Set `cluster.id` to tell several such clusters apart.
+2. **The node is a broker and the only controller.** It uses a random secret, so no other node can join.
+3. **A `KAFKA_…` variable names the controllers**, as in the image's compose files. Nodes are not
+   authenticated, as in Kafka, and warn of it at each start. Set `KAFKA_CLUSTER_SECRET` to change that.
+4. Otherwise the node refuses to start.
+
+Clients are never authenticated. Keys that ask for TLS, SASL or ACLs are refused.
+
+## Listeners
+
+- An empty host or `[::]` serves IPv4 and IPv6, and `0.0.0.0` serves IPv4. These listeners advertise the
+  machine's canonical name by default, or its plain name if DNS takes more than a second.
+- A node logs `listener.unreachable` at start if an advertised address is not an address of its listener.
+  The warning is harmless if a port mapping or proxy forwards the address.
+- `listener.name.<name>.max.connections` and `listener.name.<name>.max.connection.creation.rate` limit one
+  listener. Write the name in lower case.
+- Nodes talk over `node.listener`, so brokers have one more port than in Kafka. A broker takes a free port
+  instead of 9093 if its controllers are on loopback addresses, or if a client listener uses 9093.
+
+## Changes while running
+
+| `kafka-configs --entity-type` | Changes |
+| --- | --- |
+| `topics` | every topic key; a topic without its own value uses the node key |
+| `groups` | every group key, even before the group exists |
+| `brokers` | keys not marked "at start". Unknown keys are stored, and shown without their values |
+| `broker-loggers` | log levels of one broker, until it restarts |
+| `client-metrics` | subscriptions, which are stored and shown. Clients are not asked to push metrics |
+
+Unlike in Kafka, a change of `listeners` or `listener.security.protocol.map` needs a restart.
+"""
+
+_KAFKAS_KEYS: Final = """
+## Kafka's broker keys
+
+All broker keys of Kafka 4.3, and keys that files of Kafka 3 often have. A node logs the keys without effect
+that it was given.
 """
 
 _ROLES: Final = {Scope.NODE: "both", Scope.BROKER: "broker", Scope.CONTROLLER: "controller"}
@@ -66,8 +136,10 @@ def _page() -> Iterator[str]:
         yield from _table(
             ("Key", "Type", "Default", "Valid", "Role", "Changed", "Meaning"), map(_node_row, keys)
         )
-    yield from ("", "### Accepted without effect", "")
-    yield from _table(("Keys", "What they are for"), map(_ignored_row, IGNORED_KEY_GROUPS))
+    yield _KAFKAS_KEYS
+    known = sorted({**BROKER_KEYS, **foreign_keys()}.items())
+    rows = (_kafka_row(key) for _, key in known if not key.doc.startswith("Ours."))
+    yield from _table(("Key", "Status", "Note"), rows)
 
 
 def _table(titles: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:
@@ -90,9 +162,17 @@ def _node_row(key: ConfigKey) -> tuple[str, ...]:
     return (*_common(key), _ROLES[key.scope], _UPDATES[key.update], key.doc)
 
 
-def _ignored_row(group: tuple[str, tuple[str, ...]]) -> tuple[str, ...]:
-    meaning, names = group
-    return ", ".join(f"`{name}`" for name in names), meaning
+def _kafka_row(key: ConfigKey) -> tuple[str, ...]:
+    if isinstance(key.limits, Unsupported):
+        accepted = format_value(key.limits.harmless)
+        return (
+            f"`{key.name}`",
+            f"refused unless `{accepted}`" if accepted else "refused unless empty",
+            key.doc,
+        )
+    if key.obeyed:
+        return f"`{key.name}`", "obeyed", ""
+    return f"`{key.name}`", "without effect", key.doc.removesuffix(NO_EFFECT).strip()
 
 
 def _common(key: ConfigKey) -> tuple[str, ...]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from metadata.configs.node_keys import broker_setting
 from metadata.configs.types import (
     INT_MAX,
@@ -11,6 +13,7 @@ from metadata.configs.types import (
     Between,
     ConfigKey,
     ConfigType,
+    ConfigValue,
     OneOf,
     Scope,
     SomeOf,
@@ -22,7 +25,28 @@ _SHORT, _INT, _LONG = ConfigType.SHORT, ConfigType.INT, ConfigType.LONG
 _NATURAL: Final = Between(0, LONG_MAX)
 _POSITIVE: Final = Between(1, LONG_MAX)
 
+
+class RebalanceProtocols(msgspec.Struct, frozen=True):
+    """Kafka's group protocols, including the two that are always served."""
+
+    def problem(self, value: ConfigValue) -> str | None:
+        named = {item.lower() for item in value} if isinstance(value, tuple) else set()
+        if named - {"share", "streams"} == {"classic", "consumer"}:
+            return None
+        return "The classic and consumer protocols are always enabled. Set the key to classic,consumer"
+
+    def __str__(self) -> str:
+        return "classic and consumer; optionally share, streams"
+
+
 GROUPS: Final = (
+    broker_setting(
+        "group.coordinator.rebalance.protocols",
+        ConfigType.LIST,
+        ("classic", "consumer"),
+        "Group protocols. Share and streams groups are never offered. Accepted, without effect.",
+        RebalanceProtocols(),
+    ),
     broker_setting(
         "offsets.topic.num.partitions", _INT, 50, "Partitions of `__consumer_offsets`.", _POSITIVE
     ),
@@ -41,30 +65,44 @@ GROUPS: Final = (
         _POSITIVE,
     ),
     broker_setting(
-        "offsets.retention.minutes", _INT, 10_080, "How long offsets of an empty group are kept.", _POSITIVE
+        "offsets.retention.minutes",
+        _INT,
+        10_080,
+        "Time after which the offsets of an empty group expire.",
+        _POSITIVE,
     ),
     broker_setting(
-        "offsets.retention.check.interval.ms", _LONG, 600_000, "How often that is looked at.", _POSITIVE
+        "offsets.retention.check.interval.ms",
+        _LONG,
+        600_000,
+        "Interval between checks for expired offsets.",
+        _POSITIVE,
     ),
     broker_setting("offset.metadata.max.bytes", _INT, 4096, "The longest metadata of a committed offset."),
     broker_setting(
         "group.initial.rebalance.delay.ms",
         _INT,
         3000,
-        "How long an empty group waits for more members.",
+        "Time that an empty group waits for more members before it rebalances.",
         _NATURAL,
     ),
     broker_setting(
-        "group.min.session.timeout.ms", _INT, 6000, "The shortest session timeout that is granted.", _NATURAL
+        "group.min.session.timeout.ms",
+        _INT,
+        6000,
+        "Minimum session timeout that a member may request.",
+        _NATURAL,
     ),
     broker_setting(
         "group.max.session.timeout.ms",
         _INT,
         1_800_000,
-        "The longest session timeout that is granted.",
+        "Maximum session timeout that a member may request.",
         _NATURAL,
     ),
-    broker_setting("group.max.size", _INT, INT_MAX, "Members of a group, at most.", _POSITIVE),
+    broker_setting(
+        "group.max.size", _INT, INT_MAX, "Maximum number of members of a classic group.", _POSITIVE
+    ),
     broker_setting(
         "group.consumer.session.timeout.ms", _INT, 45_000, "Session timeout of KIP-848 groups.", _POSITIVE
     ),
@@ -72,7 +110,7 @@ GROUPS: Final = (
         "group.consumer.heartbeat.interval.ms", _INT, 5000, "Heartbeat interval of KIP-848 groups.", _POSITIVE
     ),
     broker_setting(
-        "group.consumer.max.size", _INT, INT_MAX, "Members of a KIP-848 group, at most.", _POSITIVE
+        "group.consumer.max.size", _INT, INT_MAX, "Maximum number of members of a KIP-848 group.", _POSITIVE
     ),
     broker_setting(
         "group.consumer.assignors",
@@ -85,7 +123,7 @@ GROUPS: Final = (
         "group.consumer.migration.policy",
         ConfigType.STRING,
         "bidirectional",
-        "Which way groups with members may change between the classic protocol and KIP-848's.",
+        "Directions in which a non-empty group may convert between the classic protocol and KIP-848.",
         OneOf(("disabled", "upgrade", "downgrade", "bidirectional")),
     ),
     *(
@@ -112,7 +150,7 @@ CONSUMER: Final = (
         "consumer.session.timeout.ms",
         _INT,
         45_000,
-        "After how long without a heartbeat a member of the KIP-848 group is out.",
+        "Time without a heartbeat after which a member is removed from the KIP-848 group.",
         _POSITIVE,
         Scope.GROUP,
         Update.PER_GROUP,
@@ -122,7 +160,7 @@ CONSUMER: Final = (
         "consumer.heartbeat.interval.ms",
         _INT,
         5000,
-        "How often members of the KIP-848 group are told to send heartbeats.",
+        "Heartbeat interval of the members of the KIP-848 group.",
         _POSITIVE,
         Scope.GROUP,
         Update.PER_GROUP,

@@ -8,15 +8,19 @@ behind `retention.ms`).
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.configs.broker_keys import NODE_KEY_GROUPS
+from metadata.configs.broker_keys import BROKER_KEYS, NODE_KEY_GROUPS
+from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
+from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.group_keys import CONSUMER
-from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS
+from metadata.configs.near_names import near_name
+from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
     ConfigKey,
     ConfigSource,
@@ -46,11 +50,14 @@ __all__ = [
     "Scope",
     "Update",
     "broker_key",
+    "client_metrics_key",
     "format_value",
     "group_key",
+    "near_topic_key",
     "parse_value",
     "resolve",
     "resolve_broker",
+    "resolve_client_metrics",
     "resolve_cluster_defaults",
     "resolve_group",
     "resolve_topic",
@@ -67,6 +74,7 @@ TOPIC_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Segments and files", SEGMENTS),
     ("Records", RECORDS),
     ("Replication", REPLICATION),
+    ("Tiered storage and share groups", UNUSED),
 )
 
 TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
@@ -76,11 +84,6 @@ TOPIC_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
 
 GROUP_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType({key.name: key for key in CONSUMER})
 """Every key that a group can have, by name."""
-
-BROKER_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
-    {key.name: key for _, keys in NODE_KEY_GROUPS for key in keys}
-)
-"""Every key of a node, by name: those of its file, and the dynamic ones."""
 
 _GROUP_LIMITS: Final = {
     "consumer.session.timeout.ms": (
@@ -92,6 +95,9 @@ _GROUP_LIMITS: Final = {
         "group.consumer.max.heartbeat.interval.ms",
     ),
 }
+_TOPIC_KEY_OF: Final = {synonym.name: key.name for key in TOPIC_KEYS.values() for synonym in key.synonyms}
+_MAX_PROBLEMS: Final = 5
+"""Mistakes that one error message lists."""
 _COMPACTION_LAGS: Final = ("min.compaction.lag.ms", "max.compaction.lag.ms")
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
@@ -136,7 +142,22 @@ def topic_key(name: str) -> ConfigKey:
     """The topic key of that name. Raises KafkaError(INVALID_CONFIG)."""
     key = TOPIC_KEYS.get(name)
     if key is None:
-        raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {name}")
+        near = near_topic_key(name)
+        hint = f". Did you mean {near}?" if near else ""
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {name}{hint}")
+    return key
+
+
+def near_topic_key(name: str) -> str | None:
+    """The topic key that an unknown name probably means. The name may be its synonym for brokers."""
+    return _TOPIC_KEY_OF.get(name) or near_name(name, TOPIC_KEYS)
+
+
+def client_metrics_key(name: str) -> ConfigKey:
+    """The key of a client metrics subscription. Raises KafkaError(INVALID_REQUEST), as Kafka does."""
+    key = CLIENT_METRICS_KEYS.get(name)
+    if key is None:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown client metrics configuration: {name}")
     return key
 
 
@@ -150,7 +171,7 @@ def group_key(name: str) -> ConfigKey:
 
 def broker_key(name: str) -> ConfigKey:
     """The key of a node of that name. Raises KafkaError(INVALID_CONFIG)."""
-    key = BROKER_KEYS.get(name)
+    key = find_broker_key(name)
     if key is None:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown broker config name: {name}")
     return key
@@ -166,13 +187,21 @@ def validate_topic_configs(overrides: Mapping[str, str]) -> None:
     """Check the overrides of a topic, each and together. Raises KafkaError(INVALID_CONFIG)."""
     if not overrides:  # as of most of the topics that come by the thousand
         return
-    for name, text in overrides.items():
-        validate_topic_config(name, text)
+    if problems := list(islice(_topic_problems(overrides), _MAX_PROBLEMS)):
+        raise KafkaError(ErrorCode.INVALID_CONFIG, "; ".join(problems))
     layers = ConfigLayers(overrides)
     low, high = (value_of(TOPIC_KEYS[name], layers) for name in _COMPACTION_LAGS)
     if isinstance(low, int) and isinstance(high, int) and low > high:
         problem = f"must not exceed max.compaction.lag.ms ({high})"
         raise invalid_value(TOPIC_KEYS["min.compaction.lag.ms"], str(low), problem)
+
+
+def _topic_problems(overrides: Mapping[str, str]) -> Iterator[str]:
+    for name, text in overrides.items():
+        try:
+            validate_topic_config(name, text)
+        except KafkaError as error:
+            yield error.message
 
 
 def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, str]) -> None:
@@ -219,7 +248,23 @@ def resolve_topic(layers: ConfigLayers) -> dict[str, ResolvedConfig]:
 
 def resolve_broker(layers: ConfigLayers) -> dict[str, ResolvedConfig]:
     """Every node key with its value, as DescribeConfigs shows it for a broker; `layers.topic` is not used."""
-    return {name: resolve(key, layers) for name, key in BROKER_KEYS.items()}
+    names = dict.fromkeys((*BROKER_KEYS, *layers.static, *layers.cluster, *layers.broker))
+    return {name: resolve(find_broker_key(name) or plugin_key(name), layers) for name in names}
+
+
+def resolve_client_metrics(values: Mapping[str, str]) -> dict[str, ResolvedConfig]:
+    """Every key of a client metrics subscription, as DescribeConfigs shows it."""
+    resolved = {
+        name: ResolvedConfig(key, key.default, ConfigSource.DEFAULT_CONFIG, ())
+        for name, key in CLIENT_METRICS_KEYS.items()
+    }
+    source = ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG
+    for name, text in values.items():
+        key = client_metrics_key(name)
+        resolved[name] = ResolvedConfig(
+            key, parse_value(key, text), source, (ConfigSynonym(name, text, source),)
+        )
+    return resolved
 
 
 def resolve_cluster_defaults(defaults: Mapping[str, str]) -> dict[str, ResolvedConfig]:

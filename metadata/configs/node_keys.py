@@ -66,29 +66,29 @@ def controller_setting(
 
 
 PLACE: Final = (
-    node_setting(
-        "node.id", _INT, None, "The number of this node, unique in the cluster.", Between(0, INT_MAX)
-    ),
+    node_setting("node.id", _INT, None, "Id of this node, unique in the cluster.", Between(0, INT_MAX)),
+    node_setting("broker.id", _INT, -1, "Older name of `node.id`. If both are set, they must be equal."),
     node_setting(
         "process.roles",
         _LIST,
         ("broker", "controller"),
-        "What this node does. Kafka has no default here.",
+        "Roles of this node. Kafka has no default.",
         SomeOf(("broker", "controller")),
     ),
     node_setting(
         "controller.quorum.voters",
         _LIST,
         (),
-        "The controllers: `id@host:port` of each one's `node.listener`, the same on all nodes. A "
-        "controller that is given none is a quorum by itself.",
+        "`id@host:port` of each controller's `node.listener`, the same on all nodes. A controller without "
+        "this key forms a quorum of one.",
     ),
     node_setting(
         "controller.quorum.bootstrap.servers",
         _LIST,
         (),
-        "Where controllers are, in files of Kafka 4. Accepted for a single controller, which is a quorum by "
-        "itself, or beside `controller.quorum.voters`, which counts.",
+        "`host:port` of one or more controllers. A broker without `controller.quorum.voters` asks them for "
+        "the voters at start. A quorum of several controllers needs `controller.quorum.voters` on the "
+        "controllers.",
     ),
     node_setting(
         "controller.listener.names", _LIST, (), "Names among `listeners` that are read as `node.listener`."
@@ -97,15 +97,15 @@ PLACE: Final = (
         "listeners",
         _LIST,
         ("PLAINTEXT://:9092",),
-        "Where Kafka clients connect: `NAME://host:port`, …",
+        "Addresses for Kafka clients, each as `NAME://host:port`.",
         NotEmpty(),
     ),
     broker_setting(
         "advertised.listeners",
         _LIST,
         None,
-        "What clients are told instead of `listeners`. Where no host is given they are told the name of "
-        "the machine.",
+        "Addresses that clients receive instead of `listeners`. The default host is the machine's "
+        "canonical name.",
     ),
     broker_setting(
         "listener.security.protocol.map",
@@ -113,44 +113,48 @@ PLACE: Final = (
         "PLAINTEXT:PLAINTEXT",
         "Listener name to security protocol; only PLAINTEXT is served.",
     ),
-    broker_setting("inter.broker.listener.name", _STRING, None, "Accepted; nodes talk over `node.listener`."),
+    broker_setting(
+        "inter.broker.listener.name",
+        _STRING,
+        None,
+        "Listener whose advertised host is a broker's default for `advertised.node.listener`.",
+    ),
     node_setting(
         "node.listener",
         _STRING,
         ":9093",
-        "Ours. Host and port for the other nodes, and for `/health` and `/status`. Where it is not given a "
-        "controller takes its port among the voters.",
+        "Ours. Address for other nodes, `/health` and `/status`. A controller's default port is its port "
+        "in `controller.quorum.voters`.",
     ),
     node_setting(
         "advertised.node.listener",
         _STRING,
         None,
-        "Ours. What other nodes are told instead of `node.listener`. Where it is not given a controller "
-        "takes its address among the voters.",
+        "Ours. Address that other nodes receive instead of `node.listener`. A controller's default is its "
+        "address in `controller.quorum.voters`.",
     ),
     node_setting(
         "cluster.id",
         _STRING,
         None,
-        "Ours. The cluster that this node belongs to. Where it is not given the one counts that stands in "
-        "the data directories; for new ones it is derived from the secret.",
+        "Ours. Id of the cluster. The default is the id in the data directories. New directories get an id "
+        "derived from the secret.",
     ),
     node_setting(
         "cluster.secret",
         ConfigType.PASSWORD,
         None,
-        "Ours. What nodes prove their membership with: 16 characters at least, the same on all nodes. Only "
-        "a node that is a cluster by itself can do without.",
+        "Ours. Secret that authenticates nodes to each other: at least 16 characters, the same on all nodes.",
     ),
     node_setting("cluster.secret.file", _STRING, None, "Ours. A file with the secret."),
     broker_setting("broker.rack", _STRING, None, "The rack of this broker; replicas are spread over racks."),
-    node_setting("log.dir", _STRING, "/tmp/kafka-logs", "The data directory, unless `log.dirs` is given."),
+    node_setting("log.dir", _STRING, "/tmp/kafka-logs", "One data directory, used if `log.dirs` is not set."),
     node_setting("log.dirs", _LIST, None, "The data directories."),
     node_setting(
         "metadata.log.dir",
         _STRING,
         None,
-        "Where the metadata log lives; the first of `log.dirs` if not given.",
+        "Directory of the metadata log. The default is the first of `log.dirs`.",
     ),
 )
 
@@ -159,37 +163,37 @@ FAILURE_DETECTION: Final = (
         "broker.heartbeat.interval.ms",
         _INT,
         500,
-        "How often a broker tells the controller that it lives. Kafka: 2000.",
+        "Interval between a broker's heartbeats. Kafka: 2000.",
         _POSITIVE,
     ),
     controller_setting(
         "broker.session.timeout.ms",
         _INT,
         3000,
-        "After how long without a heartbeat a broker is fenced. Kafka: 9000.",
+        "Time without a heartbeat after which a broker is fenced. Kafka: 9000.",
         _POSITIVE,
     ),
     controller_setting(
         "broker.disconnect.grace.ms",
         _INT,
         200,
-        "Ours. How long a broker whose stream to the controller broke may take to reconnect before it is "
-        "fenced. A killed process closes its connections at once, so this is what a failover waits for.",
+        "Ours. Time that a disconnected broker has to reconnect before it is fenced. This is the failover "
+        "delay after a broker is killed.",
         _NATURAL,
     ),
     controller_setting(
         "broker.takeover.grace.ms",
         _INT,
         1000,
-        "Ours. How long after its own election a controller waits for a broker to connect before it is "
-        "fenced; one whose connection it has seen break has the disconnect grace.",
+        "Ours. Time that brokers have to connect to a newly elected controller before they are fenced. If "
+        "the controller saw a broker disconnect, `broker.disconnect.grace.ms` applies.",
         _NATURAL,
     ),
     broker_setting(
         "initial.broker.registration.timeout.ms",
         _INT,
         60_000,
-        "How long a broker tries to register. Accepted, without effect.",
+        "Timeout of a broker's registration. Accepted, without effect.",
         _POSITIVE,
     ),
     broker_setting(
@@ -205,30 +209,30 @@ FAILURE_DETECTION: Final = (
         "controller.quorum.election.timeout.ms",
         _INT,
         300,
-        "How long a controller waits for the active one before it asks for votes, up to twice that. Kafka: "
-        "1000.",
+        "Time without an active controller before an election starts, randomized up to twice this value. "
+        "Kafka: 1000.",
         _POSITIVE,
     ),
     controller_setting(
         "controller.quorum.fetch.timeout.ms",
         _INT,
-        2000,
-        "How long the active controller leads without a majority in touch, at most. It is never more than "
-        "250, nor than `controller.quorum.election.timeout.ms`.",
+        250,
+        "Time without contact to a majority after which the active controller resigns. Larger values are "
+        "capped at 250 and at `controller.quorum.election.timeout.ms`. Kafka: 2000.",
         _POSITIVE,
     ),
     controller_setting(
         "controller.quorum.request.timeout.ms",
         _INT,
         2000,
-        "How long a request between nodes may take. Accepted, without effect.",
+        "Timeout of requests between controllers. Accepted, without effect.",
         _POSITIVE,
     ),
     controller_setting(
         "metadata.log.max.record.bytes.between.snapshots",
         _LONG,
         20_971_520,
-        "After how many bytes of metadata records a snapshot is taken, if not after 10,000 records.",
+        "Bytes of metadata records between snapshots. A snapshot is also taken after 10,000 records.",
         _POSITIVE,
     ),
 )

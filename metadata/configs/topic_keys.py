@@ -7,6 +7,7 @@ from typing import Final
 from metadata.configs.types import (
     INT_MAX,
     LONG_MAX,
+    NO_EFFECT,
     Between,
     ConfigKey,
     ConfigType,
@@ -15,6 +16,7 @@ from metadata.configs.types import (
     SomeOf,
     Synonym,
     ThrottledReplicas,
+    Unsupported,
 )
 
 _BOOLEAN, _STRING, _INT, _LONG = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.INT, ConfigType.LONG
@@ -30,8 +32,8 @@ RETENTION: Final = (
         "cleanup.policy",
         ConfigType.LIST,
         ("delete",),
-        "What happens to old segments: `delete` drops them by age and size, `compact` keeps the last "
-        "record of every key. Both may be given; with neither, an empty list, everything is kept.",
+        "`delete` removes old segments by age and size. `compact` keeps the last record of each key. Both "
+        "may be set. An empty list keeps everything.",
         SomeOf(CLEANUP_POLICIES, may_be_empty=True),
         synonyms=(Synonym("log.cleanup.policy"),),
     ),
@@ -39,7 +41,7 @@ RETENTION: Final = (
         "retention.ms",
         _LONG,
         7 * _DAY_MS,
-        "How long records are kept under the `delete` policy, in milliseconds; -1 keeps them for ever.",
+        "Time that records are kept under the `delete` policy; -1 is no limit.",
         Between(-1, LONG_MAX),
         synonyms=(
             Synonym("log.retention.ms"),
@@ -51,15 +53,14 @@ RETENTION: Final = (
         "retention.bytes",
         _LONG,
         -1,
-        "How large a partition may grow under the `delete` policy before its oldest segments go; -1 is no "
-        "limit.",
+        "Partition size above which the `delete` policy removes the oldest segments; -1 is no limit.",
         synonyms=(Synonym("log.retention.bytes"),),
     ),
     ConfigKey(
         "file.delete.delay.ms",
         _LONG,
         60_000,
-        "How long a deleted segment's files stay on disk, so that reads under way can end.",
+        "Time that a deleted segment's files stay on disk, so that running reads can finish.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.segment.delete.delay.ms"),),
     ),
@@ -67,7 +68,7 @@ RETENTION: Final = (
         "delete.retention.ms",
         _LONG,
         _DAY_MS,
-        "How long tombstones of a compacted topic are kept.",
+        "Time that a compacted topic keeps tombstones.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.cleaner.delete.retention.ms"),),
     ),
@@ -75,7 +76,7 @@ RETENTION: Final = (
         "min.compaction.lag.ms",
         _LONG,
         0,
-        "For how long a record stays out of compaction.",
+        "Minimum age of a record before it is compacted.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.cleaner.min.compaction.lag.ms"),),
     ),
@@ -83,7 +84,7 @@ RETENTION: Final = (
         "max.compaction.lag.ms",
         _LONG,
         LONG_MAX,
-        "After how long a record is due for compaction.",
+        "Age at which a record is due for compaction.",
         Between(1, LONG_MAX),
         synonyms=(Synonym("log.cleaner.max.compaction.lag.ms"),),
     ),
@@ -91,7 +92,7 @@ RETENTION: Final = (
         "min.cleanable.dirty.ratio",
         ConfigType.DOUBLE,
         0.5,
-        "Which share of a log must be uncompacted before it is compacted.",
+        "Uncompacted share of a log at which compaction starts.",
         Between(0, 1),
         synonyms=(Synonym("log.cleaner.min.cleanable.ratio"),),
     ),
@@ -118,8 +119,7 @@ SEGMENTS: Final = (
         "segment.jitter.ms",
         _LONG,
         0,
-        "The most by which closing a segment is brought forward at random, so that not all are closed at "
-        "once.",
+        "Maximum random time subtracted from `segment.ms`, so that segments do not all roll at once.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.roll.jitter.ms"), Synonym("log.roll.jitter.hours", _HOUR_MS)),
     ),
@@ -135,7 +135,7 @@ SEGMENTS: Final = (
         "index.interval.bytes",
         _INT,
         4096,
-        "After how many bytes of log the index gets an entry.",
+        "Bytes of log between two index entries.",
         Between(0, INT_MAX),
         synonyms=(Synonym("log.index.interval.bytes"),),
     ),
@@ -150,9 +150,8 @@ SEGMENTS: Final = (
         "flush.messages",
         _LONG,
         LONG_MAX,
-        "After how many records the log is synced to disk. 1 syncs before every acknowledgement, which "
-        "survives a power cut of all replicas at once; the default leaves it to replication and the "
-        "operating system.",
+        "Records between syncs to disk. With 1, acknowledged records survive a power cut of all replicas. "
+        "The default relies on replication and the operating system.",
         Between(1, LONG_MAX),
         synonyms=(Synonym("log.flush.interval.messages"),),
     ),
@@ -160,7 +159,7 @@ SEGMENTS: Final = (
         "flush.ms",
         _LONG,
         LONG_MAX,
-        "After how many milliseconds what was appended is synced to disk; looked at a few times a second.",
+        "Time after which appended records are synced to disk, checked several times a second.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.flush.interval.ms"), Synonym("log.flush.scheduler.interval.ms")),
     ),
@@ -171,7 +170,7 @@ RECORDS: Final = (
         "max.message.bytes",
         _INT,
         1_048_588,
-        "The largest record batch that is accepted, as it is sent (compressed, if it is).",
+        "Maximum size of a record batch, after compression.",
         Between(0, INT_MAX),
         synonyms=(Synonym("message.max.bytes"),),
     ),
@@ -179,8 +178,8 @@ RECORDS: Final = (
         "compression.type",
         _STRING,
         "producer",
-        "The compression on disk: a leader compresses anew what comes in another one. `producer` keeps what "
-        "the producer chose.",
+        "Codec on disk. The leader recompresses batches of other codecs. `producer` keeps the producer's "
+        "codec.",
         OneOf(COMPRESSION_TYPES),
         synonyms=(Synonym("compression.type"),),
     ),
@@ -211,7 +210,7 @@ RECORDS: Final = (
         "message.timestamp.before.max.ms",
         _LONG,
         LONG_MAX,
-        "How far a record's CreateTime may lie in the past.",
+        "Maximum time that a record's CreateTime may be in the past.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.message.timestamp.before.max.ms"),),
     ),
@@ -219,7 +218,7 @@ RECORDS: Final = (
         "message.timestamp.after.max.ms",
         _LONG,
         _HOUR_MS,
-        "How far a record's CreateTime may lie in the future.",
+        "Maximum time that a record's CreateTime may be in the future.",
         Between(0, LONG_MAX),
         synonyms=(Synonym("log.message.timestamp.after.max.ms"),),
     ),
@@ -230,8 +229,8 @@ REPLICATION: Final = (
         "min.insync.replicas",
         _INT,
         1,
-        "How many replicas must be in sync for a write with acks=all to be accepted; with fewer, the high "
-        "watermark stands still too. Counts at most the replicas that the topic has.",
+        "Minimum ISR size for writes with acks=all, capped at the replication factor. With a smaller ISR, "
+        "the high watermark does not advance.",
         Between(1, INT_MAX),
         synonyms=(Synonym("min.insync.replicas"),),
     ),
@@ -257,3 +256,25 @@ REPLICATION: Final = (
         ThrottledReplicas(),
     ),
 )
+
+_NO_TIERS: Final = "Tiered storage is not supported. Remove the key, and limit disk use with retention.bytes."
+_TUNES_TIERS: Final = f"Tunes tiered storage, which is always off. {NO_EFFECT}"
+
+UNUSED: Final = (
+    ConfigKey("remote.storage.enable", _BOOLEAN, False, _NO_TIERS, Unsupported(False, _NO_TIERS)),
+    *(
+        ConfigKey(name, _LONG, -2, _TUNES_TIERS, Between(-2, LONG_MAX), synonyms=(Synonym(f"log.{name}"),))
+        for name in ("local.retention.ms", "local.retention.bytes")
+    ),
+    ConfigKey("remote.log.copy.disable", _BOOLEAN, False, _TUNES_TIERS),
+    ConfigKey("remote.log.delete.on.disable", _BOOLEAN, False, _TUNES_TIERS),
+    ConfigKey("remote.copy.lag.ms", _LONG, 0, _TUNES_TIERS, Between(-1, LONG_MAX)),
+    ConfigKey("remote.copy.lag.bytes", _LONG, -1, _TUNES_TIERS, Between(-1, LONG_MAX)),
+    ConfigKey(
+        "errors.deadletterqueue.group.enable",
+        _BOOLEAN,
+        False,
+        f"Lets share groups use the topic as a dead-letter queue. {NO_EFFECT}",
+    ),
+)
+"""Keys of missing features. Tools that copy a topic's whole configuration send them."""

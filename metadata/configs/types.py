@@ -16,10 +16,14 @@ ConfigValue: TypeAlias = bool | int | float | str | tuple[str, ...] | None
 INT_MAX: Final = 2**31 - 1
 LONG_MAX: Final = 2**63 - 1
 
+NO_EFFECT: Final = "Accepted, without effect."
+"""Ends the description of each key that nothing obeys."""
+
 
 class ConfigType(IntEnum):
     """The type of a value, by the numbers of DescribeConfigs."""
 
+    UNKNOWN = 0
     BOOLEAN = 1
     STRING = 2
     INT = 3
@@ -39,6 +43,8 @@ class ConfigSource(IntEnum):
     DYNAMIC_DEFAULT_BROKER_CONFIG = 3
     STATIC_BROKER_CONFIG = 4
     DEFAULT_CONFIG = 5
+    DYNAMIC_BROKER_LOGGER_CONFIG = 6
+    DYNAMIC_CLIENT_METRICS_CONFIG = 7
     DYNAMIC_GROUP_CONFIG = 8
 
 
@@ -47,6 +53,7 @@ class Scope(Flag):
 
     TOPIC = auto()
     GROUP = auto()
+    CLIENT_METRICS = auto()
     BROKER = auto()
     CONTROLLER = auto()
     NODE = BROKER | CONTROLLER
@@ -174,6 +181,29 @@ class ThrottledReplicas(msgspec.Struct, frozen=True):
         return "[partitionId]:[brokerId],[partitionId]:[brokerId],..."
 
 
+class Unsupported(msgspec.Struct, frozen=True):
+    """Refuses each value that asks for a missing feature: all but `harmless` and the empty value."""
+
+    harmless: ConfigValue
+    reason: str
+
+    def problem(self, value: ConfigValue) -> str | None:
+        accepted = {"", (format_value(self.harmless) or "").lower()}
+        return None if (format_value(value) or "").lower() in accepted else self.reason
+
+    def __str__(self) -> str:
+        return format_value(self.harmless) or "empty"
+
+
+class KafkaKey(NamedTuple):
+    """A broker key that only Kafka reads. Kafka can change a `dynamic` key while it runs."""
+
+    name: str
+    type: ConfigType
+    default: ConfigValue
+    dynamic: bool = False
+
+
 class Synonym(NamedTuple):
     """A broker key that gives a key of topics or groups its default. Its value counts `factor` of that key's
     units (minutes for milliseconds: 60,000); negative values mean "no limit" in every unit."""
@@ -198,7 +228,12 @@ class ConfigKey(msgspec.Struct, frozen=True):
     @property
     def sensitive(self) -> bool:
         """The value is never told to anybody."""
-        return self.type is ConfigType.PASSWORD
+        return self.type in {ConfigType.PASSWORD, ConfigType.UNKNOWN}
+
+    @property
+    def obeyed(self) -> bool:
+        """Whether the value changes a node's behaviour."""
+        return not self.doc.endswith(NO_EFFECT) and not isinstance(self.limits, Unsupported)
 
     @property
     def read_only(self) -> bool:
@@ -209,12 +244,17 @@ def parse_value(key: ConfigKey, text: str) -> ConfigValue:
     """The value of `key` that `text` stands for. Raises KafkaError(INVALID_CONFIG) that names key and
     value."""
     try:
-        value = _parse(key.type, text.strip())
+        return checked_value(key, text)
     except ValueError as error:
         raise invalid_value(key, text, str(error)) from None
+
+
+def checked_value(key: ConfigKey, text: str) -> ConfigValue:
+    """As `parse_value`, but raises ValueError with the reason alone."""
+    value = _parse(key.type, text.strip())
     problem = key.limits.problem(value)
     if problem is not None:
-        raise invalid_value(key, text, problem)
+        raise ValueError(problem)
     return value
 
 
@@ -263,7 +303,7 @@ def _parse(kind: ConfigType, text: str) -> ConfigValue:
             return float(text)
         case ConfigType.LIST:
             return tuple(item.strip() for item in text.split(",")) if text else ()
-        case ConfigType.STRING | ConfigType.CLASS | ConfigType.PASSWORD:
+        case ConfigType.STRING | ConfigType.CLASS | ConfigType.PASSWORD | ConfigType.UNKNOWN:
             return text
         case _:
             assert_never(kind)

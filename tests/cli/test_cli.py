@@ -44,22 +44,26 @@ def test_flags_win_over_the_environment_over_the_file(tmp_path: Path) -> None:
 def test_a_mistake_names_where_it_was_made(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     file.write_text("node.id=x")
-    with pytest.raises(ConfigError, match=r"^node\.id=x: must be a number .*server\.properties\)$"):
+    with pytest.raises(ConfigError, match=r"server\.properties:1: node\.id=x: not a node id"):
         gather_config(options(file), {})
-    with pytest.raises(ConfigError, match=r"\(KRAFT_NODE_ID\)$"):
+    with pytest.raises(ConfigError, match=r"^KRAFT_NODE_ID: "):
         gather_config(options(), {"KRAFT_NODE_ID": "x"})
-    with pytest.raises(ConfigError, match=r"\(--role\)$"):
+    with pytest.raises(ConfigError, match=r"^--role: "):
         gather_config(options(None, {"process.roles": ("--role", "x")}), {"KRAFT_NODE_ID": "1"})
-    with pytest.raises(ConfigError, match=r"nowhere: No such file or directory$"):
+    with pytest.raises(ConfigError, match=r"nowhere: No such file or directory\. Check"):
         gather_config(options(tmp_path / "nowhere"), {})
 
 
 @pytest.mark.parametrize(
     ("arguments", "message", "status"),
     [
-        (["run", "--node-id", "1", "--set", "a.b=c"], "a.b: is not a configuration key (--set)", 2),
+        (
+            ["run", "--node-id", "1", "--set", "a.b=c"],
+            "--set: a.b: unknown key. See docs/configuration.md for all keys.",
+            2,
+        ),
         (["run", "--node-id", "1", "--set", "a.b"], "--set a.b: not of the form key=value", 2),
-        (["run"], "node.id: is needed (--node-id, KRAFT_NODE_ID or in the file)", 2),
+        (["run"], "node.id: not set. Set it in the file, with --node-id or with KRAFT_NODE_ID.", 2),
         (
             ["topics", "list", "--bootstrap-server", "nowhere"],
             "--bootstrap-server: 'nowhere' is not host:port. Write it like localhost:9092.",

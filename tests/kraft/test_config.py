@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Mapping
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 
@@ -14,22 +15,19 @@ from kraft.config import (
     ListenerAddress,
     NodeConfig,
     Role,
+    Setting,
     VoterAddress,
     build_config,
 )
-from kraft.config_sources import (
-    Setting,
-    from_assignments,
-    from_environment,
-    parse_properties,
-    parse_toml,
-    read_file,
-)
+from kraft.config.files import parse_properties, parse_toml, read_file
+from kraft.config.machine import MachineDefaults, canonical_host_name, user_secret
+from kraft.config.sources import from_assignments, from_environment
 from kraft.node import quorum_config
-from metadata.configs.ignored_keys import IGNORED_KEYS
-from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
+from metadata.configs.foreign_keys import foreign_keys
+from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, format_value
 
 SECRET = "0123456789abcdef0123"
+QUORUM = "controller.quorum.voters"
 VOTERS = "101@10.0.0.1:9093,102@10.0.0.2:9093,103@[fd00::3]:9093"
 
 
@@ -46,13 +44,22 @@ def mistake(values: Mapping[str, str]) -> str:
     return message
 
 
-def test_keys_that_mean_nothing_are_accepted_and_told_of() -> None:
-    config = build_config({name: Setting("1", "f") for name in (*IGNORED_KEYS, "node.id")})
-    assert config.ignored == tuple(sorted(IGNORED_KEYS))
-    assert not IGNORED_KEYS & (BROKER_KEYS.keys() | TOPIC_KEYS.keys())
+def from_text(text: str, machine: MachineDefaults | None = None) -> NodeConfig:
+    return build_config(parse_properties(text, "f"), machine=machine)
+
+
+def texts(settings: Mapping[str, Setting]) -> dict[str, str]:
+    return {name: setting.text for name, setting in settings.items()}
+
+
+def test_every_key_of_kafka_is_accepted_at_its_default_and_documented() -> None:
+    keys = foreign_keys()
+    defaults = {name: format_value(key.default) for name, key in keys.items() if key.default is not None}
+    config = from_text("node.id=1\n" + "\n".join(f"{name}={text}" for name, text in defaults.items()))
+    assert config.ignored == tuple(sorted(defaults))
+    assert not keys.keys() & (BROKER_KEYS.keys() | TOPIC_KEYS.keys())
     page = (Path(__file__).parents[2] / "docs" / "configuration.md").read_text(encoding="utf-8")
-    told = page.split("### Accepted without effect")[1]
-    assert [name for name in sorted(IGNORED_KEYS) if f"`{name}`" not in told] == []
+    assert [name for name in keys if f"| `{name}` |" not in page] == []
 
 
 def test_a_node_that_is_told_nothing_but_its_id_is_a_whole_cluster() -> None:
@@ -61,11 +68,13 @@ def test_a_node_that_is_told_nothing_but_its_id_is_a_whole_cluster() -> None:
     assert config.roles == {Role.BROKER, Role.CONTROLLER}
     assert config.cluster.voters == (VoterAddress(7, Address(host, 9093)),)
     assert config.network.listeners == (ListenerAddress("PLAINTEXT", Address("", 9092)),)
-    assert config.network.advertised_listeners == (ListenerAddress("PLAINTEXT", Address(host, 9092)),)
+    assert config.network.advertised_listeners == (
+        ListenerAddress("PLAINTEXT", Address(canonical_host_name(), 9092)),
+    )
     assert config.log_dirs == ("/tmp/kafka-logs",)
     assert config.metadata_dir == "/tmp/kafka-logs"
     assert config.settings["num.partitions"] == 1
-    assert config.static == {"node.id": "7"}
+    assert config.static == {"node.id": "7", "broker.id": "7"}
     assert len(config.cluster.secret.reveal()) == 64
     assert config.cluster.secret != configured(node_id="7").cluster.secret
 
@@ -88,7 +97,7 @@ def test_the_quorum_obeys_its_keys() -> None:
 @pytest.mark.parametrize("unit", ["ms", "minutes", "hours"])
 def test_a_node_does_not_drop_everything_at_once(unit: str) -> None:
     for refused in ("0", "-2"):
-        assert f"log.retention.{unit}: Value must be" in mistake({f"log.retention.{unit}": refused})
+        assert f"log.retention.{unit}={refused}: Value must be" in mistake({f"log.retention.{unit}": refused})
     for accepted in ("-1", "1"):
         config = configured(node_id="1", **{f"log_retention_{unit}": accepted})
         assert config.settings[f"log.retention.{unit}"] == int(accepted)
@@ -166,7 +175,7 @@ def test_a_file_of_kafkas_own_is_understood(quorum: str, beside: Mapping[str, st
         log.segment.bytes=1073741824
         log.retention.check.interval.ms=300000
     """
-    given = {key: Setting(value, "f") for key, value in parse_properties(text, "f").items()}
+    given = parse_properties(text, "f")
     given |= {key: Setting(value, "env") for key, value in beside.items()}
     config = build_config(given)
     assert config.cluster.voters == (VoterAddress(1, Address("localhost", 9093)),)
@@ -174,6 +183,9 @@ def test_a_file_of_kafkas_own_is_understood(quorum: str, beside: Mapping[str, st
     assert config.network.node_listener == Address("", 9093)
     assert config.network.advertised_node_listener == Address("localhost", 9093)
     assert config.ignored == (
+        "num.io.threads",
+        "num.network.threads",
+        "num.recovery.threads.per.data.dir",
         "share.coordinator.state.topic.min.isr",
         "share.coordinator.state.topic.replication.factor",
         "socket.receive.buffer.bytes",
@@ -186,88 +198,140 @@ def test_a_file_of_kafkas_own_is_understood(quorum: str, beside: Mapping[str, st
     [
         (
             {"controller.quorum.bootstrap.servers": "a:1,b:1"},
-            "controller.quorum.voters: is needed: controller.quorum.bootstrap.servers does not tell the ids "
-            "of several controllers",
+            "controller.quorum.voters: not set, and controllers need each other's ids. List",
         ),
-        ({"log.dirz": "/a"}, "log.dirz: is not a configuration key (here)"),
-        ({"node.id": "-1"}, "node.id=-1: must be a number from 0 to 2147483647 (here)"),
-        ({"node.id": "one"}, "node.id=one: must be a number from 0 to 2147483647 (here)"),
-        (
-            {"process.roles": "boss"},
-            "process.roles=boss: boss is no role; there are broker and controller (here)",
-        ),
-        ({"process.roles": ","}, "process.roles=,: at least one of broker and controller (here)"),
-        ({"listeners": "9092"}, "listeners=9092: 9092 is not NAME://host:port (here)"),
-        ({"listeners": "PLAINTEXT://:70000"}, "listeners=PLAINTEXT://:70000: :70000 is not host:port (here)"),
-        ({"node.listener": "a..b:1"}, "node.listener=a..b:1: a..b:1 is not host:port (here)"),
+        ({"num.partitons": "1"}, "here: num.partitons: unknown key. Did you mean num.partitions?"),
+        ({"node.id": "-1"}, "here: node.id=-1: not a node id. Use a number from 0 to 2147483647."),
+        ({"node.id": "one"}, "here: node.id=one: not a node id."),
+        ({"broker.id": "2"}, "here: broker.id: differs from node.id=1."),
+        ({"process.roles": "boss"}, "here: process.roles=boss: boss is not a role."),
+        ({"process.roles": ","}, "here: process.roles=,: no role is named."),
+        ({"listeners": "9092"}, "here: listeners=9092: 9092 is not a listener. Write NAME://host:port."),
+        ({"listeners": "A://:70000"}, "here: listeners=A://:70000: :70000 has no valid port."),
+        ({"node.listener": "a..b:1"}, "here: node.listener=a..b:1: a..b:1 has no valid host."),
         (
             {"node.listener": f"{'a' * 64}:1"},
-            f"node.listener={'a' * 64}:1: {'a' * 64}:1 is not host:port (here)",
+            f"here: node.listener={'a' * 64}:1: {'a' * 64}:1 has no valid host.",
         ),
-        ({"broker.rack": "\udcff"}, "broker.rack: is not Unicode text (here)"),
-        ({"cluster.secret": "\udcff" * 20}, "cluster.secret: is not Unicode text (here)"),
+        ({"broker.rack": "\udcff"}, "here: broker.rack: the value is not valid Unicode."),
+        ({"cluster.secret": "\udcff" * 20}, "here: cluster.secret: the value is not valid Unicode."),
         (
             {"node.listener": "127.0.0.1:0"},
-            "node.listener: a controller has to be found, so its port cannot be 0",
+            "here: node.listener: brokers cannot find a controller on port 0.",
         ),
-        ({"listeners": "A://:1,A://:2"}, "listeners=A://:1,A://:2: a listener name stands twice (here)"),
-        ({"listeners": "SSL://:9092"}, "listeners: SSL wants SSL, only PLAINTEXT is served"),
-        ({"advertised.listeners": "X://a:1"}, "advertised.listeners: X is not one of listeners"),
+        ({"listeners": "A://:1,A://:2"}, "here: listeners=A://:1,A://:2: a listener name is used twice."),
+        ({"listeners": "A://0.0.0.0:1,B://a:1"}, "here: listeners: A and B both use port 1."),
+        ({"listeners": "A://a:9093"}, "here: listeners: A and node.listener both use port 9093."),
+        ({"listeners": "SSL://:9092"}, "here: listeners: listener SSL asks for SSL, which is not supported."),
+        ({"advertised.listeners": "X://a:1"}, "here: advertised.listeners: X is not in listeners."),
         (
             {"advertised.listeners": "PLAINTEXT://0.0.0.0:1"},
-            "advertised.listeners: PLAINTEXT names no host that a client could reach",
+            "here: advertised.listeners: clients cannot connect to 0.0.0.0:1.",
         ),
         (
             {"listeners": "CONTROLLER://:9093", "controller.listener.names": "CONTROLLER"},
-            "listeners: all are in controller.listener.names, and a broker needs one for its clients",
+            "here: listeners: all are controller listeners.",
         ),
-        (
-            {"controller.listener.names": "plaintext"},
-            "listeners: all are in controller.listener.names, and a broker needs one for its clients",
-        ),
-        ({"inter.broker.listener.name": "X"}, "inter.broker.listener.name=X: is not one of listeners"),
-        (
-            {"controller.quorum.voters": "1"},
-            "controller.quorum.voters=1: 1 is not id@host:port (here)",
-        ),
-        (
-            {"controller.quorum.voters": "1@a:1,1@b:1"},
-            "controller.quorum.voters=1@a:1,1@b:1: a node id stands twice (here)",
-        ),
-        (
-            {"controller.quorum.voters": "1@:1"},
-            "controller.quorum.voters=1@:1: 1@:1 names no host and port to connect to (here)",
-        ),
-        (
-            {"controller.quorum.voters": "2@a:1", "cluster.secret": SECRET},
-            "controller.quorum.voters: node 1 is a controller but not among them",
-        ),
-        (
-            {"controller.quorum.voters": "1@a:1", "process.roles": "broker", "cluster.secret": SECRET},
-            "controller.quorum.voters: node 1 is among them but is no controller",
-        ),
-        ({"process.roles": "broker"}, "controller.quorum.voters: is needed by a node that is no controller"),
-        (
-            {"controller.quorum.voters": "1@a:1"},
-            "cluster.secret: is needed by a cluster of several nodes (or cluster.secret.file)",
-        ),
-        ({"cluster.secret": "hush"}, "cluster.secret=***: must have at least 16 characters (here)"),
-        ({"cluster.secret.file": "/nowhere"}, "cluster.secret.file=/nowhere: No such file or directory"),
-        ({"log.dirs": "/a,/a/"}, "log.dirs=/a,/a: a directory stands twice"),
-        ({"metadata.log.dir": ""}, "metadata.log.dir=: must not be empty (here)"),
-        (
-            {"num.partitions": "0"},
-            "Invalid value 0 for configuration num.partitions: Value must be at least 1 (here)",
-        ),
+        ({"controller.listener.names": "plaintext"}, "listeners: all are controller listeners."),
+        ({"inter.broker.listener.name": "X"}, "here: inter.broker.listener.name: X is not in listeners."),
+        ({QUORUM: "1"}, f"here: {QUORUM}=1: 1 has no node id."),
+        ({QUORUM: "1@a:1,1@b:1"}, f"here: {QUORUM}=1@a:1,1@b:1: a node id is listed twice."),
+        ({QUORUM: "1@:1"}, f"here: {QUORUM}=1@:1: nodes cannot connect to :1."),
+        ({QUORUM: "2@a:1"}, f"here: {QUORUM}: controller 1 is not listed."),
+        ({QUORUM: "1@a:1", "process.roles": "broker"}, f"here: {QUORUM}: node 1 is listed but is not a"),
+        ({"process.roles": "broker"}, f"{QUORUM}: not set, so the broker cannot find its controllers."),
+        ({QUORUM: "1@localhost:1,2@b:1"}, "cluster.secret: not set, and nodes need it"),
+        ({QUORUM: "1@a:1", "process.roles": "controller"}, "cluster.secret: not set, and nodes need it"),
+        ({"cluster.secret": "hush"}, "here: cluster.secret=***: the secret is too short."),
+        ({"cluster.secret.file": "/nowhere"}, "here: cluster.secret.file=/nowhere: No such file"),
+        ({"log.dirs": "/a,/a/"}, "here: log.dirs=/a,/a/: a directory is listed twice."),
+        ({"log.dir": "/a,/b"}, "here: log.dir=/a,/b: this key takes one directory. Use log.dirs"),
+        ({"metadata.log.dir": ""}, "here: metadata.log.dir=: the value is empty."),
+        ({"num.partitions": "0"}, "here: num.partitions=0: Value must be at least 1."),
+        ({"num.partitions": "3 # few"}, "here: num.partitions=3 # few: a comment cannot follow a value."),
+        ({"zookeeper.connect": "z:1"}, "here: zookeeper.connect=z:1: ZooKeeper mode is not supported."),
     ],
 )
 def test_a_mistake_is_one_line_that_names_it(values: Mapping[str, str], message: str) -> None:
-    assert mistake(values) == message
+    assert mistake(values).startswith(message)
 
 
 def test_a_node_needs_an_id() -> None:
-    with pytest.raises(ConfigError, match=r"^node\.id: is needed"):
+    with pytest.raises(ConfigError, match=r"^node\.id: not set"):
         build_config({})
+    assert configured(broker_id="4").node_id == 4
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "ssl.client.auth=required",
+        "ssl.keystore.password=hunter2",
+        "sasl.enabled.mechanisms=PLAIN",
+        "security.inter.broker.protocol=SSL",
+        "security.wishes=hunter2",
+        "authorizer.class.name=StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=false",
+        "listener.name.plaintext.plain.sasl.jaas.config=hunter2",
+        "listener.security.protocol.map=PLAINTEXT:SASL_SSL",
+        "controller.listener.names=C\nlistener.security.protocol.map=C:SSL",
+    ],
+)
+def test_a_key_that_asks_for_security_is_refused(line: str) -> None:
+    with pytest.raises(ConfigError, match=r"not supported|restrict access|set cluster\.secret") as caught:
+        from_text(f"node.id=1\n{line}")
+    assert "hunter2" not in str(caught.value)
+
+
+def test_the_key_of_a_plugin_is_kept_with_a_warning_and_a_typo_is_refused() -> None:
+    config = from_text("node.id=1\nacme.billing.topic.replication.factor=hunter2")
+    assert "acme.billing.topic.replication.factor" in config.static
+    assert len(config.warnings) == 1
+    assert "hunter2" not in repr(config)
+    with pytest.raises(ConfigError, match=r"Did you mean advertised\.listeners"):
+        from_text("node.id=1\nadvertized.listeners=PLAINTEXT://a:1")
+
+
+def test_the_canonical_name_is_advertised_unless_dns_hangs() -> None:
+    machine = MachineDefaults(host_name=lambda: canonical_host_name(lambda: "a.example.org", 60))
+    config = from_text("node.id=1\nlisteners=A://[::]:1,B://:2\nadvertised.listeners=B://:3", machine)
+    assert dict(config.network.advertised_listeners) == {"A": ("a.example.org", 1), "B": ("a.example.org", 3)}
+    dns: SimpleQueue[str] = SimpleQueue()
+    assert canonical_host_name(dns.get, 0) == socket.gethostname()
+    dns.put("too late")
+
+
+def test_local_nodes_of_one_user_share_a_private_secret(tmp_path: Path) -> None:
+    first, again, other = (user_secret({"HOME": str(tmp_path / user)}) for user in "aab")
+    assert first == again != other
+    (file,) = (tmp_path / "a/.local/state/kraft-node").iterdir()
+    assert file.stat().st_mode & 0o077 == 0
+
+
+def test_only_a_whole_cluster_starts_without_a_place_for_the_shared_secret() -> None:
+    homeless = MachineDefaults(local_secret=lambda: user_secret({}))
+    assert from_text(f"node.id=1\n{QUORUM}=1@localhost:9093", homeless).warnings == ()
+    with pytest.raises(ConfigError, match="HOME is not set"):
+        from_text(f"node.id=2\nprocess.roles=broker\n{QUORUM}=1@localhost:9093", homeless)
+
+
+def test_a_compose_cluster_without_a_secret_warns_and_a_single_node_admits_nobody() -> None:
+    def container(node_id: str, voters: str, **more: str) -> NodeConfig:
+        variables = {"KAFKA_NODE_ID": node_id, "KAFKA_CONTROLLER_QUORUM_VOTERS": voters, "CLUSTER_ID": "c"}
+        return build_config(from_environment(variables | more))
+
+    first, second = container("101", VOTERS), container("102", VOTERS)
+    assert (first.cluster, first.cluster.cluster_id) == (second.cluster, "c")
+    assert "NODES ARE NOT AUTHENTICATED" in first.warnings[0]
+    assert container("101", VOTERS, KAFKA_CLUSTER_SECRET=SECRET).warnings == ()
+    assert container("1", "1@a:1").cluster.secret != container("1", "1@a:1").cluster.secret
+
+
+def test_unknown_variables_only_warn() -> None:
+    names = ("NODE_ID", "HOME", "VERSION", "HEAP_OPTS", "NUM_PARTITION")
+    config = build_config(from_environment({f"KRAFT_{name}": "1" for name in names}))
+    assert len(config.warnings) == 4
+    assert config.warnings[-1].endswith("Did you mean KRAFT_NUM_PARTITIONS?")
 
 
 def test_the_secret_is_never_shown() -> None:
@@ -281,7 +345,7 @@ def test_the_secret_can_be_in_a_file(tmp_path: Path) -> None:
     file.write_text(f"{SECRET}\n")
     assert configured(node_id="1", cluster_secret_file=str(file)).cluster.secret.reveal() == SECRET.encode()
     file.write_text("short")
-    with pytest.raises(ConfigError, match="must have at least 16 characters"):
+    with pytest.raises(ConfigError, match="Use at least 16 characters"):
         configured(node_id="1", cluster_secret_file=str(file))
 
 
@@ -294,10 +358,8 @@ def test_the_environment_and_flags_spell_keys() -> None:
         "KRAFT_PORT_9092_TCP_ADDR": "10.0.0.1",
         "KAFKA_HEAP_OPTS": "-Xmx1G",
     }
-    assert from_environment(environment) == {
-        "node.id": Setting("3", "KRAFT_NODE_ID"),
-        "log.dirs": Setting("/a", "KRAFT_LOG_DIRS"),
-    }
+    environment |= {"KAFKA_LOG_DIRS": "/loses", "KAFKA_A__B___C_D": "1", "CLUSTER_ID": "of other software"}
+    assert texts(from_environment(environment)) == {"node.id": "3", "log.dirs": "/a", "a_b-c.d": "1"}
     assert from_assignments(["a.b = c=d"]) == {"a.b": Setting("c=d", "--set")}
     with pytest.raises(ConfigError, match="--set a: not of the form key=value"):
         from_assignments(["a"])
@@ -305,7 +367,7 @@ def test_the_environment_and_flags_spell_keys() -> None:
 
 def test_properties_notation() -> None:
     text = "a=1\n  b : 2 \nc 3\n! comment\n\n# comment\nd=x\\\n   y\ne\nf\\=g=\\u00e9\\t\\\\\nh=a=b\ni=last\\"
-    assert parse_properties(text, "f") == {
+    assert texts(parse_properties(text, "f")) == {
         "a": "1",
         "b": "2",
         "c": "3",
@@ -316,18 +378,19 @@ def test_properties_notation() -> None:
         "i": "last",
     }
     with pytest.raises(ConfigError, match=r"^f:2: "):
-        parse_properties("a=1\nb=\\u12", "f")
+        from_text("node.id=1\nbroker.rack=\\u12")
 
 
 def test_toml_spells_the_same_keys() -> None:
     text = 'node.id = 1\n"broker.rack" = "r"\n[log]\ndirs = ["/a", "/b"]\ncleaner.enable = false\n'
-    assert parse_toml(text, "f") == {
+    assert [each.origin for each in parse_toml(text, "f").values()] == ["f:1", "f:2", "f:4", "f:5"]
+    assert texts(parse_toml(text, "f")) == {
         "node.id": "1",
         "broker.rack": "r",
         "log.dirs": "/a,/b",
         "log.cleaner.enable": "false",
     }
-    with pytest.raises(ConfigError, match=r"^f: log.dirs is neither text"):
+    with pytest.raises(ConfigError, match=r"^f: log.dirs has an unsupported type"):
         parse_toml("log.dirs = [[1]]", "f")
     with pytest.raises(ConfigError, match=r"^f: "):
         parse_toml("=", "f")
@@ -338,12 +401,25 @@ def test_files(tmp_path: Path) -> None:
     (tmp_path / "a.properties").write_text("node.id = 2")
     (tmp_path / "marked.properties").write_text("node.id = 3", encoding="utf-8-sig")
     (tmp_path / "marked.toml").write_text("node.id = 4", encoding="utf-8-sig")
-    (tmp_path / "latin").write_bytes(b"a=\xff")
+    (tmp_path / "binary").write_bytes(b"a=\0")
     (tmp_path / "large").write_bytes(b"#" * (1 << 20) + b"#")
     assert read_file(str(tmp_path / "a.toml"))["node.id"].text == "1"
     assert read_file(str(tmp_path / "a.properties"))["node.id"].text == "2"
     assert read_file(str(tmp_path / "marked.properties"))["node.id"].text == "3"
     assert read_file(str(tmp_path / "marked.toml"))["node.id"].text == "4"
-    for name, message in [("latin", "not UTF-8"), ("large", "at most"), ("none", "No such file")]:
+    for name, message in [("binary", "not a text file"), ("large", "at most"), ("none", "No such file")]:
         with pytest.raises(ConfigError, match=message):
             read_file(str(tmp_path / name))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "utf-16"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+def test_files_as_people_save_them(tmp_path: Path, encoding: str, newline: str) -> None:
+    file = tmp_path / "f"
+    text = "node.id=1\n# Größe\x85 x\f y\n\tnode.id\t:\t2\nbroker.rack Zü\\\n\trich\\ud83d\\ude00\n"
+    file.write_text(text, encoding, newline=newline)
+    config = build_config(read_file(str(file)))
+    assert (config.node_id, config.rack) == (2, "Zürich😀")
+    assert config.warnings == (
+        f"{file}:3: node.id: also set at {file}:1, and the last value wins. Remove one line.",
+    )

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kraft.config import NodeConfig, Secret, build_config
-from kraft.config_sources import Setting
+from kraft.config import NodeConfig, Secret, Setting, build_config
 from kraft.formatting import (
     FormatError,
     claim_directories,

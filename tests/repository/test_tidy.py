@@ -183,7 +183,10 @@ def test_sizes_are_counted_without_docstring_and_self() -> None:
 
 
 def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:
-    table = {f"metadata/configs/{kind}_keys.py" for kind in ("broker", "group", "node", "topic")}
+    table = {
+        f"metadata/configs/{kind}_keys.py"
+        for kind in ("broker", "foreign", "group", "network", "node", "topic")
+    }
     code = "".join(
         path.read_text(encoding="utf-8")
         for name, path in sources(*(set(PACKAGES) - {"chaos"}))
@@ -196,4 +199,4 @@ def test_a_key_of_a_node_that_nothing_asks_for_says_so() -> None:
         for name in BROKER_KEYS.keys() - behind_topics
         if f'"{name}"' not in code and not name.startswith(internal)
     }
-    assert silent == {name for name, key in BROKER_KEYS.items() if "without effect" in key.doc}
+    assert silent == {name for name in BROKER_KEYS.keys() - behind_topics if not BROKER_KEYS[name].obeyed}

@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import socket
-from collections import Counter
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from kraft.broker.network.connection import ClientConnection, ConnectionLimits, Dispatch, SharedByConnections
+from kraft.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_memory import RequestMemory
 from kraft.broker.network.unread_answers import UnreadAnswers
 from kraft.clock import SystemClock
 from kraft.events import Events
 from kraft.process.open_files import FilesForClients, limit
+from kraft.transport.binding import bind_host, start_listening
 
 IDLE_CHECK_INTERVAL = 5.0
 BACKLOG: Final = 512
@@ -30,20 +30,10 @@ AT_ONCE: Final = 64
 
 _PAUSE: Final = 1.0
 """Seconds to wait when the system has no open file left for a connection."""
-_NO_SUCH_FAMILY: Final = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
-"""A machine without IPv6, say, that finds an IPv6 address for the name."""
+_QUOTA_CHECK_INTERVAL: Final = 0.1
+"""Seconds until a full listener notices a raised limit, or the next second of its rate."""
 
 _EVENTS = Events("listener")
-
-
-class ConnectionQuota(NamedTuple):
-    """How many connections may be open: in all, and from one address."""
-
-    total: int
-    per_address: int
-
-
-UNLIMITED: Final = ConnectionQuota(2**31 - 1, 2**31 - 1)
 
 
 class _Bound(NamedTuple):
@@ -61,7 +51,7 @@ class Listeners:
         self,
         dispatch: Dispatch,
         limits: ConnectionLimits,
-        quota: Callable[[], ConnectionQuota] = lambda: UNLIMITED,
+        quota: Callable[[str], ConnectionQuota] = lambda _: UNLIMITED,
         quiet: QuietConnections | None = None,
         now: Callable[[], float] = SystemClock.monotonic,
     ) -> None:
@@ -77,7 +67,7 @@ class Listeners:
             {},
         )
         self._bound: list[_Bound] = []
-        self._open: Counter[str] = Counter()
+        self._counts = ConnectionCounts()
         self._gone = asyncio.Event()
         self._is_short_of_files = False
 
@@ -89,35 +79,14 @@ class Listeners:
     async def bind(self, name: str, host: str, port: int) -> int:
         """Bind one listener, on every address of `host`, without accepting; returns its port. Raises
         OSError."""
-        loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        unusable: OSError | None = None
-        bound = 0
-        for family, address in dict.fromkeys((each[0], each[4]) for each in found):
-            try:
-                bound = self._bind(name, family, (address[0], bound or port, *address[2:]))
-            except OSError as error:
-                if error.errno not in _NO_SUCH_FAMILY:
-                    raise
-                unusable = error
-        if not bound and unusable is not None:
-            raise unusable
-        return bound
-
-    def _bind(self, name: str, family: int, address: tuple[object, ...]) -> int:
-        bound = socket.socket(family, socket.SOCK_STREAM)
-        self._bound.append(_Bound(name, bound))
-        bound.setblocking(False)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if family == socket.AF_INET6:
-            bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        bound.bind(address)
-        return int(bound.getsockname()[1])
+        sockets = await bind_host(host, port)
+        self._bound += [_Bound(name, bound) for bound in sockets]
+        return int(sockets[0].getsockname()[1])
 
     def listen(self) -> None:
         """Let clients connect; who does is served by `accept`."""
         for _, bound in self._bound:
-            bound.listen(BACKLOG)
+            start_listening(bound, BACKLOG)
 
     async def accept(self) -> None:
         """Accept until cancelled."""
@@ -128,15 +97,15 @@ class Listeners:
     async def _accept(self, listener: str, bound: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            await self._until_room()
+            await self._until_room(listener)
             await self._until_files()
             accepted: dict[socket.socket, str] = {}
             try:
                 first, address = await loop.sock_accept(bound)
                 accepted[first] = address[0]
                 # Another listener may have taken the place meanwhile.
-                await self._until_room()
-                self._accept_others(bound, accepted)
+                await self._until_room(listener)
+                self._accept_others(bound, accepted, self._room(listener))
                 welcomed = [self._welcome(listener, each, accepted) for each in accepted]
                 for failed in await asyncio.gather(*welcomed, return_exceptions=True):
                     if failed is not None:
@@ -149,23 +118,27 @@ class Listeners:
                 for left in accepted:
                     left.close()
 
-    def _accept_others(self, bound: socket.socket, accepted: dict[socket.socket, str]) -> None:
+    def _accept_others(self, bound: socket.socket, accepted: dict[socket.socket, str], room: int) -> None:
         """Accept who waits already: while others work, the loop comes by too seldom to take them one by
         one."""
         with contextlib.suppress(BlockingIOError):
-            while (
-                len(accepted) < AT_ONCE
-                and self._open.total() + len(accepted) < self._quota().total
-                and self._files.take()
-            ):
+            while len(accepted) < min(AT_ONCE, room) and self._files.take():
                 other, address = bound.accept()
                 other.setblocking(False)
                 accepted[other] = address[0]
 
-    async def _until_room(self) -> None:
-        while self._open.total() >= self._quota().total:
-            self._gone.clear()
-            await self._gone.wait()
+    def _room(self, listener: str) -> int:
+        return self._counts.room(listener, self._quota(listener), asyncio.get_running_loop().time())
+
+    async def _until_room(self, listener: str) -> None:
+        while self._room(listener) <= 0:
+            await self._until_one_left(_QUOTA_CHECK_INTERVAL)
+
+    async def _until_one_left(self, seconds: float) -> None:
+        self._gone.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._gone.wait()
 
     async def _until_files(self) -> None:
         """Wait while only so many files may be opened as logs and other nodes need."""
@@ -177,39 +150,33 @@ class Listeners:
                     reason="clients wait, since the open files that are left are for logs",
                     limit=limit(),
                 )
-            self._gone.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_PAUSE):
-                    await self._gone.wait()
+            await self._until_one_left(_PAUSE)
         self._is_short_of_files = False
 
     async def _welcome(
         self, listener: str, accepted: socket.socket, not_welcomed: dict[socket.socket, str]
     ) -> None:
         address = not_welcomed.pop(accepted)
-        if self._open[address] >= self._quota().per_address:
+        if not self._counts.add(listener, address, self._quota(listener)):
             _EVENTS.info("connection.refused", peer=address, reason="too many connections from this address")
             accepted.close()
             await asyncio.sleep(0)  # or whoever comes again and again has the loop for itself
             return
-        self._open[address] += 1
         connection = self.connection(listener)
-        connection.when_lost = lambda: self._left(address)
+        connection.when_lost = lambda: self._left(listener, address)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, accepted)
         except OSError:
             accepted.close()
-            self._left(address)
+            self._left(listener, address)
             raise
 
     def connection(self, listener: str) -> ClientConnection:
         """A protocol for one more client that came by this listener."""
         return ClientConnection(listener, self._dispatch, self._limits, self._shared)
 
-    def _left(self, address: str) -> None:
-        self._open[address] -= 1
-        if not self._open[address]:
-            del self._open[address]
+    def _left(self, listener: str, address: str) -> None:
+        self._counts.remove(listener, address)
         self._gone.set()
 
     async def close_idle(self) -> None:

@@ -18,6 +18,7 @@ from kraft.clock import SystemClock
 from kraft.events import Events
 from kraft.process import open_files
 from kraft.transport import bulk, handshake
+from kraft.transport.binding import bind_host, start_listening
 from kraft.transport.errors import AuthenticationError, ProtocolError
 from kraft.transport.handshake import Gatekeeper, Identity
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
@@ -30,6 +31,8 @@ from kraft.transport.server.conversation import Conversation
 from kraft.transport.server.handlers import CallOutcome, Handlers
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
+
+_BACKLOG = 128
 
 Answering = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -80,7 +83,7 @@ class NodeServer:
         self._silent: set[asyncio.BaseProtocol] = set()
         self._authenticated: set[asyncio.BaseProtocol] = set()
         self._runner: web.AppRunner | None = None
-        self._server: asyncio.Server | None = None
+        self._servers: list[asyncio.Server] = []
         self._events = Events("transport", node=node_id)
         self.handlers = Handlers(limits, on_mistake or MistakeLog(self._events))
         self.failures = AuthenticationFailures(self._events)
@@ -111,15 +114,19 @@ class NodeServer:
         await runner.setup()
         self._runner = runner
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(
-            self._accept, host, port, ssl=self._ssl_context, reuse_address=True, backlog=128
-        )
-        return int(self._server.sockets[0].getsockname()[1])
+        sockets = await bind_host(host, port)
+        port = int(sockets[0].getsockname()[1])
+        for bound in sockets:
+            start_listening(bound, _BACKLOG)
+            self._servers.append(
+                await loop.create_server(self._accept, sock=bound, ssl=self._ssl_context, backlog=_BACKLOG)
+            )
+        return port
 
     async def close(self) -> None:
         """Stop listening, cut every link and wait for what they were doing."""
-        if self._server is not None:
-            self._server.close()
+        for server in self._servers:
+            server.close()
         for link in self.links:
             link.close()
         if self._runner is not None and self._runner.server is not None:
@@ -128,8 +135,8 @@ class NodeServer:
             for transport in connections:
                 if transport is not None:
                     transport.abort()  # closing waits for whoever does not read, and `wait_closed` for that
-        if self._server is not None:
-            await self._server.wait_closed()
+        for server in self._servers:
+            await server.wait_closed()
 
     def _accept(self) -> asyncio.BaseProtocol:
         """A protocol for one more connection, which has a deadline for its first request."""

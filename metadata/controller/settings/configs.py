@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
+from metadata.configs.client_metrics_keys import CLIENT_METRICS_KEYS
+from metadata.configs.foreign_keys import find_broker_key, plugin_key
 from metadata.configs.keys import (
     BROKER_KEYS,
     GROUP_KEYS,
@@ -15,6 +17,7 @@ from metadata.configs.keys import (
     ConfigLayers,
     ConfigType,
     broker_key,
+    client_metrics_key,
     format_value,
     group_key,
     parse_value,
@@ -46,7 +49,13 @@ _KEYS: Final[Mapping[ConfigResourceType, Mapping[str, ConfigKey]]] = {
     ConfigResourceType.TOPIC: TOPIC_KEYS,
     ConfigResourceType.GROUP: GROUP_KEYS,
     ConfigResourceType.BROKER: BROKER_KEYS,
+    ConfigResourceType.CLIENT_METRICS: CLIENT_METRICS_KEYS,
 }
+
+_MAX_STRING: Final = 32_767
+"""Bytes of the longest string that every version of DescribeConfigs can carry."""
+MAX_KEYS: Final = 500
+"""Dynamic keys of one resource. Keys of plugins can have any name."""
 
 
 def min_isr_records(view: View) -> list[MetadataRecord]:
@@ -103,6 +112,8 @@ def _alter(view: View, resource: AlterConfigsResource, *, replace: bool) -> list
     after = {} if replace else dict(before)
     for alteration in resource.ops:
         _apply(view, target, alteration, after)
+        if len(after) > MAX_KEYS:
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"A resource can have at most {MAX_KEYS} configs.")
     if target.type is ConfigResourceType.TOPIC:
         validate_topic_configs(after)
     elif target.type is ConfigResourceType.GROUP:
@@ -134,6 +145,10 @@ def _existing(image: MetadataImage, resource: AlterConfigsResource) -> ConfigRes
         if not resource.name:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
         return ConfigResource(ConfigResourceType.GROUP, resource.name)
+    if resource.type == ConfigResourceType.CLIENT_METRICS:
+        if not resource.name:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, "Subscription name must not be empty.")
+        return ConfigResource(ConfigResourceType.CLIENT_METRICS, resource.name)
     if resource.type != ConfigResourceType.BROKER:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unsupported config resource type {resource.type}.")
     if resource.name == CLUSTER_DEFAULT:
@@ -159,13 +174,15 @@ def _apply(view: View, target: ConfigResource, alteration: ConfigAlteration, val
             _key(target, name)
         values.pop(name, None)
         return
-    key = _key(target, name)
     if text is None:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Null value not supported for : {name}")
     _check_agreed(target, name)
     if op is not AlterConfigOp.SET:
-        text = _altered_list(view, target, key, values, (op, text))
-    parse_value(key, text)
+        text = _altered_list(view, target, _key(target, name), values, (op, text))
+    if max(len(name.encode()), len(text.encode())) > _MAX_STRING:
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"A config's name or value exceeds {_MAX_STRING} bytes.")
+    if target.type is not ConfigResourceType.TOPIC:  # a topic's mistakes are reported together, at the end
+        parse_value(_key(target, name), text)
     values[name] = text
 
 
@@ -175,7 +192,11 @@ def _key(target: ConfigResource, name: str) -> ConfigKey:
         return topic_key(name)
     if target.type is ConfigResourceType.GROUP:
         return group_key(name)
-    key = broker_key(name)
+    if target.type is ConfigResourceType.CLIENT_METRICS:
+        return client_metrics_key(name)
+    key = find_broker_key(name)
+    if key is None:
+        return plugin_key(name)
     if key.read_only:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Cannot update these configs dynamically: {name}")
     return key

@@ -17,7 +17,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 import pytest
 
 from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection, ConnectionLimits, ResponseSlot
-from kraft.broker.network.listener import ConnectionQuota, Listeners
+from kraft.broker.network.connection_quota import ConnectionQuota
+from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.process import open_files
 
@@ -319,7 +320,7 @@ async def test_who_works_on_an_answer_is_told_when_nobody_waits_for_it(
 @pytest.fixture
 def quota(listeners: Listeners) -> Callable[[int, int], None]:
     def set_quota(total: int, per_address: int) -> None:
-        listeners._quota = lambda: ConnectionQuota(total, per_address)
+        listeners._quota = lambda _: ConnectionQuota(total, per_address)
 
     return set_quota
 

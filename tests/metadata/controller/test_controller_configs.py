@@ -238,7 +238,7 @@ def test_the_clusters_minimum_of_replicas_is_never_gone(scene, replace):
             "Broker-level min.insync.replicas",
         ),
         (
-            AlterConfigsResource(BROKER, "", (ConfigAlteration("nonsense", SET, "5"),)),
+            AlterConfigsResource(BROKER, "", (ConfigAlteration("ssl.nonsense", SET, "5"),)),
             ErrorCode.INVALID_CONFIG,
             "nonsense",
         ),

@@ -1,4 +1,4 @@
-"""DescribeConfigs (key 32): configuration of topics, brokers and groups, and where each value comes from.
+"""DescribeConfigs (key 32): the configs of any resource, and where each value comes from.
 Versions 1-4."""
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.configs.broker_loggers import check_broker_id, describe_loggers
 from kraft.broker.handlers.topic_names import why_missing
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
@@ -15,10 +16,12 @@ from metadata.configs.keys import (
     ConfigSource,
     ResolvedConfig,
     resolve_broker,
+    resolve_client_metrics,
     resolve_cluster_defaults,
     resolve_group,
     resolve_topic,
 )
+from metadata.image import ConfigResource
 from metadata.records import ConfigResourceType
 
 _Resource = DescribeConfigsRequest.DescribeConfigsResource
@@ -86,12 +89,14 @@ class DescribeConfigsHandler:
         if kind == ConfigResourceType.BROKER:
             if name == "":
                 return resolve_cluster_defaults(image.configs.cluster_defaults)
-            if name != str(context.node_id):
-                raise KafkaError(
-                    ErrorCode.INVALID_REQUEST,
-                    f"Unexpected broker id, expected {context.node_id}, but received {name}",
-                )
+            check_broker_id(context.node_id, name)
             return resolve_broker(context.configuration.layers(image))
+        if kind == ConfigResourceType.BROKER_LOGGER:
+            return describe_loggers(context.node_id, name)
+        if kind == ConfigResourceType.CLIENT_METRICS:
+            if not name:
+                raise KafkaError(ErrorCode.INVALID_REQUEST, "Subscription name must not be empty")
+            return resolve_client_metrics(image.configs.of(ConfigResource(ConfigResourceType(kind), name)))
         if kind == ConfigResourceType.GROUP:
             if not name:
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")

@@ -1,19 +1,24 @@
-"""IncrementalAlterConfigs (key 44): forwarded to the controller. Versions 0-1 (KIP-339)."""
+"""IncrementalAlterConfigs (key 44): sent to the controller, except log levels. Versions 0-1 (KIP-339)."""
 
 from __future__ import annotations
+
+import asyncio
 
 from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.configs.broker_loggers import alter_loggers
 from kraft.broker.handlers.configs.config_changes import change_configs
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
+    AlterConfigsResult,
     ConfigAlteration,
     IncrementalAlterConfigs,
 )
+from metadata.records import ConfigResourceType
 
 
 class IncrementalAlterConfigsHandler:
@@ -36,8 +41,16 @@ class IncrementalAlterConfigsHandler:
             )
             for resource in message.resources
         )
-        command = IncrementalAlterConfigs(resources, message.validate_only, replace=False)
-        results = await change_configs(self._context.controller, command)
+        results: list[AlterConfigsResult] = []
+        if stored := tuple(each for each in resources if each.type != ConfigResourceType.BROKER_LOGGER):
+            command = IncrementalAlterConfigs(stored, message.validate_only, replace=False)
+            results += await change_configs(self._context.controller, command)
+        for each in resources:
+            if each.type == ConfigResourceType.BROKER_LOGGER:
+                results.append(
+                    alter_loggers(self._context.node_id, each, validate_only=message.validate_only)
+                )
+                await asyncio.sleep(0)  # a long list must not hold the event loop
         make = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         return IncrementalAlterConfigsResponse(
             responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]

@@ -1,6 +1,6 @@
 """ListConfigResources (key 74): the resources that can have configs. Versions 0-1 (KIP-1142).
 
-Version 0 lists client metrics only, and this broker has none. An empty list of types means all types.
+Version 0 lists client metrics only. An empty list of types means all types.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ Every `parse_…` takes the text of a value and raises ValueError with what is w
 
 from __future__ import annotations
 
+import ipaddress
+import re
 import secrets
 from enum import Enum
 from typing import NamedTuple
@@ -46,6 +48,25 @@ class Address(NamedTuple):
     host: str
     port: int
 
+    @property
+    def is_wildcard(self) -> bool:
+        return self.host in {"", "0.0.0.0", "::"}
+
+    @property
+    def is_loopback(self) -> bool:
+        try:
+            return ipaddress.ip_address(self.host).is_loopback
+        except ValueError:
+            return self.host.lower() == "localhost"
+
+    def overlaps(self, other: Address) -> bool:
+        """Whether both addresses certainly need the same port. Host names are not resolved."""
+        if not self.port or self.port != other.port:
+            return False
+        hosts = {self.host.lower(), other.host.lower()}
+        same_family = (":" in self.host) == (":" in other.host)
+        return len(hosts) == 1 or "" in hosts or (same_family and (self.is_wildcard or other.is_wildcard))
+
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
@@ -67,14 +88,14 @@ class VoterAddress(NamedTuple):
 def parse_text(value: str) -> str:
     """Any text but none."""
     if not value:
-        raise ValueError("must not be empty")
+        raise ValueError("the value is empty. Set a value, or remove the key")
     return value
 
 
 def parse_node_id(value: str) -> int:
     """A node id: what Kafka allows, 0 to 2^31-1."""
     if not value.isascii() or not value.isdigit() or int(value) >= 1 << 31:
-        raise ValueError("must be a number from 0 to 2147483647")
+        raise ValueError("not a node id. Use a number from 0 to 2147483647")
     return int(value)
 
 
@@ -88,9 +109,9 @@ def parse_roles(value: str) -> frozenset[Role]:
     names = {role.value: role for role in Role}
     for item in parse_items(value):
         if item not in names:
-            raise ValueError(f"{item} is no role; there are broker and controller")
+            raise ValueError(f"{item} is not a role. Use broker, controller or both")
     if not parse_items(value):
-        raise ValueError("at least one of broker and controller")
+        raise ValueError("no role is named. Use broker, controller or both")
     return frozenset(names[item] for item in parse_items(value))
 
 
@@ -98,11 +119,11 @@ def parse_address(value: str) -> Address:
     """`host:port`, `:port` or `[v6]:port`; ValueError says what is wrong."""
     host, colon, port = value.rpartition(":")
     if not colon or not port.isascii() or not port.isdigit() or int(port) > 65535:
-        raise ValueError(f"{value} is not host:port")
+        raise ValueError(f"{value} has no valid port. Write host:port, with a port up to 65535")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host or "/" in host or (host and not _is_name(host)):
-        raise ValueError(f"{value} is not host:port")
+        raise ValueError(f"{value} has no valid host. Write host:port, with an IPv6 address in brackets")
     return Address(host, int(port))
 
 
@@ -116,12 +137,12 @@ def parse_listeners(value: str) -> tuple[ListenerAddress, ...]:
     listeners: list[ListenerAddress] = []
     for item in parse_items(value):
         name, separator, rest = item.partition("://")
-        if not separator or not name.replace("_", "a").isalnum():
-            raise ValueError(f"{item} is not NAME://host:port")
+        if not separator or not re.fullmatch(r"[\w.-]{1,200}", name):
+            raise ValueError(f"{item} is not a listener. Write NAME://host:port")
         listeners.append(ListenerAddress(name.upper(), parse_address(rest)))
     names = [listener.name for listener in listeners]
     if len(set(names)) != len(names):
-        raise ValueError("a listener name stands twice")
+        raise ValueError("a listener name is used twice. Give each listener its own name")
     return tuple(listeners)
 
 
@@ -129,7 +150,7 @@ def parse_protocols(value: str) -> dict[str, str]:
     """`NAME:PROTOCOL,…`: the security protocol of each listener."""
     pairs = [item.partition(":") for item in parse_items(value)]
     if not all(colon and name and protocol for name, colon, protocol in pairs):
-        raise ValueError("must be NAME:PROTOCOL,…")
+        raise ValueError("an entry is incomplete. Write NAME:PROTOCOL for each listener")
     return {name.strip().upper(): protocol.strip().upper() for name, _, protocol in pairs}
 
 
@@ -139,18 +160,28 @@ def parse_voters(value: str) -> tuple[VoterAddress, ...]:
     for item in parse_items(value):
         node_id, at, address = item.partition("@")
         if not at:
-            raise ValueError(f"{item} is not id@host:port")
-        voters.append(VoterAddress(parse_node_id(node_id), parse_address(address)))
-        if not voters[-1].address.host or not voters[-1].address.port:
-            raise ValueError(f"{item} names no host and port to connect to")
+            raise ValueError(f"{item} has no node id. Write id@host:port")
+        voters.append(VoterAddress(parse_node_id(node_id), _parse_server(address)))
     ids = [voter.node_id for voter in voters]
     if len(set(ids)) != len(ids):
-        raise ValueError("a node id stands twice")
+        raise ValueError("a node id is listed twice. List each controller once")
     return tuple(voters)
+
+
+def parse_servers(value: str) -> tuple[Address, ...]:
+    """`host:port,…`. As in Kafka, a listener name may precede each address."""
+    return tuple(_parse_server(item.rpartition("://")[2]) for item in parse_items(value))
+
+
+def _parse_server(value: str) -> Address:
+    address = parse_address(value)
+    if not address.host or not address.port or "@" in address.host:
+        raise ValueError(f"nodes cannot connect to {value}. Write the controller's host:port")
+    return address
 
 
 def parse_secret(value: str) -> Secret:
     """The cluster's secret, long enough not to be guessed."""
     if len(value) < MIN_SECRET_LENGTH:
-        raise ValueError(f"must have at least {MIN_SECRET_LENGTH} characters")
+        raise ValueError(f"the secret is too short. Use at least {MIN_SECRET_LENGTH} characters")
     return Secret(value)

@@ -1,0 +1,88 @@
+"""Builds a node's configuration from its settings."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Final
+
+from kraft.config.cluster import read_cluster, read_place
+from kraft.config.machine import MachineDefaults
+from kraft.config.model import NodeConfig, ProcessConfig
+from kraft.config.network import read_network
+from kraft.config.reader import SettingsReader
+from kraft.config.setting import Setting
+from kraft.config.unknown_keys import report_unknown
+from kraft.config.values import parse_items, parse_text
+from metadata.configs.foreign_keys import find_broker_key, listener_key_name
+from metadata.configs.keys import BROKER_KEYS, ConfigKey
+from metadata.configs.types import checked_value
+
+DEFAULT_LOG_DIR: Final = "/tmp/kafka-logs"
+
+
+def build_config(
+    given: Mapping[str, Setting], process: ProcessConfig | None = None, machine: MachineDefaults | None = None
+) -> NodeConfig:
+    """The configuration of one node. Raises ConfigError with all mistakes."""
+    machine = machine or MachineDefaults()
+    reader = SettingsReader(given)
+    keys = {name: key for name in given if (key := find_broker_key(name))}
+    of_plugins = [name for name in given if name not in keys and report_unknown(reader, name)]
+    place = read_place(reader)
+    network = read_network(reader, place, machine.host_name)
+    cluster = read_cluster(reader, place, network.advertised_node_listener, machine.local_secret)
+    log_dir = reader.take("log.dir", _parse_directory) or DEFAULT_LOG_DIR
+    log_dirs = reader.take("log.dirs", _parse_directories) or (log_dir,)
+    metadata_dir = reader.take("metadata.log.dir", parse_text) or log_dirs[0]
+    rack = reader.take("broker.rack", str) or None
+    values = {name: reader.take_key(key) for name, key in keys.items() if name in reader.unread}
+    _check_listener_keys(reader, keys, [listener.name for listener in network.listeners])
+    reader.finish()
+    return NodeConfig(
+        node_id=place.node_id,
+        roles=place.roles,
+        cluster=cluster,
+        network=network,
+        log_dirs=log_dirs,
+        metadata_dir=metadata_dir,
+        rack=rack,
+        settings={name: values.get(name, key.default) for name, key in BROKER_KEYS.items()},
+        static={
+            **{name: given[name].text for name, key in keys.items() if _is_kept(key, given[name])},
+            **dict.fromkeys(of_plugins, ""),  # the values may be passwords, and are never shown
+            **dict.fromkeys(("node.id", "broker.id"), str(place.node_id)),
+        },
+        ignored=tuple(sorted(name for name, key in keys.items() if not key.obeyed)),
+        warnings=tuple(reader.warnings),
+        process=process or ProcessConfig(),
+    )
+
+
+def _is_kept(key: ConfigKey, setting: Setting) -> bool:
+    """Leaves out secrets, and spellings that DescribeConfigs cannot parse, such as an empty `listeners`."""
+    try:
+        checked_value(key, setting.text)
+    except ValueError:
+        return False
+    return not key.sensitive
+
+
+def _check_listener_keys(reader: SettingsReader, keys: Mapping[str, ConfigKey], listeners: list[str]) -> None:
+    prefixes = tuple(listener_key_name(listener, "") for listener in listeners)
+    for name, key in keys.items():
+        if prefixes and key.obeyed and name.startswith("listener.name.") and not name.startswith(prefixes):
+            reader.warn(name, f"names no client listener. Begin the key with {' or '.join(prefixes)}")
+
+
+def _parse_directory(text: str) -> str:
+    if "," in text:
+        raise ValueError("this key takes one directory. Use log.dirs for several")
+    return parse_text(text).rstrip("/") or "/"
+
+
+def _parse_directories(text: str) -> tuple[str, ...]:
+    directories = tuple(map(_parse_directory, parse_items(text)))
+    if len(set(map(os.path.normpath, directories))) < len(directories):
+        raise ValueError("a directory is listed twice. List each directory once")
+    return directories

@@ -1,0 +1,139 @@
+"""Reads a node's place in its cluster: id, roles, controllers and the secret."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from kraft.config.machine import random_secret, read_secret
+from kraft.config.model import ClusterConfig
+from kraft.config.reader import SettingsReader
+from kraft.config.setting import SettingSource
+from kraft.config.values import (
+    Address,
+    Role,
+    Secret,
+    VoterAddress,
+    parse_node_id,
+    parse_roles,
+    parse_secret,
+    parse_servers,
+    parse_text,
+    parse_voters,
+)
+
+_VOTERS: Final = "controller.quorum.voters"
+_BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
+PLACE_KEYS: Final = ("node.id", "broker.id", "process.roles", _VOTERS, _BOOTSTRAP)
+
+_PUBLIC_SECRET: Final = Secret("nodes are not authenticated")
+_SET_SECRET: Final = "to the same 16 or more characters on all nodes"
+
+
+class NodePlace(NamedTuple):
+    """A node's id and roles, and the controllers that its configuration names."""
+
+    node_id: int
+    roles: frozenset[Role]
+    voters: tuple[VoterAddress, ...]
+    bootstrap_servers: tuple[Address, ...]
+
+    @property
+    def voter_address(self) -> Address | None:
+        """This node's address among the voters."""
+        return dict(self.voters).get(self.node_id)
+
+    @property
+    def is_whole_cluster(self) -> bool:
+        """Whether the node is a broker and the only controller."""
+        return self.roles == frozenset(Role) and len(self.voters) <= 1
+
+    @property
+    def has_local_quorum(self) -> bool:
+        """Whether controllers are named, and all by loopback addresses."""
+        named = [voter.address for voter in self.voters] or self.bootstrap_servers
+        return bool(named) and all(address.is_loopback for address in named)
+
+
+def read_place(reader: SettingsReader) -> NodePlace:
+    """Read the node's id, roles and controllers, and check that they agree."""
+    place = NodePlace(
+        _node_id(reader),
+        reader.take("process.roles", parse_roles) or frozenset(Role),
+        reader.take(_VOTERS, parse_voters) or (),
+        reader.take(_BOOTSTRAP, parse_servers) or (),
+    )
+    if reader.valid(*PLACE_KEYS) and (problem := _problem_with_voters(place)):
+        reader.refuse(_VOTERS, problem)
+    return place
+
+
+def _node_id(reader: SettingsReader) -> int:
+    node_id = reader.take("node.id", parse_node_id)
+    broker_id = reader.take("broker.id", lambda text: None if text == "-1" else parse_node_id(text))
+    if node_id is None and broker_id is None and reader.valid("node.id", "broker.id"):
+        reader.refuse("node.id", "not set. Set it in the file, with --node-id or with KRAFT_NODE_ID")
+    if node_id is not None and broker_id not in {None, node_id}:
+        reader.refuse("broker.id", f"differs from node.id={node_id}. Remove broker.id")
+    return (broker_id or 0) if node_id is None else node_id
+
+
+def _problem_with_voters(place: NodePlace) -> str | None:
+    if Role.CONTROLLER in place.roles:
+        if place.voters and place.voter_address is None:
+            return f"controller {place.node_id} is not listed. Add it, or set process.roles=broker"
+        if not place.voters and len(place.bootstrap_servers) > 1:
+            return "not set, and controllers need each other's ids. List all controllers as id@host:port"
+    elif place.voter_address is not None:
+        return f"node {place.node_id} is listed but is not a controller. Change node.id or process.roles"
+    elif not place.voters and not place.bootstrap_servers:
+        return f"not set, so the broker cannot find its controllers. Set this key or {_BOOTSTRAP}"
+    return None
+
+
+def read_cluster(
+    reader: SettingsReader, place: NodePlace, own: Address, local_secret: Callable[[], Secret]
+) -> ClusterConfig:
+    """Read the cluster's id and secret. A controller without voters is a quorum of one, at address `own`."""
+    voters = place.voters
+    if Role.CONTROLLER in place.roles and not voters:
+        voters = (VoterAddress(place.node_id, own),)
+        named = place.bootstrap_servers[0] if len(place.bootstrap_servers) == 1 else own
+        if named != own and not (named.is_loopback and named.port == own.port):
+            reader.warn(
+                _BOOTSTRAP,
+                f"this controller forms its own quorum at {own}. If {named} is another controller, "
+                f"list both in {_VOTERS}",
+            )
+    secret = reader.take("cluster.secret", parse_secret, secret=True) or reader.take(
+        "cluster.secret.file", read_secret
+    )
+    if secret is None and reader.valid(*PLACE_KEYS, "cluster.secret", "cluster.secret.file"):
+        secret = _default_secret(reader, place, local_secret)
+    cluster_id = reader.take("cluster.id", parse_text)
+    return ClusterConfig(voters, secret or random_secret(), cluster_id, place.bootstrap_servers)
+
+
+def _default_secret(
+    reader: SettingsReader, place: NodePlace, local_secret: Callable[[], Secret]
+) -> Secret | None:
+    """The secret of a node that is given none. None if the node needs no peer, or is refused."""
+    why = "nodes need it to authenticate each other"
+    if place.has_local_quorum:
+        try:
+            return local_secret()
+        except (OSError, ValueError) as error:
+            why = f"a generated secret cannot be shared ({error})"
+    if place.is_whole_cluster:
+        return None
+    quorum = reader.given.get(_VOTERS if place.voters else _BOOTSTRAP)
+    if quorum and quorum.source is SettingSource.KAFKA_VARIABLE and not place.has_local_quorum:
+        # The compose files of Kafka's image ask for plaintext between nodes, and have no secret.
+        reader.warn(
+            "cluster.secret",
+            "not set, so NODES ARE NOT AUTHENTICATED: anyone who reaches node.listener can join the cluster "
+            f"and change its data. Set KAFKA_CLUSTER_SECRET {_SET_SECRET}",
+        )
+        return _PUBLIC_SECRET
+    reader.refuse("cluster.secret", f"not set, and {why}. Set it {_SET_SECRET}, or use cluster.secret.file")
+    return None

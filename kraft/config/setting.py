@@ -1,0 +1,37 @@
+"""A setting as the user wrote it, and the error for wrong settings."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+import msgspec
+
+
+class ConfigError(Exception):
+    """The mistakes in a configuration, one line each. A warning may explain a mistake."""
+
+    def __init__(self, *mistakes: str, warnings: tuple[str, ...] = ()) -> None:
+        super().__init__("\n".join(mistakes))
+        self.mistakes = mistakes
+        self.warnings = warnings
+
+
+class SettingSource(Enum):
+    """The kind of place that a setting comes from."""
+
+    FILE = auto()
+    KAFKA_VARIABLE = auto()
+    KRAFT_VARIABLE = auto()
+    FLAG = auto()
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """The text of a value and its origin: `server.properties:12`, `KRAFT_NODE_ID` or `--node-id`."""
+
+    text: str
+    origin: str
+    source: SettingSource = SettingSource.FLAG
+    repeats: str | None = None
+    """The origin of an earlier line with the same key in the same file."""
+    unreadable: str | None = None
+    """The reason if the line breaks the file's syntax."""

@@ -1,0 +1,76 @@
+"""Finds broker keys outside the node's own table: Kafka's other keys, and keys of single listeners.
+
+The tables of Kafka's other keys are loaded on first use. Most nodes never need them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import Final
+
+from msgspec.structs import replace
+
+from metadata.configs.broker_keys import BROKER_KEYS
+from metadata.configs.types import (
+    NO_EFFECT,
+    Anything,
+    ConfigKey,
+    ConfigType,
+    KafkaKey,
+    Scope,
+    Unsupported,
+    Update,
+    Validator,
+)
+
+_PER_LISTENER: Final = ("max.connections", "max.connection.creation.rate", "num.network.threads")
+_SECURITY: Final = r"(ssl|sasl|security|authorizer|principal)\..+|connections\.max\.reauth\.ms"
+_NO_SECURITY: Final = "TLS, SASL and ACLs are not supported. Remove the key, and restrict access by network."
+
+
+@cache
+def foreign_keys() -> Mapping[str, ConfigKey]:
+    """Kafka's broker keys that no part of a node reads, by name."""
+    from metadata.configs.ignored_keys import IGNORED_KEYS
+    from metadata.configs.unsupported_keys import UNSUPPORTED_KEYS
+
+    keys: dict[str, ConfigKey] = {}
+    for reason, rows in IGNORED_KEYS.items():
+        keys |= {row.name: _key(row, f"{reason} {NO_EFFECT}", Anything()) for row in rows}
+    for reason, rows in UNSUPPORTED_KEYS.items():
+        keys |= {row.name: _key(row, reason, Unsupported(row.default, reason)) for row in rows}
+    return keys
+
+
+def _key(row: KafkaKey, doc: str, limits: Validator) -> ConfigKey:
+    update = Update.CLUSTER_WIDE if row.dynamic else Update.READ_ONLY
+    return ConfigKey(row.name, row.type, row.default, doc, limits, Scope.NODE, update)
+
+
+def listener_key_name(listener: str, name: str) -> str:
+    """The key that sets `name` for one listener."""
+    return f"listener.name.{listener.lower()}.{name}"
+
+
+def find_broker_key(name: str) -> ConfigKey | None:
+    """The broker key of this name, or None if Kafka does not know it either."""
+    return BROKER_KEYS.get(name) or _listener_key(name) or foreign_keys().get(name)
+
+
+def _listener_key(name: str) -> ConfigKey | None:
+    """`listener.name.<listener>.<key>`. The listener may have dots, and be followed by a SASL mechanism."""
+    if not name.startswith("listener.name."):
+        return None
+    found = re.fullmatch(rf"listener\.name\..{{1,255}}\.({'|'.join(_PER_LISTENER)}|{_SECURITY})", name)
+    if found is None:
+        return None
+    base = find_broker_key(found[1]) or plugin_key(found[1])
+    return replace(base, name=name, update=Update.CLUSTER_WIDE)
+
+
+def plugin_key(name: str) -> ConfigKey:
+    """A stand-in for an unknown key. Kafka keeps such keys for plugins, and never shows their values."""
+    limits = Unsupported(None, _NO_SECURITY) if re.fullmatch(_SECURITY, name) else Anything()
+    return ConfigKey(name, ConfigType.UNKNOWN, None, NO_EFFECT, limits, Scope.NODE, Update.READ_ONLY)

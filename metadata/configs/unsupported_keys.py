@@ -1,0 +1,177 @@
+"""Kafka's broker keys that ask for a missing feature, by the message that refuses them.
+
+Each key is accepted at the value given here, or empty: these values ask for nothing.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from metadata.configs.types import LONG_MAX, ConfigType, KafkaKey
+
+UNSUPPORTED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
+    "Clients cannot be identified by certificates or other principals. Remove the key, and restrict "
+    "access by network.": (
+        KafkaKey(
+            "principal.builder.class",
+            ConfigType.CLASS,
+            "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+            dynamic=True,
+        ),
+        KafkaKey("ssl.client.auth", ConfigType.STRING, "none", dynamic=True),
+        KafkaKey("ssl.principal.mapping.rules", ConfigType.STRING, "DEFAULT"),
+    ),
+    "TLS is not supported. Remove the key, and terminate TLS in a proxy if you need encryption.": (
+        KafkaKey("security.providers", ConfigType.STRING, None),
+        KafkaKey("ssl.allow.dn.changes", ConfigType.BOOLEAN, False),
+        KafkaKey("ssl.allow.san.changes", ConfigType.BOOLEAN, False),
+        KafkaKey("ssl.cipher.suites", ConfigType.LIST, (), dynamic=True),
+        KafkaKey("ssl.enabled.protocols", ConfigType.LIST, ("TLSv1.2", "TLSv1.3"), dynamic=True),
+        KafkaKey("ssl.endpoint.identification.algorithm", ConfigType.STRING, "https", dynamic=True),
+        KafkaKey("ssl.engine.factory.class", ConfigType.CLASS, None, dynamic=True),
+        KafkaKey("ssl.key.password", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.keymanager.algorithm", ConfigType.STRING, "SunX509", dynamic=True),
+        KafkaKey("ssl.keystore.certificate.chain", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.keystore.key", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.keystore.location", ConfigType.STRING, None),
+        KafkaKey("ssl.keystore.password", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.keystore.type", ConfigType.STRING, "JKS"),
+        KafkaKey("ssl.protocol", ConfigType.STRING, "TLSv1.3", dynamic=True),
+        KafkaKey("ssl.provider", ConfigType.STRING, None, dynamic=True),
+        KafkaKey("ssl.secure.random.implementation", ConfigType.STRING, None, dynamic=True),
+        KafkaKey("ssl.trustmanager.algorithm", ConfigType.STRING, "PKIX", dynamic=True),
+        KafkaKey("ssl.truststore.certificates", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.truststore.location", ConfigType.STRING, None),
+        KafkaKey("ssl.truststore.password", ConfigType.PASSWORD, None),
+        KafkaKey("ssl.truststore.type", ConfigType.STRING, "JKS"),
+    ),
+    "Nodes do not use TLS or SASL with each other. Remove the key, and set cluster.secret to authenticate"
+    " nodes.": (
+        KafkaKey("sasl.mechanism.controller.protocol", ConfigType.STRING, "GSSAPI"),
+        KafkaKey("sasl.mechanism.inter.broker.protocol", ConfigType.STRING, "GSSAPI", dynamic=True),
+        KafkaKey("security.inter.broker.protocol", ConfigType.STRING, "PLAINTEXT"),
+    ),
+    "Kerberos is not supported. Remove the key, and restrict access by network.": (
+        KafkaKey("sasl.kerberos.kinit.cmd", ConfigType.STRING, "/usr/bin/kinit", dynamic=True),
+        KafkaKey("sasl.kerberos.min.time.before.relogin", ConfigType.LONG, 60_000, dynamic=True),
+        KafkaKey("sasl.kerberos.principal.to.local.rules", ConfigType.LIST, ("DEFAULT",), dynamic=True),
+        KafkaKey("sasl.kerberos.service.name", ConfigType.STRING, None, dynamic=True),
+        KafkaKey("sasl.kerberos.ticket.renew.jitter", ConfigType.DOUBLE, 0.05, dynamic=True),
+        KafkaKey("sasl.kerberos.ticket.renew.window.factor", ConfigType.DOUBLE, 0.8, dynamic=True),
+    ),
+    "OAuth is not supported. Remove the key, and restrict access by network.": (
+        KafkaKey("sasl.oauthbearer.assertion.algorithm", ConfigType.STRING, "RS256"),
+        KafkaKey("sasl.oauthbearer.assertion.claim.aud", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.assertion.claim.exp.seconds", ConfigType.INT, 300),
+        KafkaKey("sasl.oauthbearer.assertion.claim.iss", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.assertion.claim.jti.include", ConfigType.BOOLEAN, False),
+        KafkaKey("sasl.oauthbearer.assertion.claim.nbf.seconds", ConfigType.INT, 60),
+        KafkaKey("sasl.oauthbearer.assertion.claim.sub", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.assertion.file", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.assertion.private.key.file", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.assertion.private.key.passphrase", ConfigType.PASSWORD, None),
+        KafkaKey("sasl.oauthbearer.assertion.template.file", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.client.credentials.client.id", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.client.credentials.client.secret", ConfigType.PASSWORD, None),
+        KafkaKey("sasl.oauthbearer.clock.skew.seconds", ConfigType.INT, 30),
+        KafkaKey("sasl.oauthbearer.expected.audience", ConfigType.LIST, ()),
+        KafkaKey("sasl.oauthbearer.expected.issuer", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.jwks.endpoint.refresh.ms", ConfigType.LONG, 3_600_000),
+        KafkaKey("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", ConfigType.LONG, 10_000),
+        KafkaKey("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", ConfigType.LONG, 100),
+        KafkaKey("sasl.oauthbearer.jwks.endpoint.url", ConfigType.STRING, None),
+        KafkaKey(
+            "sasl.oauthbearer.jwt.retriever.class",
+            ConfigType.CLASS,
+            "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
+        ),
+        KafkaKey(
+            "sasl.oauthbearer.jwt.validator.class",
+            ConfigType.CLASS,
+            "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+        ),
+        KafkaKey("sasl.oauthbearer.scope", ConfigType.STRING, None),
+        KafkaKey("sasl.oauthbearer.scope.claim.name", ConfigType.STRING, "scope"),
+        KafkaKey("sasl.oauthbearer.sub.claim.name", ConfigType.STRING, "sub"),
+        KafkaKey("sasl.oauthbearer.token.endpoint.url", ConfigType.STRING, None),
+    ),
+    "SASL is not supported, so clients are not authenticated. Remove the key, and restrict access by "
+    "network.": (
+        KafkaKey("connections.max.reauth.ms", ConfigType.LONG, 0),
+        KafkaKey("sasl.client.callback.handler.class", ConfigType.CLASS, None),
+        KafkaKey("sasl.enabled.mechanisms", ConfigType.LIST, ("GSSAPI",), dynamic=True),
+        KafkaKey("sasl.jaas.config", ConfigType.PASSWORD, None, dynamic=True),
+        KafkaKey("sasl.login.callback.handler.class", ConfigType.CLASS, None),
+        KafkaKey("sasl.login.class", ConfigType.CLASS, None),
+        KafkaKey("sasl.login.connect.timeout.ms", ConfigType.INT, None),
+        KafkaKey("sasl.login.read.timeout.ms", ConfigType.INT, None),
+        KafkaKey("sasl.login.refresh.buffer.seconds", ConfigType.SHORT, 300, dynamic=True),
+        KafkaKey("sasl.login.refresh.min.period.seconds", ConfigType.SHORT, 60, dynamic=True),
+        KafkaKey("sasl.login.refresh.window.factor", ConfigType.DOUBLE, 0.8, dynamic=True),
+        KafkaKey("sasl.login.refresh.window.jitter", ConfigType.DOUBLE, 0.05, dynamic=True),
+        KafkaKey("sasl.login.retry.backoff.max.ms", ConfigType.LONG, 10_000),
+        KafkaKey("sasl.login.retry.backoff.ms", ConfigType.LONG, 100),
+        KafkaKey("sasl.server.callback.handler.class", ConfigType.CLASS, None),
+        KafkaKey("sasl.server.max.receive.size", ConfigType.INT, 524_288),
+    ),
+    "Delegation tokens are not supported. Remove the key, and restrict access by network.": (
+        KafkaKey("delegation.token.secret.key", ConfigType.PASSWORD, None),
+    ),
+    "ACLs are not supported, so every client may do everything. Remove the key, and restrict access by "
+    "network.": (
+        KafkaKey("allow.everyone.if.no.acl.found", ConfigType.BOOLEAN, True),
+        KafkaKey("authorizer.class.name", ConfigType.STRING, ""),
+        KafkaKey("super.users", ConfigType.STRING, None),
+    ),
+    "Java policies cannot be loaded. Remove the key, and check new topics in the tool that creates them.": (
+        KafkaKey("create.topic.policy.class.name", ConfigType.CLASS, None),
+    ),
+    "Java policies cannot be loaded. Remove the key, and check config changes in the tool that makes them.": (
+        KafkaKey("alter.config.policy.class.name", ConfigType.CLASS, None),
+    ),
+    "Client quotas are not enforced. Remove the key; max.connections.per.ip limits a client's connections.": (
+        KafkaKey("client.quota.callback.class", ConfigType.CLASS, None),
+    ),
+    "Config providers cannot be loaded. Pass the values in environment variables, or use "
+    "cluster.secret.file.": (KafkaKey("config.providers", ConfigType.LIST, (), dynamic=True),),
+    "Java metrics reporters cannot be loaded. Remove the key, and read /status on node.listener.": (
+        KafkaKey("kafka.metrics.reporters", ConfigType.LIST, ()),
+        KafkaKey(
+            "metric.reporters",
+            ConfigType.LIST,
+            ("org.apache.kafka.common.metrics.JmxReporter",),
+            dynamic=True,
+        ),
+    ),
+    "Tiered storage is not supported. Remove the key, and size log.dirs for the whole retention.": (
+        KafkaKey("remote.log.storage.system.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Consumers cannot fetch from followers. Remove the key, and they fetch from leaders.": (
+        KafkaKey("replica.selector.class", ConfigType.STRING, None),
+    ),
+    "Log directories cannot be cordoned. Remove the key, and place new replicas with AlterReplicaLogDirs.": (
+        KafkaKey("cordoned.log.dirs", ConfigType.LIST, (), dynamic=True),
+    ),
+    "The set of controllers is fixed. List all controllers in controller.quorum.voters instead.": (
+        KafkaKey("controller.quorum.auto.join.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Two-phase commit (KIP-939) is not supported. Remove the key, and use ordinary transactions.": (
+        KafkaKey("transaction.two.phase.commit.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Share groups (KIP-932) are not supported. Remove the key, and use consumer groups.": (
+        KafkaKey("group.share.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Unreleased API versions and features are not served. Remove the key.": (
+        KafkaKey("unstable.api.versions.enable", ConfigType.BOOLEAN, False),
+        KafkaKey("unstable.feature.versions.enable", ConfigType.BOOLEAN, False),
+    ),
+    "ZooKeeper mode is not supported. Set process.roles and controller.quorum.voters instead.": (
+        KafkaKey("control.plane.listener.name", ConfigType.STRING, None),
+        KafkaKey("zookeeper.connect", ConfigType.STRING, None),
+        KafkaKey("zookeeper.metadata.migration.enable", ConfigType.BOOLEAN, False),
+    ),
+    "Kafka 4 removed this key. Set log.message.timestamp.before.max.ms and "
+    "log.message.timestamp.after.max.ms instead.": (
+        KafkaKey("log.message.timestamp.difference.max.ms", ConfigType.LONG, LONG_MAX),
+    ),
+}
