@@ -127,8 +127,8 @@ class LogDirectories:
         is_new = parent is None
         if parent is None:
             parent, known = self._place(key), dict.fromkeys(_CHECKPOINTS, 0)
-        elif not clean:
-            # The process that made it may have been killed before it synced the name.
+        elif not clean or not known[RECOVERY_POINTS]:
+            # The directory may be unsynced: its creator was killed, or stopped while the log was empty.
             self._fresh[f"{parent}/{name}"] = None
         open_log = partial(
             Log.open,

@@ -238,7 +238,7 @@ def test_an_end_that_was_lost_is_not_taken_for_synced_when_it_is_there_again() -
 
 
 def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
-    """Seed 265 of the replication's simulation: the name of the directory was nobody's to sync any more."""
+    """The killed process never synced the directory, so its successor must."""
     storage = storage_with_root()
     append(opened(directories(storage)), 2)
     storage.kill()
@@ -249,6 +249,24 @@ def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
     sync(log)
     storage.crash()
     assert opened(directories(storage)).end_offset == 2
+
+
+def test_a_log_that_was_empty_at_a_clean_stop_keeps_synced_records_through_a_power_cut() -> None:
+    """A clean stop does not sync empty logs, so the next process must sync their directories."""
+    for seed in range(10):  # a power cut may spare unsynced bytes
+        storage = MemoryStorage(random.Random(seed))
+        storage.make_directory(ROOT)
+        place = directories(storage)
+        place.close([hosted(opened(place))], 5)
+        storage.kill()
+        place = directories(storage)
+        log = opened(place)
+        append(log, 2)
+        for name in place.new_names():
+            name.sync()
+        sync(log)
+        storage.crash()
+        assert opened(directories(storage)).end_offset == 2
 
 
 def test_names_of_new_logs_are_synced_once() -> None:
