@@ -45,6 +45,20 @@ HARDSHIPS: Mapping[str, tuple[float, float, float]] = {
 }
 """As `FAULTS`. Each kind has a source of randomness of its own, so that a new kind changes few histories."""
 
+RARE_CLIENTS: Mapping[str, float] = {
+    "renewers": 0.25,
+    "pioneers": 0.1,
+    "old-producers": 0.06,
+    "modern-members": 0.08,
+    "settlers": 0.3,
+    "limit-writers": 0.04,
+    "zombies": 0.05,
+}
+"""Rarer kinds of clients, and the share of histories that have them.
+
+Settlers act only beside renewers, and zombies only beside copiers.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Shape:
@@ -66,6 +80,8 @@ class Shape:
     copiers: int
     index_interval: int
     """Bytes of log between two entries of its indexes."""
+    rare_clients: tuple[str, ...] = ()
+    """Keys of `RARE_CLIENTS`."""
 
     def settings(self) -> dict[str, str]:
         """The nodes' configuration."""
@@ -130,6 +146,14 @@ def draw_shape(rng: random.Random) -> Shape:
         copiers=rng.choice((0, 1, 2)),
         index_interval=rng.choice((300, 4096)),
     )
+
+
+def with_rare_clients(shape: Shape, chance: Callable[[str], random.Random]) -> Shape:
+    """The shape with its rarer clients. Renewers bring their own writer and reader, which replace others."""
+    kinds = tuple(kind for kind, share in RARE_CLIENTS.items() if chance(kind).random() < share)
+    if "renewers" in kinds:
+        shape = replace(shape, producers=1, readers=0, copiers=0)
+    return replace(shape, rare_clients=kinds)
 
 
 def draw_climate(rng: random.Random) -> Climate:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
 
+from chaos.cluster import scenarios
 from chaos.replication.mutants import ignore_divergence
 from chaos.simulation.planting import Mutant
 from coordinator.group import offsets
@@ -50,6 +51,7 @@ from replication.settings import ReplicationSettings
 
 _by_leader = MarkerQueue._by_leader
 _check = ProducerStates.check
+_expire = ProducerStates.expire
 _read = LocalReplica.read
 _trusted_segments = LogLoader._trusted_segments
 _remove_brokers = partitions.remove_brokers
@@ -195,31 +197,38 @@ def _encode_without_topic_id(committed: CommittedOffset) -> bytes:
     return encode_offset(replace(committed, topic_id=NO_TOPIC_ID))
 
 
-def _find_no_time(*_: object, **__: object) -> Generator[None, None, int]:
-    yield None
-    return -1
+def _expire_without_time(self: ProducerStates, now_ms: int, expiration_ms: int) -> int:
+    for state in self:
+        if state.batches:
+            state.last_timestamp = max(state.batches[-1].timestamp, 0)
+    return _expire(self, now_ms, expiration_ms)
 
 
 MUTANTS: Mapping[str, Mutant] = {
     "producers-forgotten": Mutant(
         "a restart forgets who wrote what: a batch that is sent again is stored again",
         ((recovery, "restore_producers", _restore_nobody), (recovery, "note_stored_batch", _note_nothing)),
+        scenarios.RESTARTS,
     ),
     "sequence-gap-accepted": Mutant(
         "a batch is taken although the one before it is missing",
         ((ProducerStates, "check", _accept_gaps), (RefusedBatches, "note", _note_nothing)),
+        scenarios.SHORT_ISR,
     ),
     "coordinator-answers-early": Mutant(
         "an offset commit is acknowledged before the high watermark reaches it",
         ((Host, "_release", _release_at_once),),
+        scenarios.ISOLATED_COORDINATORS,
     ),
     "stale-generation-commits": Mutant(
         "a member that lost its partitions goes on committing",
         ((ClassicGroup, "check_commit", _commit_in_any_generation),),
+        scenarios.ZOMBIES,
     ),
     "late-end-of-transaction": Mutant(
         "an EndTxn of an earlier epoch ends the present transaction",
         ((TransactionShard, "_of", _whoever_it_was),),
+        scenarios.PAUSED_CLIENTS,
     ),
     "last-stable-offset-ignored": Mutant(
         "read_committed shows what is undecided or aborted",
@@ -227,25 +236,35 @@ MUTANTS: Mapping[str, Mutant] = {
             (Log, "last_stable_offset", _up_to_the_high_watermark),
             (Log, "aborted_transactions", _none_aborted),
         ),
+        scenarios.PAUSED_CLIENTS,
     ),
     "index-trusted-after-crash": Mutant(
-        "after an unclean stop the files are believed", ((LogLoader, "_trusted_segments", _trust_everything),)
+        "after an unclean stop the files are believed",
+        ((LogLoader, "_trusted_segments", _trust_everything),),
+        scenarios.TORN_SEGMENTS,
     ),
     "rot-accepted": Mutant(
-        "recovery does not look at checksums", ((recovery, "scan_valid", _scan_unchecked),)
+        "recovery does not look at checksums", ((recovery, "scan_valid", _scan_unchecked),), scenarios.ROT
     ),
     "rot-served": Mutant(
-        "what a disk has changed is read as if it was right", ((Integrity, "confirm", _believe),)
+        "what a disk has changed is read as if it was right",
+        ((Integrity, "confirm", _believe),),
+        scenarios.ROT,
     ),
     "unclean-stop-keeps-isr": Mutant(
         "a broker that came back without its tail stays eligible",
         ((brokers, "remove_brokers", _remove_as_if_clean),),
+        scenarios.POWER_CUTS,
     ),
     "read-past-high-watermark": Mutant(
-        "consumers see what is not committed", ((LocalReplica, "read", _read_to_the_end),)
+        "consumers see what is not committed",
+        ((LocalReplica, "read", _read_to_the_end),),
+        scenarios.ISOLATED_LEADERS,
     ),
     "failed-sync-ignored": Mutant(
-        "a sync that failed is taken for one that did not", ((log_syncs, "_sync_all", _sync_what_can_be),)
+        "a sync that failed is taken for one that did not",
+        ((log_syncs, "_sync_all", _sync_what_can_be),),
+        scenarios.FAILED_SYNCS,
     ),
     "fenced-replica-in-isr": Mutant(
         "a fenced broker, or an earlier process of it, is taken into the ISR",
@@ -253,10 +272,12 @@ MUTANTS: Mapping[str, Mutant] = {
             (isr, "_eligible", _anybody_is_eligible),
             (LeaderRole, "proposes_to_add", _add_whoever_has_caught_up),
         ),
+        scenarios.ISOLATED_LEADERS,
     ),
     "coordinator-never-loads": Mutant(
         "a new coordinator answers without having read what the one before it wrote",
         ((CoordinatorRuntime, "_begin", _begin_with_nothing),),
+        scenarios.ISOLATED_COORDINATORS,
     ),
     "hanging-transaction": Mutant(
         "a transaction begins in a partition that its coordinator does not know of (KIP-890)",
@@ -264,6 +285,7 @@ MUTANTS: Mapping[str, Mutant] = {
             (ProducerStates, "_check_verified", _note_nothing),
             (TransactionVerification, "questions", _ask_nothing),
         ),
+        scenarios.PAUSED_CLIENTS,
     ),
     "unknown-partition-is-deleted": Mutant(
         "a coordinator whose metadata lag sends no marker to a new partition",
@@ -271,33 +293,44 @@ MUTANTS: Mapping[str, Mutant] = {
             (MarkerQueue, "_by_leader", _take_unknown_for_deleted),
             (TransactionVerification, "_knows", _know_every_partition),
         ),
+        scenarios.NEW_TOPICS,
     ),
     "starved-members-expire": Mutant(
         "heartbeats do not count while the coordinator can write nothing",
         ((GroupCoordinator, "consumer_heartbeat", _forget_unwritten),),
+        scenarios.STARVED_GROUPS,
     ),
     "offsets-of-a-namesake": Mutant(
         "committed offsets name their topic without its id, and count for the next one of that name",
         ((offsets, "encode_offset", _encode_without_topic_id),),
+        scenarios.RECREATED_TOPICS,
     ),
     "batches-without-time-expire": Mutant(
         "a producer whose batches name no time is forgotten at once: a retry is stored again",
-        ((preparation, "_check_records", _find_no_time),),
+        (
+            (preparation, "stamp_max_timestamp", _note_nothing),
+            (ProducerStates, "expire", _expire_without_time),
+        ),
+        scenarios.OLD_PRODUCERS,
     ),
     "controller-answers-early": Mutant(
         "a controller answers before what it decided is committed",
         ((Pipeline, "_propose_share", _answer_before_commit),),
+        scenarios.SLOW_COMMITS,
     ),
     "diverging-follower-goes-on": Mutant(
         "a leader does not compare the last fetched epoch (KIP-595), in the whole cluster",
         ((LocalReplica, "fetched_by", ignore_divergence),),
+        scenarios.ISOLATED_LEADERS,
     ),
     "min-isr-of-the-own-file": Mutant(
         "brokers commit by a smaller min.insync.replicas than the controllers judge by (KIP-966)",
         ((BrokerConfiguration, "replication_settings", _go_by_the_own_file),),
+        scenarios.ISOLATED_LEADERS,
     ),
     "namesake-checkpoints": Mutant(
         "after an unclean stop what was checkpointed of a deleted topic counts for one of its name",
         ((LogDirectories, "_forget_checkpoints", _note_nothing),),
+        scenarios.RECREATED_TOPICS,
     ),
 }

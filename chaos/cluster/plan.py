@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, replace
 
+from chaos.simulation.scenario import RANDOM, Scenario
+
 LENGTH = 25.0
 """Seconds, virtual, of work and faults: with coming up before and coming to rest after them some thirty."""
 
@@ -17,6 +19,7 @@ class Plan:
     seed: int
     without: frozenset[str] = frozenset()
     length: float = LENGTH
+    scenario: Scenario = RANDOM
 
     def chance(self, purpose: str) -> random.Random:
         """A source of randomness for one purpose alone: leaving one thing out does not change the others."""

@@ -7,7 +7,7 @@ cluster has to come to rest, all is read back, and the history is judged.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -27,14 +27,15 @@ from chaos.cluster.clients.clients import (
 from chaos.cluster.clients.consumer_protocol_members import SETTINGS as CONSUMER_PROTOCOL_SETTINGS
 from chaos.cluster.clients.consumer_protocol_members import ConsumerProtocolMember
 from chaos.cluster.clients.disbanders import Disbander, LastWitness
-from chaos.cluster.clients.group_clients import Copier, Inquirer, Member
+from chaos.cluster.clients.group_clients import Copier, Inquirer, Member, ZombieCopier
+from chaos.cluster.clients.limit_writers import LimitWriter
 from chaos.cluster.clients.old_producers import SETTINGS as OLD_PRODUCER_SETTINGS
 from chaos.cluster.clients.old_producers import OldWriter
 from chaos.cluster.clients.pioneers import LastReaderOfYoungTopics, Pioneer
 from chaos.cluster.clients.renewers import SETTINGS as RENEWAL_SETTINGS
 from chaos.cluster.clients.renewers import TOPIC as RENEWED
 from chaos.cluster.clients.renewers import LastReaderOfIncarnation, Renewer
-from chaos.cluster.climate import draw_climate, draw_shape, with_hardships
+from chaos.cluster.climate import draw_climate, draw_shape, with_hardships, with_rare_clients
 from chaos.cluster.hardships import Hardships
 from chaos.cluster.machines.loops import World
 from chaos.cluster.machines.nodes import Machine, NodeProcess, Site
@@ -50,6 +51,7 @@ from chaos.replication.invariants import ReplicationInvariants, ViolationError
 from chaos.simulation.convergence import problems
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import NetworkConditions
+from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from metadata.image import MetadataImage
@@ -63,15 +65,13 @@ OPERATIONS = (Sent, Polled, Committed, OffsetFetched, Ending)
 MAX_TURNS = 2_000_000
 TOPIC = "orders"
 COPIES = "copies"
-RENEWALS = 0.25
-"""In how many histories topics and groups are deleted."""
 RENEWER = 90
-"""The first number of the clients that do so: far from those of all others, which keep theirs."""
+"""The first number of the clients that delete topics and groups. It collides with no other client."""
 PIONEER = 80
 OLD_WRITER = 82
 MODERN_MEMBER = 84
-PARTS: Mapping[str, float] = {"pioneers": 0.1, "old-producers": 0.06, "modern-members": 0.08, "settlers": 0.3}
-"""Rarer kinds of clients, and in how many histories they are."""
+LIMIT_WRITER = 86
+ZOMBIE = 87
 
 
 class HistoryResult(NamedTuple):
@@ -103,13 +103,10 @@ class History:
         self.plan = plan
         self.world = World()
         self.trace = Trace(self.world, printed=printed, details=False)
-        self._shape = draw_shape(plan.chance("shape"))
-        self._climate = with_hardships(draw_climate(plan.chance("climate")), plan.chance)
-        self._renews = plan.chance("renewals").random() < RENEWALS
-        self._parts = {part for part, share in PARTS.items() if plan.chance(part).random() < share}
-        if self._renews:
-            # Whoever works on the topics that are renewed stands in for some of the others.
-            self._shape = replace(self._shape, producers=1, readers=0, copiers=0)
+        shape = with_rare_clients(draw_shape(plan.chance("shape")), plan.chance)
+        climate = with_hardships(draw_climate(plan.chance("climate")), plan.chance)
+        self._shape = override(shape, plan.scenario.shape)
+        self._climate = override(climate, plan.scenario.climate)
         self.trace.note(self._shape)
         self.trace.note(self._climate)
         conditions = NetworkConditions(latency=(0.0002, self._shape.latency))
@@ -143,10 +140,10 @@ class History:
     def _build(self) -> dict[int, Machine]:
         shape = self._shape
         controllers = tuple(range(FIRST_CONTROLLER, FIRST_CONTROLLER + shape.controllers))
-        settings = shape.settings() | (RENEWAL_SETTINGS if self._renews else {})
-        if "old-producers" in self._parts:
+        settings = shape.settings() | (RENEWAL_SETTINGS if "renewers" in self._shape.rare_clients else {})
+        if "old-producers" in self._shape.rare_clients:
             settings |= OLD_PRODUCER_SETTINGS
-        if "modern-members" in self._parts:
+        if "modern-members" in self._shape.rare_clients:
             settings |= CONSUMER_PROTOCOL_SETTINGS
         site = Site(
             self.world,
@@ -283,18 +280,22 @@ class History:
 
     def _rare_clients(self) -> list[Client]:
         around, clients = self._surroundings, list[Client]()
-        if self._renews:
+        if "renewers" in self._shape.rare_clients:
             renewer = Renewer(around, RENEWER)
-            if "settlers" in self._parts:
+            if "settlers" in self._shape.rare_clients:
                 renewer.before_deletion = partial(self._faults.happen_now, "kill-coordinators")
             clients += [renewer, Disbander(around, RENEWER + 1)]
-        if "pioneers" in self._parts:
+        if "pioneers" in self._shape.rare_clients:
             pioneer = Pioneer(around, PIONEER)
             pioneer.before_creation = partial(self._faults.happen_now, "late-coordinator")
             clients.append(pioneer)
-        if "old-producers" in self._parts:
+        if "old-producers" in self._shape.rare_clients:
             clients.append(OldWriter(around, OLD_WRITER))
-        if "modern-members" in self._parts:
+        if "zombies" in self._shape.rare_clients and self._shape.copiers:
+            clients.append(ZombieCopier(around, ZOMBIE))
+        if "limit-writers" in self._shape.rare_clients:
+            clients.append(LimitWriter(around, LIMIT_WRITER))
+        if "modern-members" in self._shape.rare_clients:
             members = [ConsumerProtocolMember(around, MODERN_MEMBER + number) for number in range(2)]
             members[1].owners = members[0].owners
             clients += members
@@ -346,9 +347,9 @@ class History:
             self._pass(LOOK_EVERY)
 
 
-def run_history(seed: int) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
     """Run one history; a violated invariant, an anomaly, or an error that nobody handled is its problem."""
-    return run_plan(Plan(seed))
+    return run_plan(Plan(seed, scenario=scenario))
 
 
 def run_plan(plan: Plan, *, printed: bool = False) -> HistoryResult:

@@ -16,6 +16,7 @@ from chaos.cluster.simulation import History, HistoryResult, outcome_of
 from chaos.judge.anomalies import Judgement, check
 from chaos.operations.costly_work import costly_work
 from chaos.replication.invariants import ViolationError
+from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
@@ -56,7 +57,7 @@ class OperationsHistory(History):
 
     def run(self) -> Judgement:
         """See `History`."""
-        operation = operation_of(self.plan.seed)
+        operation = self.plan.scenario.operation or operation_of(self.plan.seed)
         self.trace.note("operation", operation)
         with longer_pauses(), shared_images():
             self._start(self._machines.values())
@@ -213,6 +214,6 @@ def operation_of(seed: int) -> str:
     return OPERATIONS[seed % len(OPERATIONS)]
 
 
-def run_history(seed: int, *, printed: bool = False) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> HistoryResult:
     """As `chaos.cluster.simulation.run_history`."""
-    return outcome_of(OperationsHistory(Plan(seed), printed=printed))
+    return outcome_of(OperationsHistory(Plan(seed, scenario=scenario), printed=printed))

@@ -7,7 +7,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from chaos.operations.history import LAST_DISK, OLD_CONTROLLERS, STRANGE_CONTROLLERS
 from chaos.simulation.planting import Mutant
+from chaos.simulation.scenario import Scenario
 from kraft.broker import broker
 from kraft.broker.coordination.producer_ids import ProducerIds
 from kraft.broker.disks.cluster_memory import ClusterMemory
@@ -46,17 +48,21 @@ MUTANTS: Mapping[str, Mutant] = {
             (brokers, "has_directories", _agree),
             (former_isr, "has_directories", _agree),
         ),
+        Scenario(operation=LAST_DISK),
     ),
     "producer-ids-twice": Mutant(
         "controllers from an older copy give out producer ids that logs know",
         ((brokers, "catch_up", _ask_for_nothing), (ProducerIds, "go_on_above", _go_on_anywhere)),
+        Scenario(operation=OLD_CONTROLLERS),
     ),
     "strays-stay-aside": Mutant(
         "a log that the metadata did not know does not come back with its topic",
         ((StrayLogs, "take_back", _find_nothing),),
+        Scenario(operation=STRANGE_CONTROLLERS),
     ),
     "new-cluster-is-joined": Mutant(
         "brokers follow controllers that have begun with empty disks",
         ((broker, "registration", _register_with_anybody), (ClusterMemory, "accepts", _agree)),
+        Scenario(operation=STRANGE_CONTROLLERS),
     ),
 }

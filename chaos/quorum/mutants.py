@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from chaos.quorum.simulation import SEESAW
 from chaos.simulation.planting import Mutant, Replacement
+from chaos.simulation.scenario import Scenario
 from kraft.quorum.links import RaftMessage
 from kraft.quorum.raft import guard
 from kraft.quorum.raft.guard import Admitted, LogView
@@ -39,12 +41,23 @@ def _leave_commit_index(message: RaftMessage, _committed: int) -> RaftMessage:
     return {name: message[name] for name in ("type", "term", "commit_index")} | {"serialized": None}
 
 
+LAGGING_FOLLOWERS = Scenario(
+    {"voters": 3, "dead_after": 3.0, "latency": 0.03},
+    {"cut": 0.5, "cut_for": 0.4, "stall": 0.5, "crash": None, "propose": 0.01, "length": 4.0},
+)
+DEPOSED_LEADERS = Scenario(
+    {"voters": 3, "dead_after": 0.5, "latency": 0.005},
+    {"cut": 0.5, "cut_for": 1.0, "crash": None, "pause": None, "stall": None, "propose": 0.02, "length": 4.0},
+)
+
 MUTANTS: Mapping[str, Mutant] = {
     "stale-append-truncates": Mutant(
         "1: an old append_entries removes acknowledged entries", _without(admit_append=_admit_unchanged)
     ),
     "stale-reply-counts": Mutant(
-        "2: a reply of an earlier term counts in this one", _without(answers_current_term=_always), nodes=5
+        "2: a reply of an earlier term counts in this one",
+        _without(answers_current_term=_always),
+        Scenario({"voters": 5, "dead_after": 3.0, "latency": 0.005, "disk_delay": 0.001}, SEESAW),
     ),
     "reply-before-sync": Mutant(
         "3: votes and acknowledgements leave before they are durable", _without(may_leave=_always)
@@ -53,15 +66,20 @@ MUTANTS: Mapping[str, Mutant] = {
         "3: a leader counts entries that its own disk lacks", _without(counted_up_to=_count_all)
     ),
     "single-counts-unsynced": Mutant(
-        "3: a quorum of one commits before its sync", _without(may_commit_alone=_always), nodes=1
+        "3: a quorum of one commits before its sync",
+        _without(may_commit_alone=_always),
+        Scenario({"voters": 1}),
     ),
     "stale-proposal-lands": Mutant(
         "4: a proposal commits in another term, or at another offset",
         _without(accepts_proposal=_accept_from_any_leader, lands=_always),
     ),
-    "old-snapshot-installs": Mutant("6: a snapshot takes the state back", _without(admit_snapshot=_always)),
+    "old-snapshot-installs": Mutant(
+        "6: a snapshot takes the state back", _without(admit_snapshot=_always), LAGGING_FOLLOWERS
+    ),
     "snapshot-commits-tail": Mutant(
         "7: a piece of a snapshot commits a tail that the leader does not have",
         _without(vouches_for_nothing=_leave_commit_index),
+        DEPOSED_LEADERS,
     ),
 }

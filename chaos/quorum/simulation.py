@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from chaos.quorum.invariants import InvariantError, QuorumInvariants
 from chaos.quorum.node import SimulatedNode, World
 from chaos.simulation.disk import DiskConditions
 from chaos.simulation.network import Network, NetworkConditions
+from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.virtual_time import Chances, EventQueue
 from kraft.quorum.config import QuorumConfig
 
@@ -25,6 +26,13 @@ CALM_BOUND = 5.0
 
 MAX_EVENTS = 200_000
 """In one history; a usual one has a few thousand."""
+SEESAW = {
+    **dict.fromkeys(("crash", "reset", "cut", "pause", "stall", "resign")),
+    "seesaw": True,
+    "length": 3.5,
+    "propose": 0.02,
+}
+"""The climate in which `History._seesaw` is the only fault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,10 +82,27 @@ def draw_climate(rng: random.Random) -> Climate:
         propose=rng.uniform(0.005, 0.08),
         stale=rng.uniform(0.0, 0.2),
     )
-    if rng.random() < 0.05:
-        calm = replace(climate, crash=None, reset=None, cut=None, pause=None, stall=None, resign=None)
-        return replace(calm, seesaw=True, length=3.5, propose=0.02)
-    return climate
+    return override(climate, SEESAW) if rng.random() < 0.05 else climate
+
+
+@dataclass(frozen=True, slots=True)
+class QuorumShape:
+    """The size of a quorum, and the longest delays of its network and disks in seconds."""
+
+    latency: float
+    dead_after: float
+    voters: int
+    disk_delay: float
+
+
+def draw_shape(rng: random.Random) -> QuorumShape:
+    """Draw the quorum of one history."""
+    return QuorumShape(
+        latency=rng.choice((0.001, 0.005, 0.03)),
+        dead_after=rng.choice((0.5, 3.0)),
+        voters=rng.choice((1, 3, 3, 3, 3, 3, 3, 5)),
+        disk_delay=rng.choice((0.001, 0.003, 0.03)),
+    )
 
 
 def draw_config(rng: random.Random, node_id: int, voters: tuple[int, ...]) -> QuorumConfig:
@@ -108,25 +133,24 @@ class HistoryResult(NamedTuple):
 class History:
     """One seed, from an empty disk to a mended quorum."""
 
-    def __init__(self, seed: int, nodes: int | None = None) -> None:
+    def __init__(self, seed: int, scenario: Scenario = RANDOM) -> None:
         rng = self._rng = random.Random(seed)
         self._events = 0
         self._clients_reach: set[int] = set()
         self._queue = EventQueue()
         self._chances = Chances(self._queue, rng)
-        self._climate = draw_climate(rng)
-        conditions = NetworkConditions(
-            latency=(0.0002, rng.choice((0.001, 0.005, 0.03))), dead_after=rng.choice((0.5, 3.0))
-        )
+        self._climate = override(draw_climate(rng), scenario.climate)
+        shape = override(draw_shape(rng), scenario.shape)
+        conditions = NetworkConditions(latency=(0.0002, shape.latency), dead_after=shape.dead_after)
         self._network = Network(self._queue, rng, conditions)
         self.invariants = QuorumInvariants()
         self._network.on_send = self.invariants.sent
         world = World(self._queue, self._network, self.invariants, rng)
-        count = nodes or rng.choice((1, 3, 3, 3, 3, 3, 3, 5))
-        voters = tuple(range(1, count + 1))
-        slow = rng.choice((0.001, 0.003, 0.03))
+        voters = tuple(range(1, shape.voters + 1))
         self.nodes = [
-            SimulatedNode(world, draw_config(rng, voter, voters), DiskConditions(delay=(0.0002, slow)))
+            SimulatedNode(
+                world, draw_config(rng, voter, voters), DiskConditions(delay=(0.0002, shape.disk_delay))
+            )
             for voter in voters
         ]
 
@@ -295,9 +319,9 @@ class History:
         )
 
 
-def run_history(seed: int, nodes: int | None = None) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
     """Run one history; a violated invariant, or an error out of a node, is its problem."""
-    history = History(seed, nodes)
+    history = History(seed, scenario)
     try:
         history.run()
     except (InvariantError, AssertionError, LookupError, ValueError, TypeError) as error:

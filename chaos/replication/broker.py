@@ -258,6 +258,7 @@ class BrokerProcess:
             BrokerIdentity(self.broker_id, "cluster", self.incarnation, None, (self.machine.directory_id,)),
             BrokerAddresses((Endpoint("PLAINTEXT", host, 9092),), PeerEndpoint(host, 9093)),
             self.directories,
+            rejoin_epoch=-1,
         )
         self.cluster.controller.ask(
             self.broker_id, command, lambda outcome: self.enter(self._registered, outcome)
@@ -298,13 +299,7 @@ class BrokerProcess:
             self.later(patience, self._stop)
 
     def _stop(self) -> None:
-        for name in self.directories.new_names():
-            name.sync()
-        for partition in self.replicas:
-            end = partition.log.end_offset
-            for file in partition.log.files_to_sync():
-                file.sync()
-            self.replicas.synced({partition: end}, self.now)
+        self._syncs.finish([partition for partition in self.replicas if partition.log.end_offset])
         self.cluster.invariants.observe(self.replicas, after_power_cut=self.after_power_cut)
         self.directories.close(self.replicas, self.broker_epoch)
         self.machine.stopped(self)

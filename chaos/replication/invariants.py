@@ -242,6 +242,8 @@ class ReplicationInvariants:
         leader = partition.role
         if not isinstance(leader, LeaderRole) or leader.epoch != image.leader_epoch:
             return
+        if leader.isr.committed.partition_epoch > image.partition_epoch:
+            raise ViolationError(f"the controllers have not committed the ISR of {partition!r}")
         maximal = leader.isr.maximal
         if not maximal.issuperset(image.isr):
             raise ViolationError(f"the controller's ISR {image.isr} is not within {maximal} of {partition!r}")

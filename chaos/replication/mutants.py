@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from chaos.simulation.planting import Mutant
+from chaos.simulation.scenario import Scenario
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd
 from metadata.image import PartitionImage
@@ -163,6 +164,39 @@ def _keep_settings(self: LocalReplica, settings: ReplicationSettings) -> None:
         _configure(self, settings)
 
 
+_NO_FAULTS = dict.fromkeys(
+    (
+        "crash",
+        "cut",
+        "pause",
+        "leave",
+        "reconfigure",
+        "late_metadata",
+        "slow_disk",
+        "replace_disk",
+        "rot",
+        "recreate",
+    )
+)
+MIN_ISR_CHANGES = Scenario(
+    {"brokers": 3, "replicas": 3, "partitions": 2, "min_isr": 1, "lag": 0.4},
+    _NO_FAULTS | {"reconfigure": 0.3, "late_metadata": 0.3, "cut": 0.4, "cut_for": 1.0},
+)
+BLACKOUTS = Scenario({"flush": True}, _NO_FAULTS | {"crash": 0.5, "power": 1.0, "together": 1.0, "down": 0.1})
+QUICK_RESTARTS = Scenario(
+    {
+        "brokers": 3,
+        "replicas": 3,
+        "partitions": 2,
+        "min_isr": 2,
+        "flush": False,
+        "latency": 0.02,
+        "loss": 0.1,
+    },
+    _NO_FAULTS
+    | {"crash": 0.2, "power": 0.5, "together": 0.0, "replace_disk": 0.2, "down": 0.02, "length": 5.0},
+)
+
 MUTANTS: Mapping[str, Mutant] = {
     "truncate-to-high-watermark": Mutant(
         "a follower truncates to its own high watermark (KIP-101)",
@@ -194,6 +228,7 @@ MUTANTS: Mapping[str, Mutant] = {
             (LeaderRole, "proposes_to_add", _add_if_eligible),
             (LeaderRole, "members_with_epochs", _without_epochs),
         ),
+        QUICK_RESTARTS,
     ),
     "acknowledge-before-isr": Mutant(
         "the high watermark is the leader's log end", ((LeaderRole, "committed_end", _leader_end),)
@@ -212,6 +247,7 @@ MUTANTS: Mapping[str, Mutant] = {
     "acknowledge-before-sync": Mutant(
         "what is not synced counts as held (flush.messages=1)",
         ((LocalReplica, "held_end", _held_without_sync),),
+        BLACKOUTS,
     ),
     "latest-offset-at-once": Mutant(
         "a new leader tells its high watermark before it has caught up (KIP-207)",
@@ -220,9 +256,11 @@ MUTANTS: Mapping[str, Mutant] = {
     "shrink-before-metadata": Mutant(
         "a smaller ISR counts before the min.insync.replicas by which it was judged is known (KIP-966)",
         ((LocalReplica, "isr_changed", _take_any_answer),),
+        MIN_ISR_CHANGES,
     ),
     "deaf-to-min-isr": Mutant(
         "a leader does not hear that min.insync.replicas was raised (KIP-966)",
         ((LocalReplica, "configure", _keep_settings),),
+        MIN_ISR_CHANGES,
     ),
 }

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
 from chaos.replication.process import Process
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.peers.isr_updates import alter_partition_item
@@ -90,25 +93,33 @@ class Syncs:
 
     def __init__(self, process: Process) -> None:
         self._process = process
-        self._busy = False
+        self._under_way: Callable[[], None] | None = None
 
     def pump(self) -> None:
         """Begin a sync of what has gathered, if none is under way."""
         outbox = self._process.outbox
-        if not outbox.unsynced or self._busy:
+        if not outbox.unsynced or self._under_way is not None:
             return
-        partitions = list(outbox.unsynced)
+        self._under_way = self._prepare(list(outbox.unsynced))
         outbox.unsynced.clear()
-        self._busy = True
-        ends = {partition: partition.log.end_offset for partition in partitions}
-        files = self._process.directories.new_names()
-        files += [file for partition in partitions for file in partition.log.files_to_sync()]
         longest = SYNC_TAKES if self._process.cluster.links.rough else SYNC_TAKES / 30
         takes = longest * self._process.cluster.rng.random() ** 2
-        self._process.later(takes + self._process.disk_stall, self._synced, ends, files)
+        self._process.later(takes + self._process.disk_stall, self._under_way)
+
+    def finish(self, partitions: list[LocalReplica]) -> None:
+        """Complete the running sync and then sync these logs, as a broker does before a clean stop."""
+        if self._under_way is not None:
+            self._under_way()
+        self._prepare(partitions)()
+
+    def _prepare(self, partitions: list[LocalReplica]) -> Callable[[], None]:
+        ends = {partition: partition.log.end_offset for partition in partitions}
+        files = self._process.directories.new_names(partition.log for partition in partitions)
+        files += [file for partition in partitions for file in partition.log.files_to_sync()]
+        return partial(self._synced, ends, files)
 
     def _synced(self, ends: dict[LocalReplica, int], files: list[Syncable]) -> None:
         for file in files:
             file.sync()
-        self._busy = False
+        self._under_way = None
         self._process.fetchers_synced(self._process.replicas.synced(ends, self._process.now))

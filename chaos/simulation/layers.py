@@ -21,6 +21,7 @@ from chaos.quorum.simulation import run_history as run_quorum_history
 from chaos.replication.mutants import MUTANTS as REPLICATION_MUTANTS
 from chaos.replication.simulation import run_history as run_replication_history
 from chaos.simulation.planting import MisfitError, Mutant, fits
+from chaos.simulation.scenario import RANDOM, Scenario
 from kraft.process.huge_pages import gather_heap
 
 CHUNK = 32
@@ -49,54 +50,40 @@ class Layer:
     """One simulation and the bugs that it has to find."""
 
     what: str
-    run: Callable[[int, Mutant | None], Outcome]
+    run: Callable[[int, Scenario], Outcome]
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories take so long that looking for pages is a part of it (see
     `kraft.process.huge_pages`)."""
 
 
-def _run_quorum(seed: int, mutant: Mutant | None) -> Outcome:
-    return run_quorum_history(seed, None if mutant is None else mutant.nodes)
-
-
-def _run_replication(seed: int, _mutant: Mutant | None) -> Outcome:
-    return run_replication_history(seed)
-
-
-def _run_cluster(seed: int, _mutant: Mutant | None) -> Outcome:
-    return simulation.run_history(seed)
-
-
-def _run_operations(seed: int, _mutant: Mutant | None) -> Outcome:
-    return run_operations_history(seed)
-
-
 LAYERS: Mapping[str, Layer] = {
     "cluster": Layer(
-        "controllers, brokers and clients, as they ship", _run_cluster, CLUSTER_MUTANTS, heavy=True
+        "controllers, brokers and clients, as they ship", simulation.run_history, CLUSTER_MUTANTS, heavy=True
     ),
     "operations": Layer(
         "a cluster whose operators put copies back and replace disks",
-        _run_operations,
+        run_operations_history,
         OPERATIONS_MUTANTS,
         heavy=True,
     ),
     "replication": Layer(
-        "partitions and the controller, the cores alone", _run_replication, REPLICATION_MUTANTS
+        "partitions and the controller, the cores alone", run_replication_history, REPLICATION_MUTANTS
     ),
-    "quorum": Layer("the controllers' quorum alone", _run_quorum, QUORUM_MUTANTS),
+    "quorum": Layer("the controllers' quorum alone", run_quorum_history, QUORUM_MUTANTS),
 }
 
 
-def run_seeds(layer: str, first: int, count: int, jobs: int) -> Iterator[Outcome]:
+def run_seeds(
+    layer: str, first: int, count: int, jobs: int, scenario: Scenario = RANDOM
+) -> Iterator[Outcome]:
     """Run so many seeds from `first` on, in processes of their own; what they came to, in their order."""
-    yield from _run(layer, None, first, count, jobs)
+    yield from _run(layer, None, scenario, first, count, jobs)
 
 
 def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> Outcome | None:
     """The first of these seeds that fails while a bug is planted; None if all pass. Raises MisfitError."""
-    for outcome in _run(layer, mutant, first, count, jobs):
+    for outcome in _run(layer, mutant, LAYERS[layer].mutants[mutant].scenario, first, count, jobs):
         if outcome.problem is not None:
             if not fits(outcome.problem):
                 raise MisfitError(
@@ -106,11 +93,13 @@ def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> Outcome 
     return None
 
 
-def _run(layer: str, mutant: str | None, first: int, count: int, jobs: int) -> Iterator[Outcome]:
+def _run(
+    layer: str, mutant: str | None, scenario: Scenario, first: int, count: int, jobs: int
+) -> Iterator[Outcome]:
     size = max(1, min(CHUNK, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
     with multiprocessing.get_context("fork").Pool(jobs, _settle, maxtasksperchild=1) as pool:
-        for outcomes in pool.imap(partial(_run_chunk, layer, mutant), chunks):
+        for outcomes in pool.imap(partial(_run_chunk, layer, mutant, scenario), chunks):
             yield from outcomes
 
 
@@ -137,18 +126,18 @@ def _unheard(_: object) -> None:
     """See `leave_the_dead_alone`."""
 
 
-def _run_chunk(layer: str, mutant: str | None, seeds: range) -> list[Outcome]:
+def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range) -> list[Outcome]:
     """With a bug planted, up to the first history that fails."""
     definition = LAYERS[layer]
-    if definition.heavy and len(seeds) >= WORTH_GATHERING:
+    if mutant is None and definition.heavy and len(seeds) >= WORTH_GATHERING:
         gather_heap()
     if mutant is None:
-        return [definition.run(seed, None) for seed in seeds]
+        return [definition.run(seed, scenario) for seed in seeds]
     outcomes = []
     planted = definition.mutants[mutant]
     with planted.applied():
         for seed in seeds:
-            outcomes.append(definition.run(seed, planted))
+            outcomes.append(definition.run(seed, scenario))
             if outcomes[-1].problem is not None:
                 break
     return outcomes

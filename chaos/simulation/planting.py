@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from chaos.simulation.scenario import RANDOM, Scenario
+
 _SLIPS = re.compile(r"\b(?:TypeError|AttributeError|NameError)\b")
 
 Replacement = tuple[Any, str, Any]
@@ -26,11 +28,11 @@ def fits(problem: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """A known mistake. `nodes` is how many voters a history of the quorum has to have to show it."""
+    """A known mistake. Histories of `scenario` expose it often, whatever their seeds are."""
 
     description: str
     replacements: tuple[Replacement, ...]
-    nodes: int | None = None
+    scenario: Scenario = RANDOM
 
     @contextmanager
     def applied(self) -> Iterator[None]:

@@ -17,6 +17,8 @@ class Scenario:
 
     shape: Mapping[str, object] = field(default_factory=dict)
     climate: Mapping[str, object] = field(default_factory=dict)
+    operation: str | None = None
+    """The operator's action, in the operations layer."""
 
 
 RANDOM = Scenario()

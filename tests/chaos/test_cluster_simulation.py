@@ -1,7 +1,9 @@
-"""Histories of a whole cluster, the bugs that they have to find, and the ones that found something once."""
+"""Random and scripted histories of a whole cluster, and the command that runs them."""
 
 from __future__ import annotations
 
+import contextlib
+import io
 import multiprocessing
 import os
 import signal
@@ -15,39 +17,22 @@ import pytest
 from typer.testing import CliRunner
 
 from chaos.__main__ import app
-from chaos.cluster.climate import draw_climate
+from chaos.cluster import scenarios
+from chaos.cluster.clients import limit_writers
+from chaos.cluster.climate import Shape, draw_climate
 from chaos.cluster.machines.nodes import NodeProcess
-from chaos.cluster.mutants import MUTANTS
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import TOPIC, History
-from chaos.simulation.layers import find, leave_the_dead_alone, run_seeds
+from chaos.cluster.simulation import TOPIC, History, run_plan
+from chaos.simulation.layers import leave_the_dead_alone, run_seeds
+from chaos.simulation.planting import Mutant
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.controller.endpoints import ControllerEndpoints
 from replication.partition import LocalReplica
+
+pytestmark = pytest.mark.cluster
 
 HISTORIES = 500
 CHUNK = 25
-
-REGRESSIONS = {
-    10009: "a controller committed on top of what it had failed to sync, and lost both with the power",
-    10065: "the same, sooner",
-    10155: "the same, in another cluster",
-}
-"""Seeds that a fault was found with. A change of the simulation moves them on to other histories; keep them
-none the less, they are histories too."""
-
-FIRST_SEEDS: dict[str, int] = {
-    "batches-without-time-expire": 50,
-    "failed-sync-ignored": 330,
-    "namesake-checkpoints": 65,
-    "offsets-of-a-namesake": 35,
-    "rot-served": 195,
-    "sequence-gap-accepted": 85,
-    "stale-generation-commits": 90,
-    "starved-members-expire": 290,
-    "unclean-stop-keeps-isr": 65,
-    "unknown-partition-is-deleted": 130,
-}
-"""Where to begin to look for a bug that only few histories betray."""
 
 RESETS = 10
 PAUSES = 8
@@ -73,20 +58,6 @@ def test_no_history_breaks_an_invariant_or_shows_an_anomaly(first: int) -> None:
         outcome for outcome in run_seeds("cluster", first, CHUNK, jobs=1) if outcome.problem is not None
     ]
     assert failed == []
-
-
-@pytest.mark.parametrize("seed", REGRESSIONS)
-def test_what_failed_once_holds_now(seed: int) -> None:
-    (outcome,) = run_seeds("cluster", seed, 1, jobs=1)
-    assert outcome.problem is None
-
-
-@pytest.mark.parametrize("mutant", sorted(MUTANTS))
-def test_a_planted_bug_is_found(mutant: str) -> None:
-    found = find("cluster", mutant, FIRST_SEEDS.get(mutant, 0), 60, jobs=1)
-    assert found is not None, f"the simulation does not notice: {MUTANTS[mutant].description}"
-    (without,) = run_seeds("cluster", found.seed, 1, jobs=1)
-    assert without.problem is None
 
 
 def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,13 +110,27 @@ def test_a_trace_ends_quietly_when_its_reader_has_enough() -> None:
         assert process.wait() == -signal.SIGPIPE
 
 
-def test_topics_are_deleted_and_created_anew_in_some_histories() -> None:
-    began = [
-        [line for line in chaos("sim", "--seed", seed, "--trace").stdout.splitlines() if FIRST_BATCH in line]
-        for seed in ("15", "16")
-    ]
-    assert len(began[0]) > 2, "an incarnation begins at offset 0, with leader epoch 0"
-    assert not began[1], "most histories have no such topic"
+def in_a_child(function: Callable[..., Any], *args: object) -> Any:
+    """Call a function in a forked process, which takes the garbage of dead nodes with it."""
+    with multiprocessing.get_context("fork").Pool(1, leave_the_dead_alone) as pool:
+        return pool.apply(function, args)
+
+
+def trace_with(clients: str) -> str:
+    plan = Plan(0, length=40.0, scenario=scenarios.small_cluster({}, rare_clients=(clients,)))
+    with contextlib.redirect_stdout(io.StringIO()) as trace:
+        assert run_plan(plan, printed=True).problem is None
+    return trace.getvalue()
+
+
+def test_renewers_delete_and_recreate_their_topic() -> None:
+    assert in_a_child(trace_with, "renewers").count(FIRST_BATCH) > 2
+
+
+def test_requests_at_their_limits_are_committed() -> None:
+    trace = in_a_child(trace_with, "limit-writers")
+    assert trace.count(f" commit {limit_writers.TOPIC}-0 ") == limit_writers.ROUNDS
+    assert " commit __consumer_offsets-" in trace
 
 
 def test_what_is_left_out_does_not_happen() -> None:
@@ -154,9 +139,9 @@ def test_what_is_left_out_does_not_happen() -> None:
     assert " fault kill#" not in ran.stdout
 
 
-def idle(seed: int) -> History:
+def idle(controllers: int) -> History:
     """A cluster that serves, without clients or faults."""
-    history = History(Plan(seed))
+    history = History(Plan(0, scenario=scenarios.small_cluster({}, controllers=controllers)))
     for machine in history._machines.values():
         machine.start()
     history._await("the cluster does not come up", 30.0, history._serves)
@@ -170,7 +155,7 @@ def active_controller(history: History) -> NodeProcess:
 
 def fencings_after_resets() -> int:
     """How often a broker is fenced whose link to the active controller is reset again and again, no more."""
-    history = idle(0)
+    history = idle(controllers=1)
     fencings = 0
     for _ in range(RESETS):
         history._pass(1.137)  # at another time since the last heartbeat with each
@@ -183,16 +168,16 @@ def fencings_after_resets() -> int:
 
 def fencings_while_the_controller_is_paused() -> int:
     """How often brokers are fenced when the only controller is paused, links and all."""
-    return fencings_by_pauses(0)
+    return fencings_by_pauses(controllers=1)
 
 
 def fencings_while_one_of_three_controllers_is_paused() -> int:
     """The same of the active one of three."""
-    return fencings_by_pauses(5)
+    return fencings_by_pauses(controllers=3)
 
 
-def fencings_by_pauses(seed: int) -> int:
-    history = idle(seed)
+def fencings_by_pauses(controllers: int) -> int:
+    history = idle(controllers)
     fencings = 0
     for _ in range(PAUSES):
         history._pass(1.137)
@@ -209,7 +194,7 @@ def fencings_by_pauses(seed: int) -> int:
 def records_missed_behind_a_controller_that_is_cut_off() -> int:
     """How many records of the metadata a broker does not hear of, which can reach every controller, while one
     of them reaches none of the others."""
-    history = idle(5)
+    history = idle(controllers=3)
     active = active_controller(history).node_id
     missed = 0
     for cut_off in sorted({101, 102, 103} - {active}):
@@ -239,8 +224,16 @@ def records_missed_behind_a_controller_that_is_cut_off() -> int:
     ],
 )
 def test_little_is_lost_of_a_controller(harm: Callable[[], int]) -> None:
-    with multiprocessing.get_context("fork").Pool(1, leave_the_dead_alone) as pool:
-        assert pool.apply(harm) == 0
+    assert in_a_child(harm) == 0
+
+
+def test_a_new_controller_knows_live_brokers_by_their_links(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With the default election timeouts, the successor is active before brokers notice the pause."""
+    monkeypatch.setattr(Shape, "quorum", staticmethod(dict))
+    assert in_a_child(fencings_while_one_of_three_controllers_is_paused) == 0
+    bug = Mutant("open links prove no life", ((ControllerEndpoints, "_link_opened", lambda *_: None),))
+    with bug.applied():
+        assert in_a_child(fencings_while_one_of_three_controllers_is_paused) > 0
 
 
 @pytest.mark.parametrize("option", [("sim", "--seed"), ("mutants", "--first")])

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from chaos.operations.history import OPERATIONS
-from chaos.operations.mutants import MUTANTS
-from chaos.simulation.layers import find, run_seeds
+from chaos.simulation.layers import run_seeds
+
+pytestmark = pytest.mark.cluster
 
 HISTORIES = 3
 """Of each operation."""
@@ -17,11 +18,6 @@ def test_no_record_is_lost(number: int) -> None:
     seeds = range(number, HISTORIES * len(OPERATIONS), len(OPERATIONS))
     outcomes = [next(run_seeds("operations", seed, 1, jobs=1)) for seed in seeds]
     assert [outcome for outcome in outcomes if outcome.problem is not None] == []
-
-
-@pytest.mark.parametrize("mutant", sorted(MUTANTS))
-def test_a_planted_bug_is_found(mutant: str) -> None:
-    assert find("operations", mutant, 0, 30, jobs=1) is not None
 
 
 def test_one_seed_is_one_history() -> None:

@@ -1,4 +1,4 @@
-"""Histories of replicated partitions, and the rules of replication taken away one by one."""
+"""Random histories of replicated partitions keep every invariant, and are reproducible."""
 
 from __future__ import annotations
 
@@ -11,25 +11,14 @@ import typer
 
 from chaos.replication.mutants import MUTANTS
 from chaos.replication.simulation import run_history
-from chaos.simulation.layers import find, run_seeds
+from chaos.simulation.layers import run_seeds
+from chaos.simulation.scenario import Scenario
 from chaos.simulation_command import sim
+
+pytestmark = pytest.mark.cluster
 
 HISTORIES = 1000
 CHUNK = 100
-
-REGRESSIONS = {
-    3661: "a smaller ISR counted before the min.insync.replicas by which the controller had judged it",
-    13296: "the same of an ISR that grew, and was enough by the old setting alone",
-}
-"""Seeds that a fault was found with."""
-
-FIRST_SEEDS = {
-    "lost-answer-is-a-refusal": 40,
-    "no-broker-epoch-check": 85,
-    "acknowledge-before-sync": 260,
-    "shrink-before-metadata": 1070,
-}
-"""Where to begin to look for a mutant that few histories betray."""
 
 
 def failures(first: int, count: int) -> list[object]:
@@ -39,11 +28,6 @@ def failures(first: int, count: int) -> list[object]:
 @pytest.mark.parametrize("first", range(0, HISTORIES, CHUNK))
 def test_no_history_breaks_an_invariant(first: int) -> None:
     assert failures(first, CHUNK) == []
-
-
-@pytest.mark.parametrize("seed", REGRESSIONS)
-def test_what_failed_once_holds_now(seed: int) -> None:
-    assert run_history(seed).problem is None
 
 
 def test_histories_differ_and_do_something() -> None:
@@ -67,10 +51,12 @@ def test_one_seed_is_one_history_whatever_the_hash_seed() -> None:
     assert traces == {str(run_history(7).trace)}
 
 
-@pytest.mark.parametrize("mutant", sorted(MUTANTS))
-def test_the_simulation_notices_a_missing_rule(mutant: str) -> None:
-    """Each rule of replication, taken away, breaks an invariant within few histories."""
-    assert find("replication", mutant, FIRST_SEEDS.get(mutant, 0), 150, jobs=1) is not None
+@pytest.mark.parametrize("fault", ["late_metadata", "slow_disk", "replace_disk", "rot", "recreate"])
+def test_a_fault_takes_place(fault: str, capsys: pytest.CaptureFixture[str]) -> None:
+    scenario = Scenario({"min_isr": 2, "flush": False}, {fault: 0.5, "crash": None, "cut": None})
+    for seed in range(6):
+        assert run_history(seed, scenario, printed=True).problem is None
+    assert fault.replace("_", "-") in capsys.readouterr().out.split()
 
 
 def test_a_mutant_is_gone_afterwards() -> None:

@@ -88,6 +88,9 @@ class Cluster:
     def node(self, node_id: int) -> RecordingNode:
         return self.nodes[node_id - 1]
 
+    def others(self, node: RecordingNode) -> list[RecordingNode]:
+        return [other for other in self.nodes if other is not node]
+
     def run(self, seconds: float) -> None:
         until = self.queue.time() + seconds
         while self.queue.step(until):

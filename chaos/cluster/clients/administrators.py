@@ -29,20 +29,22 @@ CONFIGS: tuple[tuple[str, tuple[str, ...]], ...] = (
 )
 
 
+async def create_topic(admin: Admin, topic: str, partitions: int) -> None:
+    """Create the topic unless it exists, as it does when a request is retried after a lost response."""
+    try:
+        await admin.create_topic(topic, partitions=partitions, replication_factor=REPLICAS)
+    except KafkaError as error:
+        if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
+            raise
+
+
 class Founder(Client):
     """Creates the topics that everybody works on."""
 
     async def work(self, cluster: Cluster) -> None:
         around = self.surroundings
         for topic in (around.topic, around.copies):
-            try:
-                await Admin(cluster).create_topic(
-                    topic, partitions=around.partitions, replication_factor=REPLICAS
-                )
-            except KafkaError as error:
-                # An answer that was lost, and its request sent again.
-                if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
-                    raise
+            await create_topic(Admin(cluster), topic, around.partitions)
 
 
 class Administrator(Client):

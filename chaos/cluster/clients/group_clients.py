@@ -36,6 +36,8 @@ LEAVES = 0.02
 ABORTS = 0.1
 DAWDLES = 0.2
 """How often a transaction stays open for a while when everything is sent."""
+FREEZE = 7.0
+"""Seconds: long enough for another member to take over and copy the same records."""
 RIVALRIES = 0.5
 """In how many histories all copiers go by one transactional id: each fences the one before."""
 
@@ -230,6 +232,22 @@ class Copier(GroupClient):
         for unsettled in self._unsettled.values():
             while unsettled:
                 self.note(Settled(self.name, self.now, unsettled.popleft(), Outcome.UNKNOWN))
+
+
+class ZombieCopier(Copier):
+    """A copier whose process freezes between a poll and its transaction, until its session has expired."""
+
+    def __init__(self, surroundings: Surroundings, number: int) -> None:
+        super().__init__(surroundings, number)
+        self._transactional_id = self.name  # only the group's generation can fence it
+
+    async def _copy(
+        self, producer: TransactionalProducer, consumer: GroupConsumer, fetched: list[Fetched]
+    ) -> None:
+        self.loop.pause()
+        self.surroundings.world.call_at(self.now + FREEZE, self.loop.resume)
+        await self.pause(0.001)
+        await super()._copy(producer, consumer, fetched)
 
 
 class Inquirer(GroupClient):

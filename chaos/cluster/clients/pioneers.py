@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from chaos.cluster.clients.administrators import create_topic
 from chaos.cluster.clients.clients import Client, LastReader, Surroundings
 from chaos.judge.history import Ended, Ending, Outcome, Sent, Settled, encode_value
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
@@ -25,7 +26,6 @@ EVERY = 2.0
 PATIENCE = 3.0
 """Seconds that the creation of a topic may take."""
 RECORDS = 3
-REPLICAS = 3
 
 
 class Pioneer(Client):
@@ -46,21 +46,12 @@ class Pioneer(Client):
                     await producer.init()
                     if self.before_creation is not None:
                         self.before_creation()
-                    await self._create(cluster, topic)
+                    await create_topic(Admin(cluster, PATIENCE), topic, 1)
                     self.topics.append(topic)
                     for _ in range(self.rng.choice((1, 1, 3))):
                         await self._transact(producer, topic)
             except (KafkaError, *CONNECTION_FAILURES):
                 await self.pause(0.2)
-
-    @staticmethod
-    async def _create(cluster: Cluster, topic: str) -> None:
-        try:
-            await Admin(cluster, PATIENCE).create_topic(topic, partitions=1, replication_factor=REPLICAS)
-        except KafkaError as error:
-            # The answer to an earlier attempt was lost.
-            if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
-                raise
 
     def _producer(self, cluster: Cluster) -> TransactionalProducer:
         return TransactionalProducer(

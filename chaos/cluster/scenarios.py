@@ -1,0 +1,44 @@
+"""Scenarios of the cluster layer. Each provokes some planted bugs within a few histories."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from chaos.simulation.scenario import Scenario
+
+_SMALL = {
+    "controllers": 1,
+    "brokers": 3,
+    "partitions": 1,
+    "min_isr": 2,
+    "flush": False,
+    "producers": 1,
+    "readers": 0,
+    "members": 0,
+    "copiers": 0,
+    "rare_clients": (),
+}
+
+
+def small_cluster(faults: Mapping[str, float], **shape: object) -> Scenario:
+    """Three brokers and one producer, unless `shape` differs. `faults` are mean intervals in seconds."""
+    return Scenario(_SMALL | shape, {"every": faults, "down": 0.3, "lasting": 2.0})
+
+
+RESTARTS = small_cluster({"kill": 1.0, "one-way-cut": 1.0}, producers=3)
+SHORT_ISR = small_cluster({"kill": 1.0, "elect": 0.5}, producers=6, latency=0.03)
+ISOLATED_LEADERS = small_cluster({"isolate": 2.0}, producers=3, readers=1, lag=1.5)
+ISOLATED_COORDINATORS = small_cluster({"isolate": 2.0, "kill-coordinators": 4.0}, members=2, copiers=2)
+PAUSED_CLIENTS = small_cluster({"pause-client": 1.5}, producers=2, partitions=3, copiers=3, latency=0.03)
+ZOMBIES = small_cluster({}, copiers=1, rare_clients=("zombies",), partitions=2, producers=2)
+TORN_SEGMENTS = small_cluster({"bit-flip": 1.0, "power-cut": 1.0}, producers=3, roll=1.0)
+POWER_CUTS = small_cluster({"power-cut": 1.0, "isolate": 3.0}, producers=2, roll=None)
+ROT = small_cluster({"bit-flip": 1.0, "elect": 1.0}, producers=2, readers=1)
+FAILED_SYNCS = small_cluster({"failed-sync": 0.7, "power-cut-all": 6.0}, flush=True, producers=3)
+SLOW_COMMITS = small_cluster({"slow-disk": 1.0, "kill": 1.5})
+NEW_TOPICS = small_cluster({"elect": 9.0}, rare_clients=("pioneers",), producers=0, brokers=4, latency=0.001)
+STARVED_GROUPS = small_cluster(
+    {"pause-client": 3.0}, producers=0, partitions=3, rare_clients=("modern-members",)
+)
+RECREATED_TOPICS = small_cluster({"kill": 1.5}, rare_clients=("renewers", "settlers"))
+OLD_PRODUCERS = small_cluster({"reconnect": 1.0}, producers=0, rare_clients=("old-producers",))
