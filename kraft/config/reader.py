@@ -32,11 +32,15 @@ class SettingsReader:
         if setting.unreadable or _has_surrogates(setting.text):
             self.refuse(name, setting.unreadable or "the value is not valid Unicode. Write it in UTF-8")
             return None
+        slip = None if secret else _syntax_slip(setting.text)
         try:
-            return parse(setting.text.strip())
+            value = parse(setting.text.strip())
         except ValueError as error:
-            self.refuse(name, str(error), "***" if secret else setting.text)
+            self.refuse(name, slip or str(error), "***" if secret else setting.text)
             return None
+        if slip:
+            self.warn(name, slip)
+        return value
 
     def take_key(self, key: ConfigKey) -> ConfigValue:
         """As `take`, by the type and limits of a key of the tables."""
@@ -73,14 +77,17 @@ def _has_surrogates(text: str) -> bool:
     return any("\ud800" <= character <= "\udfff" for character in text)
 
 
+def _syntax_slip(text: str) -> str | None:
+    """Advice for a value that is written in the syntax of a shell."""
+    if " #" in text.expandtabs():
+        return "a comment cannot follow a value. Move it to a line of its own"
+    return "quotes count as part of the value. Remove them" if text.startswith(("'", '"')) else None
+
+
 def _parse_with_advice(key: ConfigKey, text: str) -> ConfigValue:
     try:
         return checked_value(key, text)
     except ValueError as error:
-        if " #" in text.expandtabs():
-            raise ValueError("a comment cannot follow a value. Move it to a line of its own") from None
-        if text.startswith(("'", '"')):
-            raise ValueError("quotes count as part of the value. Remove them") from None
         raise ValueError(f"{error}{_valid_numbers(key)}") from None
 
 

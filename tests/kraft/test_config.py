@@ -423,3 +423,15 @@ def test_files_as_people_save_them(tmp_path: Path, encoding: str, newline: str) 
     assert config.warnings == (
         f"{file}:3: node.id: also set at {file}:1, and the last value wins. Remove one line.",
     )
+
+
+@pytest.mark.parametrize("value", ['"/data"', "/data # the large disk"])
+def test_quotes_and_comments_become_part_of_a_path_with_a_warning(value: str) -> None:
+    config = from_text(f"node.id=1\nlog.dirs={value}")
+    assert (config.log_dirs, len(config.warnings)) == ((value,), 1)
+
+
+def test_the_tables_of_kafkas_other_keys_are_loaded_only_when_needed() -> None:
+    foreign_keys.cache_clear()
+    from_text("node.id=1\nnum.partitions=2\nlistener.name.plaintext.max.connections=5")
+    assert foreign_keys.cache_info().currsize == 0
