@@ -78,6 +78,12 @@ def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[Partit
         return None
 
 
+def encode_offsets(offsets: Mapping[PartitionName, int]) -> str:
+    """The text of an offset checkpoint."""
+    lines = [f"{topic} {partition} {offset}" for (topic, partition), offset in sorted(offsets.items())]
+    return _text(lines)
+
+
 def write_offsets(
     storage: Storage,
     log_directory: str,
@@ -87,8 +93,7 @@ def write_offsets(
     durable: bool = True,
 ) -> None:
     """Replace an offset checkpoint; raises StorageError."""
-    lines = [f"{topic} {partition} {offset}" for (topic, partition), offset in sorted(offsets.items())]
-    storage.write_text_atomically(f"{log_directory}/{name}", _text(lines), durable=durable)
+    storage.write_text_atomically(f"{log_directory}/{name}", encode_offsets(offsets), durable=durable)
 
 
 def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:

@@ -69,6 +69,13 @@ def run(steps: LogSteps[T]) -> T:
             step()
 
 
+def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
+    """One step that does `work` aside (see `Aside`), and returns its result."""
+    aside = Aside(work, size)
+    yield aside
+    return aside.result
+
+
 def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
     """Call `check` before each step. If it raises, the steps are closed."""
     with contextlib.closing(steps):

@@ -28,7 +28,7 @@ from logstore.producers.replay import control_of
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
 from logstore.segments.stored_records import SMALL_SECTION, visit_payload, visit_records
-from logstore.steps import Aside, LogSteps
+from logstore.steps import LogSteps, in_thread
 
 
 class _KeptRecords:
@@ -50,9 +50,7 @@ class _KeptRecords:
 def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
     if kind is Compression.NONE or len(section) <= SMALL_SECTION:
         return compress(kind, section)
-    aside = Aside(lambda: compress(kind, section))
-    yield aside
-    return aside.result
+    return (yield from in_thread(lambda: compress(kind, section)))
 
 
 class Stay(Enum):

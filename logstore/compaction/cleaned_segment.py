@@ -11,7 +11,7 @@ from logstore.disk.storage import Storage
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, LogSteps
+from logstore.steps import Aside, LogSteps, in_thread
 
 _LARGEST_FILE = 2**31 - 1
 """Positions in an index are int32."""
@@ -112,16 +112,12 @@ class CleanedSegment:
         data, position = b"".join(self._pending), self.size - self._pending_size
         self._pending.clear()
         self._pending_size = 0
-        aside = Aside(lambda: self._file.write_at(position, data), len(data))
-        yield aside
-        return aside.result
+        yield from in_thread(lambda: self._file.write_at(position, data), len(data))
 
     def finish(self) -> LogSteps[None]:
         """Write and sync everything that belongs to it. Raises StorageError, FileNotFoundError."""
         yield from self._write()
-        aside = Aside(self._complete)
-        yield aside
-        return aside.result
+        yield from in_thread(self._complete)
 
     def _complete(self) -> None:
         aborted = path_of(self._directory, self._base_offset, ABORTED_INDEX) + CLEANED

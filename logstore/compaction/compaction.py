@@ -21,7 +21,7 @@ from logstore.content import LogContent
 from logstore.producers.replay import control_of
 from logstore.segments.segment import Segment
 from logstore.segments.stored_records import visit_records
-from logstore.steps import Aside, LogSteps
+from logstore.steps import LogSteps, in_thread
 
 DEFAULT_CHUNK = 512 * 1024
 
@@ -248,6 +248,4 @@ class _Cleaning:
         return True
 
     def _sync_names(self) -> LogSteps[None]:
-        aside = Aside(self._content.sync_names)
-        yield aside
-        return aside.result
+        yield from in_thread(self._content.sync_names)

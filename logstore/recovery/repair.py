@@ -23,7 +23,7 @@ from logstore.recovery.integrity import Integrity
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import Aside, LogSteps
+from logstore.steps import LogSteps, in_thread
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -146,9 +146,7 @@ class Repair:
         self._content.recall_producers(self._old[0].base_offset)
         if self._compacted:
             self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)
-        aside = Aside(self._content.sync_names)
-        yield aside
-        return aside.result
+        yield from in_thread(self._content.sync_names)
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@ from kafkawire.batches.unpacking import give_back, unpack
 from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, RawRecord, raw_records
-from logstore.steps import RECORDS_PER_STEP, Aside, LogSteps
+from logstore.steps import RECORDS_PER_STEP, Aside, LogSteps, in_thread
 
 SMALL_SECTION = 32 * 1024
 """Most bytes that a codec gets within a step; more go to a thread."""
@@ -49,6 +49,4 @@ def _decompress(kind: Compression, section: memoryview) -> LogSteps[memoryview]:
     if len(section) <= SMALL_SECTION:
         with contextlib.suppress(KafkaError):  # too large or corrupt: the second attempt tells which
             return unpack(kind, section, _SMALL_PAYLOAD)
-    unpacking = Aside(lambda: unpack(kind, section))
-    yield unpacking
-    return unpacking.result
+    return (yield from in_thread(lambda: unpack(kind, section)))

@@ -13,8 +13,9 @@ from functools import partial
 import msgspec
 
 from kraft.broker.disks.disk_threads import in_disk_thread
-from kraft.broker.disks.log_directories import LogDirectories
+from kraft.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.broker.disks.log_syncs import LogSyncs
+from kraft.broker.disks.spread_steps import spread
 from kraft.broker.disks.stalls import StallDetector
 from kraft.clock import Clock
 from kraft.events import Events
@@ -129,7 +130,7 @@ class Durability:
         stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
         if stale:
             await self.sync(stale)
-        self._directories.checkpoint_recovery_points(self._replicas)
+        await spread(self._directories.recovery_point_steps(self._replicas), self._clock)
 
     async def _retain(self) -> None:
         now_ms = self._clock.wall_ms()
@@ -155,12 +156,14 @@ class Durability:
                     start=partition.log.start_offset,
                 )
             await asyncio.sleep(0)
-        gone = self._directories.take_deleted()
+        await self._remove_logs(self._directories.take_deleted())
+
+    async def _remove_logs(self, gone: list[Deleted]) -> None:
         await self._syncs.settled()  # a sync that began before the deletion has the files
         await in_disk_thread(partial(self._directories.remove_deleted, gone))
 
     async def _remove_expired_files(self) -> None:
-        """Remove the files of deleted segments. To free the space of a large one takes the disk a while."""
+        """Remove the files of deleted segments and logs, in a thread: freeing a large file is slow."""
         now_ms = self._clock.wall_ms()
         expired: list[ExpiredFile] = []
         for number, partition in enumerate(self._replicas, 1):
@@ -170,6 +173,8 @@ class Durability:
         if expired:
             await self._syncs.settled()
             await in_disk_thread(partial(_remove_all, expired))
+        if gone := self._directories.take_deleted(self._clock.monotonic()):
+            await self._remove_logs(gone)
 
 
 def _remove_all(files: Iterable[ExpiredFile]) -> None:

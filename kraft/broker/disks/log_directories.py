@@ -11,6 +11,7 @@ Nothing is changed before the first log is opened: a broker that the controllers
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -18,6 +19,7 @@ from uuid import UUID
 
 from kafkawire.errors import KafkaError
 from kraft.broker.disks.cluster_memory import ClusterMemory
+from kraft.broker.disks.offset_checkpoints import CHECKPOINTS, OffsetCheckpoints
 from kraft.broker.disks.partition_metadata import PARTITION_METADATA, read_topic_id, write_topic_id
 from kraft.broker.disks.stray_logs import STRAY, StrayLogs
 from kraft.clock import Clock
@@ -30,8 +32,6 @@ from logstore.checkpoints import (
     clean_shutdown_epoch,
     clear_clean_shutdown,
     mark_clean_shutdown,
-    read_offsets,
-    write_offsets,
 )
 from logstore.config import LogConfig
 from logstore.disk.storage import CrossDeviceError, Storage, StorageError, Syncable
@@ -40,7 +40,7 @@ from logstore.steps import Aside, LogSteps, run
 from replication.partition import LocalReplica
 
 _DELETED = "-delete"
-_CHECKPOINTS = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS)
+
 
 Deleted = tuple[Log | None, str | None]
 """A deleted log, None if an earlier process deleted it, and the directory that is left, if one is."""
@@ -60,14 +60,12 @@ class LogDirectories:
         self._made_anew: set[str] = set()
         self._counts = dict.fromkeys(self.paths, 0)
         self._preferred: dict[tuple[str, int], str] = {}
-        # What the checkpoints said at the start, by file name.
-        self._remembered: dict[str, dict[tuple[str, int], int]] = {name: {} for name in _CHECKPOINTS}
+        self._checkpoints = OffsetCheckpoints(storage, self.paths)
         self._strays = StrayLogs(storage)
         self._live: dict[tuple[str, int], UUID] = {}
         """The topics' ids of the logs that are open."""
-        # What the checkpoints on disk say, by directory and file name.
-        self._written: dict[tuple[str, str], dict[tuple[str, int], int]] = {}
-        self._doomed: list[Deleted] = []
+        self._doomed: dict[Deleted, float] = {}
+        """Deleted logs, with the monotonic time at which their `file.delete.delay.ms` ends."""
         self._fresh: dict[str, None] = {}
         self.clean_epoch = -1
         """The broker epoch of the last process if it ended cleanly in every directory, else -1."""
@@ -84,19 +82,31 @@ class LogDirectories:
             epoch = clean_shutdown_epoch(self._storage, path)
             epochs.append(-1 if epoch is None else epoch)
             self._clean = self._clean and epoch is not None
-            for name, table in self._remembered.items():
-                self._written[path, name] = read_offsets(self._storage, path, name) or {}
-                table.update(self._written[path, name])
             for name in self._storage.list(path):
                 if name.endswith(_DELETED):
-                    self._doomed.append((None, f"{path}/{name}"))
+                    self._doomed[None, f"{path}/{name}"] = 0.0
                 elif self._storage.exists(f"{path}/{name}/{PARTITION_METADATA}"):
                     if name.endswith(STRAY):
                         self._strays.found(f"{path}/{name}")
                     else:
-                        self._found[name] = path
-                        self._counts[path] += 1
-        self.clean_epoch = epochs[0] if len(set(epochs)) == 1 else -1
+                        self._add_found(path, name)
+        # Controllers take a clean shutdown as proof that the broker has all its records (KIP-966).
+        synced = self._checkpoints.at_start[RECOVERY_POINTS]
+        has_all = all(f"{topic}-{index}" in self._found for (topic, index), end in synced.items() if end)
+        self.clean_epoch = epochs[0] if len(set(epochs)) == 1 and has_all else -1
+
+    def _add_found(self, path: str, name: str) -> None:
+        if not name.rpartition("-")[2].isdecimal():
+            self._events.warning(
+                "log.ignored", directory=f"{path}/{name}", reason="not named topic-partition"
+            )
+        elif name in self._found:
+            raise StorageError(
+                f"{path}/{name}", f"this partition is also in {self._found[name]}; remove the outdated copy"
+            )
+        else:
+            self._found[name] = path
+            self._counts[path] += 1
 
     def open(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> tuple[Log, int]:
         """Do all of `open_steps` at once."""
@@ -114,19 +124,19 @@ class LogDirectories:
             self._set_aside(parent, name)
             del self._found[name]
             parent = None
-        known = {each: offsets.get(key, 0) for each, offsets in self._remembered.items()}
+        known = {each: offsets.get(key, 0) for each, offsets in self._checkpoints.at_start.items()}
         clean = self._clean
         if parent is None and len(self._strays):
-            returned = self._strays.take_back(topic_id, key, _CHECKPOINTS)
+            returned = self._strays.take_back(topic_id, key, CHECKPOINTS)
             if returned is not None:
-                parent, known, clean = returned.parent, dict.fromkeys(_CHECKPOINTS, 0), False
+                parent, known, clean = returned.parent, dict.fromkeys(CHECKPOINTS, 0), False
                 known.update(returned.checkpoints)
                 self._counts[parent] += 1
                 self._forget_checkpoints(key)
                 self._events.warning("log.returned", directory=f"{parent}/{name}")
         is_new = parent is None
         if parent is None:
-            parent, known = self._place(key), dict.fromkeys(_CHECKPOINTS, 0)
+            parent, known = self._place(key), dict.fromkeys(CHECKPOINTS, 0)
         elif not clean or not known[RECOVERY_POINTS]:
             # The directory may be unsynced: its creator was killed, or stopped while the log was empty.
             self._fresh[f"{parent}/{name}"] = None
@@ -150,7 +160,7 @@ class LogDirectories:
         self._found.pop(name, None)  # what was checkpointed of it was kept until here
         self._tell_what_was_lost(log)
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
-        self._lower_checkpoints(parent, key, log)
+        self._checkpoints.lower(parent, key, log)
         self._live[key] = topic_id
         return log, known[HIGH_WATERMARKS]
 
@@ -214,7 +224,7 @@ class LogDirectories:
             # Files of a container's image can be removed, their directory cannot be renamed.
             self._storage.remove_directory(log.directory)
             doomed = None
-        self._doomed.append((log, doomed))
+        self._doomed[log, doomed] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
         # Nothing may ever be synced here, and topics come and go.
         self._fresh.pop(log.directory, None)
         self._counts[parent] -= 1
@@ -235,10 +245,15 @@ class LogDirectories:
         topic_id = self._live.get((topic, int(index))) or read_topic_id(self._storage, f"{parent}/{name}")
         return f"{topic[:200]}-{index}.{topic_id.hex if topic_id else 'unknown'}"
 
-    def take_deleted(self) -> list[Deleted]:
+    def take_deleted(self, due_by: float = math.inf) -> list[Deleted]:
         """What was deleted and not removed; for `remove_deleted`, once no sync is under way that began
-        before. Until then the files stay open, for that sync or an answer to a fetch."""
-        deleted, self._doomed = self._doomed, []
+        before. Until then the files stay open, for that sync or an answer to a fetch.
+
+        With `due_by` (monotonic seconds), only logs whose delay has ended by then.
+        """
+        deleted = [each for each, due in self._doomed.items() if due <= due_by]
+        for each in deleted:
+            del self._doomed[each]
         return deleted
 
     def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
@@ -264,88 +279,62 @@ class LogDirectories:
     def _set_aside(self, parent: str, name: str) -> None:
         topic, _, index = name.rpartition("-")
         stem = f"{parent}/{self._short_name(parent, name)}"
-        stray = self._strays.set_aside(f"{parent}/{name}", stem, (topic, int(index)), self._remembered)
+        stray = self._strays.set_aside(
+            f"{parent}/{name}", stem, (topic, int(index)), self._checkpoints.at_start
+        )
         self._events.warning("log.stray", directory=f"{parent}/{name}", now=stray)
         self._counts[parent] -= 1
 
     # -- checkpoints ------------------------------------------------------------------------------
 
     def checkpoint_high_watermarks(self, partitions: Iterable[LocalReplica]) -> None:
-        """Remember how far every replica knew that records were committed."""
-        for path, here in self._by_path(partitions).items():
-            offsets = {(each.topic, each.index): each.high_watermark for each in here}
-            self._checkpoint(path, HIGH_WATERMARKS, offsets)
+        """Checkpoint the high watermarks, without waiting for the disk."""
+        run(self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark))
 
     def checkpoint_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
-        """Remember below what every log is on the disk for good, and where it starts."""
-        for path, here in self._by_path(partitions).items():
-            points = {(each.topic, each.index): each.log.recovery_point for each in here}
-            self._checkpoint(path, RECOVERY_POINTS, points)
-            starts = {(each.topic, each.index): each.log.start_offset for each in here}
-            self._checkpoint(path, LOG_STARTS, starts)
+        """Do all of `recovery_point_steps` at once."""
+        run(self.recovery_point_steps(partitions))
 
-    def checkpoint_cleaned(self, partitions: Iterable[LocalReplica]) -> None:
-        """Remember up to where every log was compacted."""
-        for path, here in self._by_path(partitions).items():
-            cleaned = {(each.topic, each.index): each.log.compaction.cleaned_to for each in here}
-            offsets = {key: offset for key, offset in cleaned.items() if offset}
-            self._checkpoint(path, CLEANED_OFFSETS, offsets)
+    def recovery_point_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        """Checkpoint the recovery points and the log start offsets."""
+        yield from self._checkpoint(RECOVERY_POINTS, partitions, lambda each: each.log.recovery_point)
+        yield from self._checkpoint(LOG_STARTS, partitions, lambda each: each.log.start_offset)
+
+    def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        """Checkpoint the offsets up to which logs are compacted."""
+        return self._checkpoint(
+            CLEANED_OFFSETS, partitions, lambda each: each.log.compaction.cleaned_to or None
+        )
 
     def log_was_cut(self, partition: LocalReplica) -> None:
         """A log is shorter than it was: what is appended in place of its end is neither synced nor compacted
         nor before its start, and a restart must know."""
         path = partition.log.directory.rpartition("/")[0]
-        self._lower_checkpoints(path, (partition.topic, partition.index), partition.log)
-
-    def _lower_checkpoints(self, path: str, key: tuple[str, int], log: Log) -> None:
-        for name, offset in (
-            (RECOVERY_POINTS, log.recovery_point),
-            (LOG_STARTS, log.start_offset),
-            (CLEANED_OFFSETS, log.compaction.cleaned_to),
-        ):
-            written = self._written[path, name]
-            if written.get(key, 0) > offset:
-                self._write(path, name, {**written, key: offset})
+        self._checkpoints.lower(path, (partition.topic, partition.index), partition.log)
 
     def _forget_checkpoints(self, key: tuple[str, int]) -> None:
         """A log of this name begins, and perhaps there was another: a restart must not take what was
         checkpointed of that one for this one's. All that are gone are forgotten at once."""
-        if not any(key in offsets for offsets in self._written.values()):
-            return
-        for (path, name), offsets in tuple(self._written.items()):
-            kept = {each: offset for each, offset in offsets.items() if self._is_here(each)}
-            if len(kept) < len(offsets):
-                self._write(path, name, kept)
+        self._checkpoints.forget(key, self._is_here)
 
     def _is_here(self, key: tuple[str, int]) -> bool:
         topic, index = key
         return key in self._live or (f"{topic}-{index}" in self._found and topic not in self._made_anew)
 
-    def _checkpoint(self, path: str, name: str, offsets: dict[tuple[str, int], int]) -> None:
-        """Write what is known of the logs that are open; what is said of those that wait to be stays."""
-        if self._found:
-            waiting = {
-                (topic, index): offset
-                for (topic, index), offset in self._written[path, name].items()
-                if f"{topic}-{index}" in self._found
-            }
-            offsets = waiting | offsets
-        if offsets != self._written[path, name]:
-            # Without its high watermark a replica begins at its log start, and learns the rest from others.
-            # So nobody has to wait for the disk every few seconds.
-            self._write(path, name, offsets, durable=name != HIGH_WATERMARKS)
+    def _checkpoint(
+        self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
+    ) -> LogSteps[None]:
+        """Write the offsets of the open logs; logs that are not open yet keep theirs.
 
-    def _write(
-        self, path: str, name: str, offsets: dict[tuple[str, int], int], *, durable: bool = True
-    ) -> None:
-        write_offsets(self._storage, path, name, offsets, durable=durable)
-        self._written[path, name] = offsets
-
-    def _by_path(self, partitions: Iterable[LocalReplica]) -> dict[str, list[LocalReplica]]:
-        by_path: dict[str, list[LocalReplica]] = {path: [] for path in self.paths}
-        for partition in partitions:
-            by_path[partition.log.directory.rpartition("/")[0]].append(partition)
-        return by_path
+        `partitions` is iterated for each directory, because replicas come and go between steps.
+        """
+        for path in self.paths:
+            written = self._checkpoints.offsets(path, name) if self._found else {}
+            offsets = {key: offset for key, offset in written.items() if f"{key[0]}-{key[1]}" in self._found}
+            for each in partitions:
+                if each.log.directory.rpartition("/")[0] == path and (offset := offset_of(each)) is not None:
+                    offsets[each.topic, each.index] = offset
+            yield from self._checkpoints.replace(path, name, offsets)
 
     def close(self, replicas: Iterable[LocalReplica], broker_epoch: int) -> None:
         """Close every log, which has been synced, and say that it ended well: under `broker_epoch`, or, if

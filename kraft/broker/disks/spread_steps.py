@@ -7,6 +7,7 @@ everybody at each switch; what waits for the disk, and large batches' compressio
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Iterable
 
 from kraft.broker.disks.disk_threads import in_disk_thread
@@ -20,7 +21,10 @@ REST = 0.004
 
 
 async def spread(
-    steps: Iterable[LogStep], clock: Clock, bytes_per_second: float, check: Callable[[], object]
+    steps: Iterable[LogStep],
+    clock: Clock,
+    bytes_per_second: float = math.inf,
+    check: Callable[[], object] = lambda: None,
 ) -> None:
     """Take the steps over time, at most so many bytes of a disk a second. `check` is called each time that
     others had the loop, and raises what ends the work. Raises what the steps raise."""

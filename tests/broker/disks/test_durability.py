@@ -7,9 +7,12 @@ import contextlib
 import random
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import pairwise
+from concurrent.futures import ThreadPoolExecutor
+from itertools import islice, pairwise
 from typing import Any
 from uuid import UUID
+
+import pytest
 
 from kafkawire.records import build_batch
 from kraft.broker.disks.durability import SEGMENTS_AT_ONCE, Durability, DurabilitySettings
@@ -17,9 +20,11 @@ from kraft.broker.disks.log_directories import Deleted, LogDirectories
 from kraft.broker.disks.log_syncs import MOST_AT_ONCE
 from kraft.broker.disks.stalls import StallDetector
 from kraft.clock import SystemClock
+from logstore.checkpoints import RECOVERY_POINTS, read_offsets
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
+from logstore.steps import run
 from replication.fetches.fetcher import LeaderFetcher
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -103,7 +108,13 @@ class WatchedStorage(MemoryStorage):
 class Place:
     """A broker's logs, and what syncs and retains them."""
 
-    def __init__(self, storage: MemoryStorage | None = None, removal: float = NEVER) -> None:
+    def __init__(
+        self,
+        storage: MemoryStorage | None = None,
+        removal: float = NEVER,
+        checkpoints: float = NEVER,
+        retention: float = 0.0,
+    ) -> None:
         self.storage = storage or MemoryStorage(random.Random(1))
         self.storage.make_directory(ROOT)
         self.directories = PausedDirectories(self.storage, [ROOT], SystemClock())
@@ -117,7 +128,7 @@ class Place:
             self.directories,
             SystemClock(),
             StallDetector(NEVER, NEVER, lambda _: None, lambda: 0.0),
-            DurabilitySettings(NEVER, NEVER, 0.0, removal),
+            DurabilitySettings(NEVER, checkpoints, retention, removal),
             lambda _: None,
             self.failed,
         )
@@ -262,3 +273,46 @@ async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
         storage.may_sync.set()
         await asyncio.gather(first, second)
     assert partition.log.recovery_point == partition.log.end_offset
+
+
+async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
+    loop, place, resolved = asyncio.get_running_loop(), Place(), threading.Event()
+    partition = place.host("here", 1, awaited=True)
+    loop.set_default_executor(ThreadPoolExecutor(1))
+    lookup = loop.run_in_executor(None, resolved.wait, TIMEOUT)
+    await place.durability.sync([partition])
+    resolved.set()
+    assert await lookup, "the lookup timed out before the sync ran"
+    assert partition.log.recovery_point == 9
+
+
+async def test_the_loop_goes_on_while_a_checkpoint_is_synced() -> None:
+    loop, asked = asyncio.get_running_loop(), asyncio.Event()
+    storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set), f"{ROOT}/{RECOVERY_POINTS}")
+    place = Place(storage, checkpoints=0.001, retention=NEVER)
+    place.host("here", 1)
+    async with running(place):
+        await asked.wait()
+        storage.may_sync.set()
+    assert place.failures == []
+
+
+@pytest.mark.parametrize("steps_before", range(4))
+async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int) -> None:
+    place = Place()
+    partition = place.host("here", 1)
+    await place.durability.sync([partition])
+    steps = place.directories.recovery_point_steps([partition])
+    for step in islice(steps, steps_before):
+        step()
+    partition.log.truncate_to(4)
+    place.directories.log_was_cut(partition)
+    run(steps)
+    assert read_offsets(place.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
+
+
+async def test_a_deleted_topic_does_not_wait_for_the_next_look_at_retention() -> None:
+    place = Place(removal=0.001, retention=NEVER)
+    place.hosted.leave(place.host("gone", 1))
+    async with running(place):
+        await place.directories.removing.wait()

@@ -19,6 +19,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
 from logstore.recovery.repair import repairing
+from logstore.steps import LogSteps
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -61,8 +62,8 @@ class Hosted:
 class WatchedDirectories(LogDirectories):
     """Tells when offsets were checkpointed, which ends each cleaning."""
 
-    def checkpoint_cleaned(self, partitions: Iterable[LocalReplica]) -> None:
-        super().checkpoint_cleaned(partitions)
+    def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
+        yield from super().cleaned_offset_steps(partitions)
         self.cleaned.set()
 
 

@@ -16,6 +16,7 @@ from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import LocalStorage
 from logstore.log import Log
+from logstore.steps import run
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -310,7 +311,7 @@ def hosted(log: Log, topic_id: UUID = TOPIC_ID) -> LocalReplica:
 def checkpoint_all(place: LogDirectories, partition: LocalReplica) -> None:
     place.checkpoint_high_watermarks([partition])
     place.checkpoint_recovery_points([partition])
-    place.checkpoint_cleaned([partition])
+    run(place.cleaned_offset_steps([partition]))
 
 
 def old_topic(place: LogDirectories) -> LocalReplica:
@@ -387,7 +388,7 @@ def test_checkpoints_keep_what_they_say_of_logs_that_are_not_open_yet() -> None:
     waiting = directories(storage)
     waiting.checkpoint_high_watermarks([])
     waiting.checkpoint_recovery_points([])
-    waiting.checkpoint_cleaned([])
+    run(waiting.cleaned_offset_steps([]))
     storage.kill()
     log, high_watermark = directories(storage).open("orders", TOPIC_ID, 0, LogConfig())
     assert (log.start_offset, log.end_offset, high_watermark) == (5, 5, 5)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 from pathlib import Path
 from uuid import UUID
 
@@ -14,7 +15,7 @@ from kraft.broker.disks.log_directories import LogDirectories
 from kraft.clock import SystemClock
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import CrossDeviceError, LocalStorage, Storage
+from logstore.disk.storage import CrossDeviceError, LocalStorage, Storage, StorageError
 from logstore.log import Log
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -210,3 +211,27 @@ def test_a_move_that_was_interrupted_goes_on(tmp_path):
     with pytest.raises(KeyboardInterrupt):
         Process(Interrupted(), root, orders=ORDERS)
     assert Process(LowerLayer(), root, orders=ORDERS).logs["orders"].end_offset == 5
+
+
+def test_an_operators_copy_of_a_log_is_left_alone(tmp_path: Path) -> None:
+    Process(LocalStorage(), str(tmp_path), orders=ORDERS).end()
+    copy = shutil.copytree(tmp_path / "orders-0", tmp_path / "orders-0.bak")
+    Process(LocalStorage(), str(tmp_path), orders=ORDERS).end()
+    assert copy.exists()
+
+
+def test_a_partition_in_two_log_directories_is_refused(tmp_path: Path) -> None:
+    paths = [str(tmp_path / name) for name in "ab"]
+    for path in paths:
+        Process(LocalStorage(), path, orders=ORDERS).end()
+    with pytest.raises(StorageError, match=r"b/orders-0.*also in .*/a"):
+        LogDirectories(LocalStorage(), paths, SystemClock())
+
+
+def test_a_broker_that_lost_a_log_claims_no_clean_shutdown(storage: Storage, root: str) -> None:
+    process = Process(storage, root, orders=ORDERS)
+    process.write("orders", 5)
+    process.end()
+    assert LogDirectories(storage, [root], SystemClock()).clean_epoch == 1
+    storage.remove_directory(f"{root}/orders-0")
+    assert LogDirectories(storage, [root], SystemClock()).clean_epoch == -1

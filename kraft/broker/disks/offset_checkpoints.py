@@ -1,0 +1,99 @@
+"""Writes the offset checkpoints of a broker's log directories, and tracks their contents.
+
+A checkpoint that is too low only costs time after a restart, so offsets are raised in the background. A
+checkpoint that is too high would vouch for the wrong records, so offsets are lowered durably and at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from kafkawire.aliases import PartitionName
+from logstore.checkpoints import (
+    CLEANED_OFFSETS,
+    HIGH_WATERMARKS,
+    LOG_STARTS,
+    RECOVERY_POINTS,
+    encode_offsets,
+    read_offsets,
+    write_offsets,
+)
+from logstore.disk.files import write_whole
+from logstore.disk.storage import Storage, StorageError
+from logstore.log import Log
+from logstore.steps import LogSteps, in_thread
+
+CHECKPOINTS: Final = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS)
+
+
+class OffsetCheckpoints:
+    """A file is given by its log directory `path` and its `name`. All methods raise StorageError."""
+
+    def __init__(self, storage: Storage, paths: Sequence[str]) -> None:
+        self._storage = storage
+        self._written = {
+            (path, name): read_offsets(storage, path, name) or {} for path in paths for name in CHECKPOINTS
+        }
+        """Contents of the files. During a replacement, the higher of the old and the new offsets."""
+        self._unsettled: set[tuple[str, str]] = set()
+        """Files whose replacement has begun and not ended."""
+        self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
+        """Offsets that the previous process left in all directories, by file name."""
+        for (_, name), offsets in self._written.items():
+            self.at_start[name].update(offsets)
+
+    def offsets(self, path: str, name: str) -> Mapping[PartitionName, int]:
+        """The offsets in a file."""
+        return self._written[path, name]
+
+    def replace(self, path: str, name: str, offsets: dict[PartitionName, int]) -> LogSteps[None]:
+        """Replace a file, unless `lower` or `forget` rewrites it meanwhile. Syncs happen aside."""
+        file, old = (path, name), self._written[path, name]
+        if offsets == old and file not in self._unsettled:
+            return
+        if name == HIGH_WATERMARKS:  # not synced: a replica can learn its high watermark from the others
+            self._write(path, name, offsets, durable=False)
+            return
+        self._written[file] = old | {key: max(offset, old.get(key, 0)) for key, offset in offsets.items()}
+        self._unsettled.add(file)
+        staged, data = f"{path}/{name}.next", encode_offsets(offsets).encode()
+        try:
+            yield from in_thread(partial(write_whole, self._storage, staged, data, durable=True))
+        except FileNotFoundError as error:
+            raise StorageError(path, "the log directory is gone") from error
+        if file not in self._unsettled:
+            return
+        self._storage.rename(staged, f"{path}/{name}")
+        yield from in_thread(partial(self._storage.sync_directory, path))
+        if file in self._unsettled:
+            self._unsettled.remove(file)
+            self._written[file] = offsets
+
+    def lower(self, path: str, key: PartitionName, log: Log) -> None:
+        """Lower every offset of a partition that is above the log's own."""
+        for name, offset in (
+            (RECOVERY_POINTS, log.recovery_point),
+            (LOG_STARTS, log.start_offset),
+            (CLEANED_OFFSETS, log.compaction.cleaned_to),
+        ):
+            written = self._written[path, name]
+            if written.get(key, 0) > offset:
+                self._write(path, name, {**written, key: offset})
+
+    def forget(self, key: PartitionName, is_here: Callable[[PartitionName], bool]) -> None:
+        """If any file names `key`, drop all partitions that are gone: one write serves a whole topic."""
+        if not any(key in offsets for offsets in self._written.values()):
+            return
+        for (path, name), offsets in tuple(self._written.items()):
+            kept = {each: offset for each, offset in offsets.items() if is_here(each)}
+            if len(kept) < len(offsets):
+                self._write(path, name, kept)
+
+    def _write(
+        self, path: str, name: str, offsets: dict[PartitionName, int], *, durable: bool = True
+    ) -> None:
+        write_offsets(self._storage, path, name, offsets, durable=durable)
+        self._written[path, name] = offsets
+        self._unsettled.discard((path, name))
