@@ -94,6 +94,19 @@ class LeaderRole:
         self.is_isr_settled = False
         self.maximal = isr.maximal
 
+    def adopt_isr(self, isr: CommittedIsr, now: float) -> None:
+        """Take a newer ISR from the metadata.
+
+        The controller fences a broker in steps, so a removed follower may still look eligible and caught up.
+        Proposals then back off: each would be refused, and would hold the high watermark until then.
+        """
+        if isinstance(self._isr, CommittedIsr):
+            for broker in self._isr.members - isr.members:
+                follower = self.followers.get(broker)
+                if follower is not None and self.broker_epochs(broker) == follower.broker_epoch:
+                    self.retry_isr_at = now + RETRY_ISR_AFTER
+        self.isr = isr
+
     def assign(self, replicas: tuple[int, ...], now: float) -> None:
         """Set the replicas; the progress of those that stay is kept."""
         self.replicas = replicas

@@ -106,7 +106,7 @@ class LocalReplica:
         role = self.role
         if isinstance(role, LeaderRole) and role.epoch == image.leader_epoch:
             if image.partition_epoch > role.isr.committed.partition_epoch:
-                role.isr = committed
+                role.adopt_isr(committed, now)
         else:
             self.log.assign_epoch(image.leader_epoch)
             role = LeaderRole(

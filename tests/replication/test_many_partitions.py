@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from msgspec.structs import replace
+
 from replication.fetches import fetcher, sessions
+from replication.leader import RETRY_ISR_AFTER
 from tests.counted_calls import calls_of
 
 
@@ -86,3 +89,17 @@ def test_a_response_has_a_bounded_number_of_partitions(make_bench: Callable[...,
     for index in range(count):
         bench.produce(1, index=index)
     assert [len(bench.fetch(2, 1).reply.partitions) for _ in range(3)] == [sessions.MOST_PARTITIONS, 2, 0]
+
+
+def test_a_broker_that_is_being_fenced_is_not_proposed_again_at_once(bench: Any) -> None:
+    """The controller shrinks thousands of ISRs in steps, and writes the broker's own record last."""
+    bench.fetch(2, 1)
+    bench.fetch(3, 1)
+    unfenced = bench.image.brokers
+    bench.fence(3)
+    replicas = bench.brokers[1].replicas
+    replicas.apply(replace(bench.image, brokers=unfenced), bench.now)
+    replicas.tick(bench.now + 0.1)
+    assert bench.proposals(1) == []
+    replicas.tick(bench.now + RETRY_ISR_AFTER)
+    assert len(bench.proposals(1)) == 1, "a broker that stays unfenced rejoins"
