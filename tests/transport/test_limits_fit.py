@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from kafkawire.apis import ApiKey
+from kafkawire.fetch import MAX_PARTITIONS as MAX_FETCHED
+from kafkawire.fetch import FetchPartition, FetchRequest
+from kafkawire.produce import MAX_PARTITIONS as MAX_PRODUCED
+from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import build_batch
 from kraft.broker.peers.replica_fetch_answers import FetchServer
 from kraft.broker.peers.replica_fetches import FETCH
+from kraft.client.admin import Admin
+from kraft.client.cluster import Cluster
 from kraft.clock import SystemClock
 from kraft.controller.endpoints import FEED_ITEM
+from kraft.local_cluster import plan_cluster
 from kraft.node import MAX_METADATA_BATCH
 from kraft.quorum.config import MAX_CARRIED_BYTES
 from kraft.transport import DEFAULT_LIMITS
@@ -21,17 +33,20 @@ from logstore.disk.storage import LocalStorage
 from logstore.log import Log
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
 from metadata.configs.types import Between, ConfigKey, ConfigType
+from metadata.controller.decision import MAX_ITEMS
 from metadata.image import PartitionImage
 from replication.fetches.fetch_messages import FetchFrom, ReplicaFetch, ReplicaFetchReply
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
+from tests.own_nodes import OwnNodes
 
 INT_MAX = 2**31 - 1
 CARRIED = re.compile(r"(?!queued\.)(.*\.)?(message|request|fetch|response)\.(.*\.)?bytes")
 """Keys that say how large something may be that goes from node to node."""
 KEY = (bytes(16), 0)
 NOW_MS = 1_700_000_000_000
+PATIENCE = 60.0
 HEADROOM = 64 * 1024
 
 
@@ -104,3 +119,66 @@ async def test_the_largest_record_that_a_client_can_send_is_replicated(
     copy = Log.open(LocalStorage(), str(tmp_path / "follower"), config, now_ms=NOW_MS)
     assert copy.append_as_follower(answer.payload).last_offset == 0
     assert loopback.mistakes == []
+
+
+def smallest(key: ConfigKey) -> int:
+    """The smallest size that the key accepts."""
+    return int(key.limits.low or 0) if isinstance(key.limits, Between) else 0
+
+
+def fetch_of(partitions: int) -> FetchRequest:
+    """A fetch of everything in the first partitions of t."""
+    wanted = [FetchPartition("t", index, -1, 0, -1, -1, INT_MAX) for index in range(partitions)]
+    return FetchRequest(-1, 0, 1, INT_MAX, 0, 0, -1, wanted, [], "")
+
+
+@asynccontextmanager
+async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterator[tuple[Cluster, int]]:
+    """A client of a cluster with the replicated topic t, and the topic's leader."""
+    # All nodes share this event loop with the client, whose large requests hold it.
+    settings = settings | {"broker.session.timeout.ms": "60000"}
+    async with AsyncExitStack() as stack:
+        nodes = OwnNodes(plan_cluster(1, 2, directory), stack, directory, settings)
+        await nodes.start(nodes.plan.nodes)
+        async with Cluster(nodes.plan.bootstrap) as client:
+            await Admin(client).create_topic("t", partitions=1, replication_factor=2)
+            leader = (await client.leader("t", 0)).node_id
+            async with asyncio.timeout(PATIENCE):
+                while (await client.call(leader, ApiKey.FETCH, fetch_of(1), PATIENCE)).results[0].error_code:
+                    pass  # the leader has not opened its log yet
+            yield client, leader
+
+
+@pytest.mark.parametrize("fetch_size", [smallest, largest])
+async def test_a_record_passes_a_cluster_with_extreme_sizes(
+    tmp_path: Path, fetch_size: Callable[[ConfigKey], int]
+) -> None:
+    settings = {
+        key.name: str(fetch_size(key) if "fetch" in key.name else largest(key))
+        for key in CARRIED_KEYS
+        if key.name in BROKER_KEYS
+    }
+    batch = build_batch([(SystemClock().wall_ms(), None, bytes(DEFAULT_LIMITS.max_frame + 1))])
+    produce = ProduceRequest(None, -1, INT_MAX, [ProducePartition("t", 0, memoryview(batch))])
+    fetch = fetch_of(1)._replace(max_wait_ms=INT_MAX)
+    async with two_brokers(tmp_path, settings) as (client, leader):
+        (produced,) = (await client.call(leader, ApiKey.PRODUCE, produce, PATIENCE)).results
+        assert produced.error_code == 0
+        (fetched,) = (await client.call(leader, ApiKey.FETCH, fetch, PATIENCE)).results
+        assert fetched.records.size == len(batch)
+
+
+async def test_the_longest_lists_pass_a_cluster(tmp_path: Path) -> None:
+    topics = [
+        CreateTopicsRequest.CreatableTopic(name=f"{number:0249}", num_partitions=1, replication_factor=1)
+        for number in range(MAX_ITEMS)
+    ]
+    create = CreateTopicsRequest(topics=topics, timeout_ms=60_000, validate_only=True)
+    parts = [ProducePartition("t", index, None) for index in range(MAX_PRODUCED)]
+    fetch = fetch_of(MAX_FETCHED)
+    async with two_brokers(tmp_path, {}) as (client, leader):
+        created = await client.call(leader, ApiKey.CREATE_TOPICS, create, PATIENCE)
+        assert [each.error_code for each in created.topics] == [0] * len(topics)
+        produced = await client.call(leader, ApiKey.PRODUCE, ProduceRequest(None, -1, 0, parts), PATIENCE)
+        assert len(produced.results) == MAX_PRODUCED
+        assert len((await client.call(leader, ApiKey.FETCH, fetch, PATIENCE)).results) == MAX_FETCHED
