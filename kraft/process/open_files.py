@@ -10,6 +10,7 @@ import contextlib
 import os
 import resource
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 
 KEPT_SHARE: Final = 4
@@ -41,6 +42,10 @@ def limit() -> int:
 def count() -> int:
     """Files, sockets and the like that this process has open. Raises OSError when not even one more can
     be."""
+    # Linux 6.2 and later report the count as a size. Listing 10,000 descriptors takes 10 ms and more.
+    with contextlib.suppress(FileNotFoundError):
+        if size := Path("/proc/self/fd").stat().st_size:
+            return size
     return len(os.listdir("/dev/fd")) - 1  # without the one for listing
 
 
