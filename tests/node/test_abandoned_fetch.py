@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import cProfile
 import gc
 import struct
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from typing import Any
 
+from kafkawire.apis import ApiKey
 from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.frequent.fetch_client import encode_fetch_request
+from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.records import build_batch
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from replication.partition import LocalReplica
@@ -41,3 +46,25 @@ async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int]
             writer.close()
             while partition.watchers:  # noqa: ASYNC110 - as above
                 await asyncio.sleep(0)
+
+
+async def test_an_append_makes_a_waiting_fetch_read_one_partition(
+    start_nodes: Callable[[int, int], Awaitable[Any]],
+) -> None:
+    nodes = await start_nodes(1, 1)
+    count = 20
+    wanted = [FetchPartition("wide", index, -1, 0, -1, -1, 1000) for index in range(count)]
+    batch = build_batch([(0, None, b"value")])
+    fetch = FetchRequest(-1, 60_000, count * len(batch), 1 << 20, 0, 0, -1, wanted, [], "")
+    async with Cluster(nodes.plan.bootstrap) as client, asyncio.timeout(60):
+        await Admin(client).create_topic("wide", partitions=count, replication_factor=1)
+        await client.refresh(["wide"])
+        reader, writer = await asyncio.open_connection("127.0.0.1", nodes.plan.nodes[0].kafka_port)
+        with cProfile.Profile() as profile, closing(writer):
+            writer.write(encode_fetch_request(12, 1, fetch))
+            for index in range(count):
+                produce = ProduceRequest(None, 1, 5000, [ProducePartition("wide", index, memoryview(batch))])
+                await client.call(1, ApiKey.PRODUCE, produce, 60.0)
+            await reader.readexactly(count * len(batch))
+    (reads,) = (each.callcount for each in profile.getstats() if each.code is LocalReplica.read.__code__)
+    assert reads <= 3 * count, "once at first, once for each append, and once more if the wait was long"

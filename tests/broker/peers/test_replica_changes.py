@@ -18,7 +18,7 @@ from logstore.disk.memory import MemoryFile, MemoryStorage
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
 from replication.leader import LeaderRole
 from replication.outbox import PendingWork
-from replication.replicas import Replicas
+from replication.replicas import OPENED_TOGETHER, Replicas
 
 ROOT = "data"
 MANY = 500
@@ -161,3 +161,12 @@ async def test_a_broker_may_stop_while_it_opens_logs() -> None:
         after.take(topic("many", 1, MANY))
         await after.until_all_is_shown()
     assert len(after.replicas) == MANY
+
+
+async def test_heartbeats_have_their_turn_while_logs_are_opened() -> None:
+    place = Place()
+    async with running(place):
+        place.take(topic("many", 1, MANY))
+        while (opened := len(place.replicas)) < MANY:
+            await asyncio.sleep(0)
+            assert len(place.replicas) - opened <= OPENED_TOGETHER
