@@ -12,7 +12,7 @@ from metadata.image import PartitionImage
 from replication.attention import Attention
 from replication.client_read import ClientRead
 from replication.follower import FollowerRole, OfflineRole, agreed_end
-from replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
+from replication.isr import CommittedIsr, IsrChange, PendingShrink
 from replication.leader import RETRY_ISR_AFTER, BrokerEpochs, LeaderRole, ReplicaRole
 from replication.outbox import PendingWork
 from replication.settings import ReplicationSettings
@@ -291,16 +291,15 @@ class LocalReplica:
         INELIGIBLE_REPLICA alone says that it was not made, since the controller hears one broker's requests
         in their order: fall back to what is committed, and ask again later. After any other error an earlier
         request, whose answer was lost, may have made it, so the change stays pending until the metadata
-        tells (Kafka's `LocalReplica.handleAlterPartitionError`).
+        tells (Kafka's `Partition.handleAlterPartitionError`).
         """
         leader = self.role
         if error is not ErrorCode.INELIGIBLE_REPLICA:
             return
         if not isinstance(leader, LeaderRole) or leader.epoch != change.leader_epoch:
             return
-        if isinstance(leader.isr, PendingExpand | PendingShrink) and (
-            leader.isr.committed.partition_epoch == change.partition_epoch
-        ):
+        is_pending = not isinstance(leader.isr, CommittedIsr)
+        if is_pending and leader.isr.committed.partition_epoch == change.partition_epoch:
             leader.isr = leader.isr.committed
             leader.retry_isr_at = now + RETRY_ISR_AFTER
             self.outbox.awake[self] = None
