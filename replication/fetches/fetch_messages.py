@@ -7,7 +7,7 @@ go from one segment file to the other without being looked into.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -18,28 +18,14 @@ NEW_SESSION = 0
 MAX_PARTITIONS_PER_FETCH = 200_000
 
 
-_NUMBERS = {int}
-
-E = TypeVar("E", bound=tuple[Any, ...])
+M = TypeVar("M")
 
 
-def _check_numbers(values: tuple[Any, ...]) -> None:
-    if set(map(type, values)) != _NUMBERS:
-        raise TypeError("not a whole number")
-
-
-def _checked(entry: E) -> E:
-    """An entry that begins with a topic id and has whole numbers behind; raises TypeError for another."""
-    if type(entry[0]) is not bytes:
-        raise TypeError("not a topic id")
-    _check_numbers(entry[1:])
-    return entry
-
-
-def _entries(value: Any) -> Sequence[Any]:
-    if not isinstance(value, list | tuple):
-        raise TypeError("not a list")
-    return value
+def _decode(value: object, message_class: type[M]) -> M:
+    try:
+        return msgspec.convert(value, message_class, builtin_types=(bytes,))
+    except msgspec.ValidationError as error:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed {message_class.__name__}: {error}") from error
 
 
 class FetchFrom(NamedTuple):
@@ -69,7 +55,7 @@ class FetchedPartition(NamedTuple):
     error: int
     high_watermark: int
     log_start: int
-    size: int
+    size: Annotated[int, msgspec.Meta(ge=0)]
     diverging_epoch: int = -1
     end_offset: int = -1
 
@@ -78,13 +64,7 @@ class FetchedPartition(NamedTuple):
         return (self.topic_id, self.partition)
 
 
-def _checked_answer(answer: FetchedPartition) -> FetchedPartition:
-    if _checked(answer).size < 0:
-        raise ValueError("records of a negative size")
-    return answer
-
-
-class ReplicaFetch(msgspec.Struct, frozen=True):
+class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A follower's request (KIP-227's incremental form): `changed` and `dropped` amend what the session
     knows."""
 
@@ -112,26 +92,13 @@ class ReplicaFetch(msgspec.Struct, frozen=True):
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetch:
         """Raises KafkaError INVALID_REQUEST when `value` is of another form."""
-        try:
-            replica, broker_epoch, session, epoch, wait, max_bytes, changed, dropped = value
-            if len(changed) + len(dropped) > MAX_PARTITIONS_PER_FETCH:
+        match value:
+            case [*_, list(changed), list(dropped)] if len(changed) + len(dropped) > MAX_PARTITIONS_PER_FETCH:
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
-            _check_numbers((replica, broker_epoch, session, epoch, wait, max_bytes))
-            return cls(
-                replica,
-                broker_epoch,
-                session,
-                epoch,
-                wait,
-                max_bytes,
-                [_checked(FetchFrom(*entry)) for entry in _entries(changed)],
-                [_checked((topic_id, partition)) for topic_id, partition in _entries(dropped)],
-            )
-        except (TypeError, ValueError) as error:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed replica fetch: {error}") from error
+        return _decode(value, cls)
 
 
-class ReplicaFetchReply(msgspec.Struct, frozen=True):
+class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The leader's answer; `error` concerns the whole session."""
 
     error: int
@@ -144,11 +111,4 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True):
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetchReply:
         """Raises KafkaError INVALID_REQUEST when `value` is of another form."""
-        try:
-            error, session, partitions = value
-            _check_numbers((error, session))
-            return cls(
-                error, session, [_checked_answer(FetchedPartition(*entry)) for entry in _entries(partitions)]
-            )
-        except (TypeError, ValueError) as error:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, f"malformed replica fetch reply: {error}") from error
+        return _decode(value, cls)
