@@ -127,6 +127,13 @@ def test_renewers_delete_and_recreate_their_topic() -> None:
     assert in_a_child(trace_with, "renewers").count(FIRST_BATCH) > 2
 
 
+def test_a_member_whose_session_expired_cannot_commit_its_transaction() -> None:
+    """1. A copier polls and freezes. 2. Another member takes over and copies the same records. 3. The first
+    wakes up, and a heartbeat reports its expiry. 4. It sends its offsets, which must be rejected."""
+    outcomes = run_seeds("cluster", 0, 4, jobs=1, scenario=scenarios.ZOMBIES)
+    assert [outcome.problem for outcome in outcomes] == [None] * 4
+
+
 def test_requests_at_their_limits_are_committed() -> None:
     trace = in_a_child(trace_with, "limit-writers")
     assert trace.count(f" commit {limit_writers.TOPIC}-0 ") == limit_writers.ROUNDS

@@ -118,11 +118,16 @@ class Membership:
         self._options = options
         self._topics = tuple(sorted(set(topics)))
         self._bell = bell
+        self._last_generation = NO_GENERATION
         self._heartbeats: asyncio.Task[None] | None = None
 
     @property
     def metadata(self) -> GroupMetadata:
-        """The member's current id and generation."""
+        """The member's current id and generation.
+
+        An expired member has no id but keeps its last generation, so the coordinator rejects its offsets.
+        The coordinator does not fence a transactional commit that names neither.
+        """
         options = self._options
         match self.standing:
             case Member() as member:
@@ -130,7 +135,7 @@ class Membership:
             case Summoned(member):
                 pass
             case Outside() | Joining() | Fenced():
-                return GroupMetadata(options.group_id, instance_id=options.instance_id)
+                return GroupMetadata(options.group_id, self._last_generation, instance_id=options.instance_id)
         return GroupMetadata(options.group_id, member.generation, member.member_id, options.instance_id)
 
     def refused(self, code: ErrorCode) -> None:
@@ -197,6 +202,7 @@ class Membership:
                 await backoff.pause()
             else:
                 self.standing = Member(member_id, reply.generation_id, led)
+                self._last_generation = reply.generation_id
                 self._heartbeats = asyncio.create_task(self._beat(member_id, reply.generation_id))
                 return assigned
 
