@@ -309,6 +309,7 @@ MUTANTS: Mapping[str, Mutant] = {
         "a producer whose batches name no time is forgotten at once: a retry is stored again",
         (
             (preparation, "stamp_max_timestamp", _note_nothing),
+            (BatchHeader, "largest_timestamp", property(lambda header: header.max_timestamp)),
             (ProducerStates, "expire", _expire_without_time),
         ),
         scenarios.OLD_PRODUCERS,
