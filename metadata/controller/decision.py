@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
@@ -46,11 +46,17 @@ ITEMS_PER_STEP: Final = 200
 MAX_ITEMS: Final = 10_000
 """Items that a command may have (Kafka's MAX_RECORDS_PER_USER_OP), so that its reply is bounded as well."""
 LONGEST_MESSAGE: Final = 500
+_CHARACTERS_PER_ITEM: Final = 50
 
 
 def step_is_full(done: int) -> bool:
     """Whether a new step begins after so many items. Items that were refused or unchanged count too."""
     return done > 0 and done % ITEMS_PER_STEP == 0
+
+
+def config_items(values: Iterable[str | None]) -> int:
+    """The items of a step that parsing these config values costs. A list of replicas may have 32 KB."""
+    return sum(1 + len(value or "") // _CHARACTERS_PER_ITEM for value in values)
 
 
 def check_items(command: msgspec.Struct) -> None:

@@ -34,7 +34,7 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief, config_items
 from metadata.controller.partitions.partitions import reconsider
 from metadata.image import ConfigResource, MetadataImage
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
@@ -83,13 +83,17 @@ def alter_configs(
     counts = Counter((resource.type, resource.name) for resource in command.resources)
     configs: list[ConfigRecord] = []
     results = []
-    for number, resource in enumerate(command.resources):
-        if number and number % ITEMS_PER_STEP == 0:
+    items = 0
+    for resource in command.resources:
+        if items >= ITEMS_PER_STEP:
             view = yield () if command.validate_only else _with_partitions(view, configs)
-            configs = []
+            configs, items = [], 0
+        items += 1 + config_items(alteration.value for alteration in resource.ops)
         try:
             _check_once(counts, resource)
-            configs += _alter(view, resource, replace=command.replace)
+            target = _existing(view.image, resource)
+            items += config_items(view.image.configs.of(target).values())  # these are validated again
+            configs += _alter(view, target, resource, replace=command.replace)
         except KafkaError as error:
             results.append(AlterConfigsResult(resource.type, resource.name, error.code, brief(error)))
         else:
@@ -103,9 +107,10 @@ def _check_once(counts: Counter[tuple[int, str]], resource: AlterConfigsResource
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
 
 
-def _alter(view: View, resource: AlterConfigsResource, *, replace: bool) -> list[ConfigRecord]:
+def _alter(
+    view: View, target: ConfigResource, resource: AlterConfigsResource, *, replace: bool
+) -> list[ConfigRecord]:
     """The records of one resource. Raises KafkaError for what is wrong with it."""
-    target = _existing(view.image, resource)
     if len({alteration.name for alteration in resource.ops}) < len(resource.ops):
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
     before = view.image.configs.of(target)
@@ -232,12 +237,12 @@ def _altered_list(
     else:
         layers = ConfigLayers({}, own, view.image.configs.cluster_defaults, view.config.static)
     present = value_of(key, layers)
-    items = list(present) if isinstance(present, tuple) else []
+    items = dict.fromkeys(present if isinstance(present, tuple) else ())
     for item in (each.strip() for each in text.split(",")):
-        if op is AlterConfigOp.APPEND and item not in items:
-            items.append(item)
-        elif op is AlterConfigOp.SUBTRACT and item in items:
-            items.remove(item)
+        if op is AlterConfigOp.APPEND:
+            items[item] = None
+        else:
+            items.pop(item, None)
     return format_value(tuple(items)) or ""
 
 

@@ -32,6 +32,7 @@ from metadata.controller.decision import (
     RandomSource,
     View,
     brief,
+    config_items,
     step_is_full,
 )
 from metadata.controller.topics.additions import Additions
@@ -81,7 +82,7 @@ class Topics:
                 added = Additions(view)
                 created = (result.name for result in results if not result.error_code)
                 taken = TakenNames([*view.image.topics.by_name, *created])
-            items += 1 + len(topic.configs)
+            items += 1 + config_items(value for _, value in topic.configs)
             try:
                 _check_unique(topic.name, repeated)
                 _check_new_name(view.image, topic.name, taken, internal=command.internal)

@@ -5,13 +5,17 @@ from __future__ import annotations
 import pytest
 
 from metadata.controller.commands.all_commands import (
+    AlterConfigOp,
+    AlterConfigsResource,
     BrokerHeartbeat,
     Command,
+    ConfigAlteration,
     ConfigEntry,
     CreatePartitions,
     CreateTopics,
     ElectionType,
     ElectLeaders,
+    IncrementalAlterConfigs,
     NewPartitions,
     NewTopic,
     ReplicaAssignment,
@@ -25,7 +29,7 @@ from metadata.controller.commands.client_commands import (
     ScramUpsertion,
 )
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from metadata.records import QuotaEntityPart
+from metadata.records import ConfigResourceType, QuotaEntityPart
 from metadata.serde import encode_record
 from tests.counted_calls import calls_of
 from tests.metadata.conftest import Cluster, begin, unchecked_cluster
@@ -99,3 +103,22 @@ def test_elections_that_fail() -> None:
     cluster = with_topics(1, 5000)
     cluster.fence(1)
     assert longest_step(cluster, ElectLeaders(ElectionType.PREFERRED)) < MAX_CALLS
+
+
+THROTTLED = ConfigEntry("leader.replication.throttled.replicas", ",".join(f"{n}:1" for n in range(1000)))
+THROTTLED_TOPICS = CreateTopics(tuple(NewTopic(f"t{n}", configs=(THROTTLED,)) for n in range(30)))
+
+
+def test_topics_with_long_lists_in_their_configs() -> None:
+    assert longest_step(unchecked_cluster(1), THROTTLED_TOPICS) < MAX_CALLS
+
+
+@pytest.mark.parametrize("op", [AlterConfigOp.SET, AlterConfigOp.APPEND, AlterConfigOp.SUBTRACT])
+def test_changes_of_long_lists(op: AlterConfigOp) -> None:
+    cluster = unchecked_cluster(1)
+    cluster.ask(THROTTLED_TOPICS)
+    ops = (ConfigAlteration(name=THROTTLED.name, op=op, value=THROTTLED.value),)
+    resources = (
+        AlterConfigsResource(ConfigResourceType.TOPIC, each.name, ops) for each in cluster.image.topics
+    )
+    assert longest_step(cluster, IncrementalAlterConfigs(tuple(resources))) < MAX_CALLS
