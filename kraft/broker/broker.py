@@ -41,6 +41,7 @@ from kraft.broker.peers.registration import (
     BrokerIdentity,
     highest_producer_id,
     registration,
+    unknown_leader_epoch,
 )
 from kraft.broker.peers.replica_changes import ReplicaChanges
 from kraft.broker.peers.replica_copies import COPY, CopyServer
@@ -356,6 +357,7 @@ class BrokerServer:
         self.groups.metadata_changed(delta)
         self._growth.metadata_changed(image)
         if first:
+            self._lifecycle.unknown_leader_epoch = unknown_leader_epoch(self.replicas, image)
             self._lifecycle.nudge()
 
     def _leader_changed(self, leader_id: int | None) -> None:

@@ -96,6 +96,17 @@ def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:
     return records
 
 
+def raise_epoch_floor(view: View, command: BrokerHeartbeat) -> list[MetadataRecord]:
+    """Records that keep new leader epochs above those in the broker's logs.
+
+    `catch_up` compares offsets, so it misses a restored metadata log that has since grown past the original.
+    """
+    image = view.image
+    if image.leader_epoch_floor <= command.unknown_leader_epoch < image.leader_epochs_end < _MAX_EPOCH_FLOOR:
+        return [LeaderEpochFloorRecord(image.leader_epochs_end)]
+    return []
+
+
 def stopped_cleanly(existing: BrokerImage | None, command: RegisterBroker) -> bool:
     """Whether a new process has all that the one before it had."""
     return (

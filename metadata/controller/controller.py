@@ -211,6 +211,8 @@ class Controller:
         self, view: View, command: BrokerHeartbeat, now: float
     ) -> DecisionSteps[BrokerHeartbeatReply]:
         yield from brokers.check_not_ahead(view, command)
+        if records := brokers.raise_epoch_floor(view, command):
+            view = yield records
         broker = brokers.check_epoch(view, command.broker_id, command.broker_epoch)
         if broker.active and command.limps and others_can_take_over(view, broker.broker_id):
             command = replace(command, want_fence=True)

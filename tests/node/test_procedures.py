@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shutil
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -12,6 +13,8 @@ from msgspec.structs import replace
 from chaos.observer import Observer
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from kafkawire.records import headers
+from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import HOST, plan_cluster
@@ -79,3 +82,35 @@ async def test_a_removed_broker_stays_out_until_it_is_asked_in(tmp_path: Path, c
         assert starting.cancel(), "it does not serve"
         await nodes.stop(leaving)
         await OwnNodes(plan, stack, tmp_path, {"broker.rejoin.epoch": epoch}).start([leaving])
+
+
+async def test_leader_epochs_rise_in_the_log_of_a_broker_that_starts_late(tmp_path: Path, caplog) -> None:
+    """Controllers restored from an older copy have written so much that their offset looks current."""
+    plan = plan_cluster(1, 2, tmp_path)
+    controller, late, early = plan.nodes
+    metadata, copy = tmp_path / controller.name, tmp_path / "copy"
+    for offset in range(3):
+        async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+            await OwnNodes(plan, stack, tmp_path).start([controller, late])
+            if offset == 0:
+                await Admin(client).create_topic("t", partitions=1)
+            assert await append(client) == offset
+        if offset == 0:
+            shutil.copytree(metadata, copy)
+    shutil.rmtree(metadata)
+    copy.rename(metadata)
+    assert "metadata.restored" not in caplog.text
+
+    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+        nodes = OwnNodes(plan, stack, tmp_path)
+        await nodes.start([controller])
+        for _ in range(6):  # each start adds records to the metadata log
+            await nodes.start([early])
+            await nodes.stop(early)
+        await nodes.start([late])
+        assert await append(client) == 3
+
+    (segment,) = (tmp_path / late.name / "t-0").glob("*.log")
+    epochs = [header.partition_leader_epoch for _, header in headers(segment.read_bytes())]
+    assert epochs == sorted(set(epochs))
+    assert "metadata.restored" in caplog.text

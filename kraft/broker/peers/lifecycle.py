@@ -62,6 +62,8 @@ class BrokerLifecycle:
         self._wake = asyncio.Event()
         self._may_stop = asyncio.Event()
         self.unfenced = asyncio.Event()
+        self.unknown_leader_epoch = -1
+        """Sent with each heartbeat; see `BrokerHeartbeat`."""
         self._events = Events("broker")
 
     async def register(self, registration: RegisterBroker) -> int:
@@ -128,6 +130,7 @@ class BrokerLifecycle:
             self._metadata_offset(),
             want_shutdown=self._wants_shutdown,
             limps=self._limps(),
+            unknown_leader_epoch=self.unknown_leader_epoch,
         )
         reply = await self._controller.call(heartbeat, self._settings.timeout)
         assert isinstance(reply, BrokerHeartbeatReply)

@@ -9,6 +9,7 @@ import msgspec
 
 from kraft.broker.disks.log_directories import LogDirectories
 from metadata.controller.commands.all_commands import RegisterBroker
+from metadata.image import MetadataImage
 from metadata.records import Endpoint, PeerEndpoint
 from replication.partition import LocalReplica
 
@@ -51,6 +52,22 @@ def registration(
         leader_epochs_end=directories.memory.leader_epochs_end,
         rejoin_epoch=rejoin_epoch,
     )
+
+
+def unknown_leader_epoch(replicas: Iterable[LocalReplica], image: MetadataImage) -> int:
+    """The highest leader epoch that a log has and its partition in `image` has not reached; -1 if none.
+
+    Such an epoch shows that the controllers were restored from an older copy. An epoch beyond
+    `image.leader_epochs_end` is corrupt, and is ignored.
+    """
+    highest = -1
+    for replica in replicas:
+        topic = image.topics.by_id.get(UUID(bytes=replica.key[0]))
+        partition = None if topic is None else topic.partition(replica.index)
+        epoch = replica.log.latest_epoch
+        if partition is not None and partition.leader_epoch < epoch < image.leader_epochs_end:
+            highest = max(highest, epoch)
+    return highest
 
 
 def highest_producer_id(partitions: Iterable[LocalReplica]) -> int:

@@ -160,6 +160,8 @@ class BrokerHeartbeat(msgspec.Struct, frozen=True):
     want_fence: bool = False
     want_shutdown: bool = False
     limps: bool = False
+    unknown_leader_epoch: int = -1
+    """The highest leader epoch that a log had at start-up and its partition had not reached; -1 if none."""
 
 
 class BrokerHeartbeatReply(msgspec.Struct, frozen=True):
