@@ -7,11 +7,14 @@ TOOLS := $(VENV)/.installed-tools
 
 # Exact versions of everything that is installed here, the tools that build it included; `make lock` renews them.
 LOCK := requirements.lock
-INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --constraint $(LOCK)
+LOWEST_LOCK := requirements-lowest.lock
+LOWEST_VENV := .venv-lowest
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+INSTALL := $(PIP) --constraint $(LOCK)
 
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test lint bench interop bytecode lock clean
+.PHONY: demo test test-lowest pytest lint bench interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -20,16 +23,22 @@ $(RUNTIME): pyproject.toml $(LOCK)
 	$(INSTALL) --no-build-isolation --editable ".[uvloop]"
 	touch $@
 
+# One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
 $(TOOLS): $(RUNTIME)
 	$(INSTALL) --no-build-isolation --group dev
+	$(PIP) --upgrade --no-deps --target $(VENV)/kafka-python-2 kafka-python==2.2.15
 	touch $@
 
-# The newest versions that pyproject.toml allows, for every Python that it allows.
+# Both files serve every Python that pyproject.toml allows. The first has the newest versions; the second has the
+# lowest versions of the runtime dependencies, and the newest tools that go with them.
+RESOLVE := $(BIN)/python -m uv pip compile pyproject.toml --quiet --upgrade --universal --python-version 3.11 \
+	--all-extras --no-emit-index-url --no-emit-find-links --no-annotate --custom-compile-command "make lock"
+
 lock: $(RUNTIME)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv
-	$(BIN)/python -m uv pip compile --quiet --upgrade --universal --python-version 3.11 --group dev --all-extras \
-		--no-emit-index-url --no-emit-find-links --no-annotate --custom-compile-command "make lock" \
-		--output-file $(LOCK) pyproject.toml
+	$(PIP) uv
+	$(RESOLVE) --group dev --output-file $(LOCK)
+	$(RESOLVE) --resolution lowest-direct --no-deps --output-file $(VENV)/lowest.txt
+	$(RESOLVE) --group dev --constraints $(VENV)/lowest.txt --output-file $(LOWEST_LOCK)
 
 # For the many processes that are started below, which would each compile everything where
 # PYTHONDONTWRITEBYTECODE is set.
@@ -45,8 +54,14 @@ lint: $(TOOLS)
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-test: lint bytecode
-	$(BIN)/python -m pytest -n auto $(ARGS)
+test: lint pytest
+
+pytest: $(TOOLS) bytecode
+	$(BIN)/python -m pytest -n auto $(SKIPPED) $(ARGS)
+
+# Without the long seeded simulations, which use no library that other tests do not use.
+test-lowest:
+	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SKIPPED="--ignore-glob='*_simulation.py'"
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
@@ -55,4 +70,4 @@ interop: $(TOOLS) bytecode
 	$(BIN)/python -m interop $(ARGS)
 
 clean:
-	rm -rf $(VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) $(LOWEST_VENV) build dist .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
