@@ -39,7 +39,7 @@ def demo(
     ] = None,
 ) -> None:
     """Stream every line of a text through six processes, kill a leader and the active controller, compare."""
-    console = Console()
+    console = Console(emoji=False, markup=False)
     directory = (data_dir or Path(tempfile.mkdtemp(prefix="kraft-demo-"))).absolute()
     try:
         lines = list(standard_library() if input_ is None else file_lines(input_))
