@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
+from coordinator.group.parts import first_part
 from kraft.broker.network.turns import Client
 
 T = TypeVar("T")
@@ -13,15 +14,43 @@ R = TypeVar("R")
 
 AT_ONCE: Final = 20
 """Items that are worked on in one pass of the event loop."""
+CHARACTERS_AT_ONCE: Final = 8192
+"""Total length of the ids of one pass. Finding an id's coordinator takes about 0.1 µs a character."""
+OFFSETS_AT_ONCE: Final = 500
+"""Offsets that one decision commits or deletes. The record of each offset repeats the group id."""
 
 
 async def answer_each(
-    items: Sequence[T], answer: Callable[[T], Awaitable[R]], client: Client | None = None
+    items: Sequence[T],
+    answer: Callable[[T], Awaitable[R]],
+    client: Client | None = None,
+    id_of: Callable[[T], str] = str,
 ) -> list[R]:
     """Compute the result of each item, in order. The work is cancelled when the client disconnects."""
     answers: list[R] = []
-    for start in range(0, len(items), AT_ONCE):
+    while (start := len(answers)) < len(items):
         if client is not None and client.closed:
             raise asyncio.CancelledError
-        answers += await asyncio.gather(*map(answer, items[start : start + AT_ONCE]))
+        part, _ = first_part(
+            items[start : start + AT_ONCE], lambda each: len(id_of(each)), CHARACTERS_AT_ONCE
+        )
+        answers += await asyncio.gather(*map(answer, part))
+    return answers
+
+
+async def answer_each_id(
+    ids: Sequence[str], answer: Callable[[str], Awaitable[R]], client: Client
+) -> list[R]:
+    """Like `answer_each`, but answer a repeated id once: each result may take megabytes."""
+    return await answer_each(list(dict.fromkeys(ids)), answer, client)
+
+
+async def answer_in_parts(
+    items: Sequence[T], size: int, answer: Callable[[tuple[T, ...]], Awaitable[Sequence[R]]]
+) -> list[R]:
+    """Answer `size` items in each pass of the event loop, until a part raises. An empty list is one part."""
+    answers = list(await answer(tuple(items[:size])))
+    for start in range(size, len(items), size):
+        await asyncio.sleep(0)
+        answers += await answer(tuple(items[start : start + size]))
     return answers

@@ -14,6 +14,7 @@ from kafkawire.messages import request_class
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.transactions.txn_offset_commit import TxnOffsetCommitHandler
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Turns
 
 _API = APIS[ApiKey.TXN_OFFSET_COMMIT]
 
@@ -24,6 +25,7 @@ class Loading:
     def __init__(self) -> None:
         topic = SimpleNamespace(name="t", partition=lambda index: index)
         self.topics = SimpleNamespace(get={"t": topic}.get, by_id={UUID(int=1): topic})
+        self.turns = Turns(lambda: 0.0)
         self.replicas = self.groups = self
         self.transactions = SimpleNamespace(verification=self)
 

@@ -46,3 +46,15 @@ async def test_nobody_works_for_a_client_that_has_left() -> None:
     with pytest.raises(asyncio.CancelledError):
         await answer_each(range(1000), leave, client)
     assert done == AT_ONCE
+
+
+async def test_long_ids_are_answered_one_at_a_time() -> None:
+    client, done = Client(), []
+
+    async def leave(group_id: str) -> None:
+        done.append(group_id[0])
+        client.closed = True
+
+    with pytest.raises(asyncio.CancelledError):
+        await answer_each(["a" * 30_000, "b" * 30_000], leave, client)
+    assert done == ["a"]

@@ -14,7 +14,7 @@ from kafkawire.protocol.groups.consumer_group_describe import (
     ConsumerGroupDescribeResponse,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each
+from kraft.broker.handlers.long_lists import answer_each_id
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
@@ -35,7 +35,7 @@ class ConsumerGroupDescribeHandler:
     async def __call__(
         self, request: Request, message: ConsumerGroupDescribeRequest
     ) -> ConsumerGroupDescribeResponse:
-        groups = await answer_each(
+        groups = await answer_each_id(
             message.group_ids,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.errors import KafkaError
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each
+from kraft.broker.handlers.long_lists import answer_each_id
 from kraft.broker.network.dispatch import Request
 
 
@@ -16,8 +16,8 @@ class DeleteGroupsHandler:
         self._groups = context.groups
 
     async def __call__(self, request: Request, message: DeleteGroupsRequest) -> DeleteGroupsResponse:
-        names = list(dict.fromkeys(message.groups_names))
-        return DeleteGroupsResponse(results=await answer_each(names, self._delete, request.connection))
+        results = await answer_each_id(message.groups_names, self._delete, request.connection)
+        return DeleteGroupsResponse(results=results)
 
     async def _delete(self, group_id: str) -> DeleteGroupsResponse.DeletableGroupResult:
         try:

@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kafkawire.versions.groups import describes_missing_group
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each
+from kraft.broker.handlers.long_lists import answer_each_id
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
@@ -28,7 +28,7 @@ class DescribeGroupsHandler:
         self._turns = context.turns
 
     async def __call__(self, request: Request, message: DescribeGroupsRequest) -> DescribeGroupsResponse:
-        groups = await answer_each(
+        groups = await answer_each_id(
             message.groups,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from coordinator.group.commands import LeaveGroup, LeaveReply, MemberIdentity
+from functools import partial
+
+from coordinator.group.commands import LeaveGroup, MemberIdentity
+from coordinator.group.consumer.groups import LOST_AT_ONCE
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import answer_in_parts
 from kraft.broker.network.dispatch import Request
 
 
@@ -16,27 +20,28 @@ class LeaveGroupHandler:
         self._groups = context.groups
 
     async def __call__(self, request: Request, message: LeaveGroupRequest) -> LeaveGroupResponse:
-        command = LeaveGroup(
-            message.group_id,
-            tuple(MemberIdentity(each.member_id, each.group_instance_id) for each in message.members),
-        )
         try:
-            reply = await self._groups.submit(
-                command.group_id, lambda shard, *now: shard.leave(command, *now)
+            members = await answer_in_parts(
+                message.members, LOST_AT_ONCE, partial(self._leave, message.group_id)
             )
         except KafkaError as error:
-            reply = _refused(command, error.code)
-        members = [
-            LeaveGroupResponse.MemberResponse(
-                member_id=who.member_id, group_instance_id=who.instance_id, error_code=code
-            )
-            for who, code in reply.members
+            return LeaveGroupResponse(error_code=error.code)
+        return LeaveGroupResponse(members=members)
+
+    async def _leave(
+        self, group_id: str, members: tuple[LeaveGroupRequest.MemberIdentity, ...]
+    ) -> list[LeaveGroupResponse.MemberResponse]:
+        """Raises KafkaError. For an unknown group, each member gets UNKNOWN_MEMBER_ID."""
+        command = LeaveGroup(
+            group_id, tuple(MemberIdentity(each.member_id, each.group_instance_id) for each in members)
+        )
+        try:
+            reply = await self._groups.submit(group_id, lambda shard, *now: shard.leave(command, *now))
+            results = reply.members
+        except KafkaError as error:
+            if error.code is not ErrorCode.UNKNOWN_MEMBER_ID:
+                raise
+            results = tuple((each, error.code) for each in command.members)
+        return [
+            LeaveGroupResponse.MemberResponse(who.member_id, who.instance_id, code) for who, code in results
         ]
-        return LeaveGroupResponse(error_code=reply.error, members=members)
-
-
-def _refused(command: LeaveGroup, code: ErrorCode) -> LeaveReply:
-    """Build the error reply. For an unknown group, each member gets UNKNOWN_MEMBER_ID."""
-    if code is ErrorCode.UNKNOWN_MEMBER_ID:
-        return LeaveReply(ErrorCode.NONE, tuple((each, code) for each in command.members))
-    return LeaveReply(code)

@@ -24,6 +24,7 @@ from kafkawire.frequent.group_traffic import (
 from kafkawire.headers import RequestHeader
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
@@ -31,8 +32,6 @@ from kraft.broker.network.outgoing import ResponsePart
 from kraft.events import Events
 from metadata.image import MetadataImage, TopicsImage
 
-AT_ONCE: Final = 500
-"""Offsets that are committed in one pass of the event loop."""
 KNOWN_TIMEOUT: Final = 0.5
 """Seconds to wait for the metadata of partitions that are not known, before they are refused."""
 _EVENTS: Final = Events("listener")
@@ -60,7 +59,7 @@ class OffsetCommitHandler:
         if not count:
             return [_answer(request.header, topics, ())]
         command = _command(asked, topics, request.version)
-        if count > AT_ONCE or len(command.offsets) < count:
+        if count > OFFSETS_AT_ONCE or len(command.offsets) < count:
             # Later requests on this connection wait, so that commits stay in order.
             reply = request.connection.defer(hold=True)
             task = asyncio.ensure_future(self._commit_later(request.header, asked, reply))
@@ -101,8 +100,8 @@ class OffsetCommitHandler:
         known, topics = replicas.topics, self._find(asked, version)
         command = _command(asked, topics, version)
         parts = []
-        for start in range(0, len(command.offsets), AT_ONCE):
-            part = replace(command, offsets=command.offsets[start : start + AT_ONCE])
+        for start in range(0, len(command.offsets), OFFSETS_AT_ONCE):
+            part = replace(command, offsets=command.offsets[start : start + OFFSETS_AT_ONCE])
             same = are_same((each.topic for each in part.offsets), known, replicas.topics)
             parts.append((len(part.offsets), self._submit(part) if same else None))
             await asyncio.sleep(0)

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import partial
+
 from coordinator.group.commands import DeleteOffsets
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps
 
 
 class OffsetDeleteHandler:
@@ -16,33 +22,33 @@ class OffsetDeleteHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: OffsetDeleteRequest) -> OffsetDeleteResponse:
-        known = self._context.metadata.image.topics
-        asked = [(topic.name, part.partition_index) for topic in message.topics for part in topic.partitions]
-        there = tuple(each for each in asked if known.partition(*each) is not None)
-        command = DeleteOffsets(message.group_id, there)
-        if not command.group_id:
+        if not message.group_id:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
+        asked = [(topic.name, part.partition_index) for topic in message.topics for part in topic.partitions]
         try:
-            codes = await self._context.groups.submit(
-                command.group_id, lambda shard, *now: shard.delete_offsets(command, *now)
-            )
+            codes = await answer_in_parts(asked, OFFSETS_AT_ONCE, partial(self._delete, message.group_id))
         except KafkaError as error:
             return OffsetDeleteResponse(error_code=error.code, topics=[])
+        return await self._context.turns.finish(_response(message, iter(codes)), request.connection)
+
+    async def _delete(self, group_id: str, asked: tuple[PartitionName, ...]) -> list[ErrorCode]:
+        known = self._context.metadata.image.topics
+        command = DeleteOffsets(group_id, tuple(each for each in asked if known.partition(*each) is not None))
+        codes = await self._context.groups.submit(
+            group_id, lambda shard, *now: shard.delete_offsets(command, *now)
+        )
         results = dict(zip(command.partitions, codes, strict=True))
-        make = OffsetDeleteResponse.OffsetDeleteResponseTopic
-        topics = [
-            make(
-                name=topic.name,
-                partitions=[
-                    make.OffsetDeleteResponsePartition(
-                        partition_index=part.partition_index,
-                        error_code=results.get(
-                            (topic.name, part.partition_index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                        ),
-                    )
-                    for part in topic.partitions
-                ],
-            )
-            for topic in message.topics
-        ]
-        return OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics)
+        return [results.get(each, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for each in asked]
+
+
+def _response(message: OffsetDeleteRequest, codes: Iterator[ErrorCode]) -> Steps[OffsetDeleteResponse]:
+    make = OffsetDeleteResponse.OffsetDeleteResponseTopic
+    topics = []
+    for topic in message.topics:
+        partitions = []
+        for part in topic.partitions:
+            partitions.append(make.OffsetDeleteResponsePartition(part.partition_index, next(codes)))
+            yield
+        topics.append(make(name=topic.name, partitions=partitions))
+        yield
+    return OffsetDeleteResponse(topics=topics)

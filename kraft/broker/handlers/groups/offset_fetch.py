@@ -44,8 +44,12 @@ class OffsetFetchHandler:
 
     async def __call__(self, request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse:
         stable = bool(message.require_stable)
+        asked = await self._turns.finish(_distinct(message.groups), request.connection)
         groups = await answer_each(
-            message.groups, lambda group: self._fetch(request, group, stable), request.connection
+            asked,
+            lambda group: self._fetch(request, group, stable),
+            request.connection,
+            lambda group: group.group_id,
         )
         return OffsetFetchResponse(groups=groups)
 
@@ -86,7 +90,7 @@ class OffsetFetchHandler:
             found += await self._groups.observe(
                 command.group_id, lambda shard, *now, wanted=wanted: shard.fetch(wanted, *now)
             )
-            if len(asked) > len(part):
+            if part != asked:
                 await asyncio.sleep(0)
         return found
 
@@ -94,7 +98,7 @@ class OffsetFetchHandler:
         self, found: Sequence[tuple[str, tuple[FetchedOffset, ...]]], *, by_id: bool
     ) -> Steps[list[_Topic]]:
         """Build the response's topics. With `by_id`, deleted topics are omitted."""
-        answered = []
+        answered: list[_Topic] = []
         for name, offsets in found:
             topic = self._replicas.topics.get(name) if by_id else None
             if by_id and topic is None:
@@ -112,7 +116,10 @@ class OffsetFetchHandler:
                 )
                 yield
             topic_id = None if topic is None else topic.topic_id
-            answered.append(_Topic(name=name, topic_id=topic_id, partitions=partitions))
+            if answered and answered[-1].name == name:  # the topic was fetched in several parts
+                answered[-1].partitions += partitions
+            else:
+                answered.append(_Topic(name=name, topic_id=topic_id, partitions=partitions))
         return answered
 
     def _unknown(self, topic: _AskedTopic) -> _Topic:
@@ -131,16 +138,27 @@ class OffsetFetchHandler:
         )
 
 
+def _distinct(groups: Sequence[_AskedGroup]) -> Steps[list[_AskedGroup]]:
+    """Drop repeated requests for all offsets of a group: each result may take megabytes."""
+    distinct: dict[str | int, _AskedGroup] = {}
+    for position, group in enumerate(groups):
+        distinct.setdefault(group.group_id if group.topics is None else position, group)
+        yield
+    return list(distinct.values())
+
+
 def _parts(asked: Asked) -> Iterator[Asked]:
     """Split the topics into one or more parts of about MOST_AT_ONCE partitions."""
     part: list[tuple[str, tuple[int, ...]]] = []
     count = 0
     for name, partitions in asked:
-        part.append((name, partitions))
-        count += len(partitions)
-        if count >= MOST_AT_ONCE:
-            yield tuple(part)
-            part, count = [], 0
+        for start in range(0, len(partitions) or 1, MOST_AT_ONCE):
+            indexes = partitions[start : start + MOST_AT_ONCE]
+            part.append((name, indexes))
+            count += len(indexes) or 1
+            if count >= MOST_AT_ONCE:
+                yield tuple(part)
+                part, count = [], 0
     if part or not asked:
         yield tuple(part)
 

@@ -7,6 +7,8 @@ Version 6 refers to topics by id (KIP-1319).
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from coordinator.decision import TransactionOwner
@@ -20,9 +22,11 @@ from kafkawire.versions.transactions import (
     offset_commit_has_topic_ids,
 )
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
 from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
 from kraft.broker.network.dispatch import Request
-from metadata.image import CONSUMER_OFFSETS
+from kraft.broker.network.turns import Steps
+from metadata.image import CONSUMER_OFFSETS, TopicsImage
 
 _UNREACHED: Final = frozenset(
     {ErrorCode.NETWORK_EXCEPTION, ErrorCode.NOT_COORDINATOR, ErrorCode.CONCURRENT_TRANSACTIONS}
@@ -42,40 +46,21 @@ class TxnOffsetCommitHandler:
     async def __call__(self, request: Request, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
         known = self._context.replicas.topics
         by_id = offset_commit_has_topic_ids(request.version)
-        asked = [(each, find_topic(known, each.name, each.topic_id, by_id=by_id)) for each in message.topics]
-        offsets = tuple(
-            NewOffset(
-                found.name,
-                part.partition_index,
-                part.committed_offset,
-                part.committed_leader_epoch,
-                part.committed_metadata or "",
-            )
-            for topic, found in asked
-            for part in topic.partitions
-            if found is not None and found.partition(part.partition_index) is not None
-        )
+        offsets = await self._context.turns.finish(_offsets(message, known, by_id=by_id))
+        commit = partial(self._commit, request, message, known)
         try:
-            codes = iter(await self._commit(request, message, offsets) if offsets else ())
+            codes = await answer_in_parts(offsets, OFFSETS_AT_ONCE, commit) if offsets else []
         except KafkaError as error:
-            codes = iter((known_offset_commit_code(request.version, error.code),) * len(offsets))
-        make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
-        topics = []
-        for topic, found in asked:
-            partitions = [
-                make.TxnOffsetCommitResponsePartition(
-                    partition_index=part.partition_index,
-                    error_code=why_unknown(by_id=by_id and found is None)
-                    if found is None or found.partition(part.partition_index) is None
-                    else next(codes),
-                )
-                for part in topic.partitions
-            ]
-            topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-        return TxnOffsetCommitResponse(topics=topics)
+            # Earlier parts stay pending. The producer retries all offsets, or aborts.
+            codes = [known_offset_commit_code(request.version, error.code)] * len(offsets)
+        return await self._context.turns.finish(_response(message, known, iter(codes), by_id=by_id))
 
     async def _commit(
-        self, request: Request, message: TxnOffsetCommitRequest, offsets: tuple[NewOffset, ...]
+        self,
+        request: Request,
+        message: TxnOffsetCommitRequest,
+        known: TopicsImage,
+        offsets: tuple[NewOffset, ...],
     ) -> tuple[ErrorCode, ...]:
         if not message.transactional_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST)
@@ -91,7 +76,6 @@ class TxnOffsetCommitHandler:
             producer=producer,
             tells_missing_group=offset_commit_has_topic_ids(request.version),
         )
-        known = self._context.replicas.topics
         await self._verify(request, message, producer)
         if not are_same((each.topic for each in offsets), known, self._context.replicas.topics):
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)  # the retry reports which topics are gone
@@ -123,3 +107,43 @@ class TxnOffsetCommitHandler:
             if code is ErrorCode.TRANSACTION_ABORTABLE:
                 raise KafkaError(abortable_offset_commit(request.version))
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if code in _UNREACHED else code)
+
+
+def _offsets(message: TxnOffsetCommitRequest, known: TopicsImage, *, by_id: bool) -> Steps[list[NewOffset]]:
+    """The offsets of the partitions that exist."""
+    offsets = []
+    for topic in message.topics:
+        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
+        for part in topic.partitions:
+            if found is not None and found.partition(part.partition_index) is not None:
+                offsets.append(
+                    NewOffset(
+                        found.name,
+                        part.partition_index,
+                        part.committed_offset,
+                        part.committed_leader_epoch,
+                        part.committed_metadata or "",
+                    )
+                )
+            yield
+        yield
+    return offsets
+
+
+def _response(
+    message: TxnOffsetCommitRequest, known: TopicsImage, codes: Iterator[ErrorCode], *, by_id: bool
+) -> Steps[TxnOffsetCommitResponse]:
+    """Build the response. `codes` belong to the existing partitions, in request order."""
+    make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
+    topics = []
+    for topic in message.topics:
+        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
+        partitions = []
+        for part in topic.partitions:
+            exists = found is not None and found.partition(part.partition_index) is not None
+            code = next(codes) if exists else why_unknown(by_id=by_id and found is None)
+            partitions.append(make.TxnOffsetCommitResponsePartition(part.partition_index, code))
+            yield
+        topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+        yield
+    return TxnOffsetCommitResponse(topics=topics)
