@@ -17,6 +17,9 @@ TopicRef = str | bytes
 """A topic as a message refers to it: by name, or by id (16 bytes) from Produce 13 and Fetch 13 on (KIP-516).
 """
 
+MAX_SKIPPED_TAGS = 8
+"""Limit of the tagged fields in a header, or in one struct of a frequent message. They are read at once."""
+
 _INT16 = Struct(">h")
 
 # More topic names than a busy cluster has in use; what is beyond is encoded again. Longer ones than any topic
@@ -102,7 +105,7 @@ def skip_tags(data: Buffer, position: int) -> int:
     """
     count, position = read_unsigned(data, position)
     # A tagged field takes two bytes at least, so a hostile count ends here and not in a long loop.
-    if count * 2 > len(data) - position:
+    if count > MAX_SKIPPED_TAGS or count * 2 > len(data) - position:
         raise invalid(f"{count} tagged fields do not fit")
     for _ in range(count):
         _, position = read_unsigned(data, position)

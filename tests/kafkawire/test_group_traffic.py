@@ -152,3 +152,10 @@ def test_a_version_that_is_not_served_is_refused(key: ApiKey) -> None:
     with pytest.raises(KafkaError) as refused:
         DECODERS[key](APIS[key].max_version + 1, memoryview(b""))
     assert refused.value.code is ErrorCode.UNSUPPORTED_VERSION
+
+
+def test_a_long_list_of_tagged_fields_is_refused() -> None:
+    heartbeat = b"\x02g" + bytes(4) + b"\x01\x00"
+    assert decode_heartbeat_request(4, memoryview(heartbeat + b"\x08" + bytes(16))).group_id == "g"
+    with pytest.raises(KafkaError, match="100 tagged fields"):
+        decode_heartbeat_request(4, memoryview(heartbeat + b"\x64" + bytes(200)))
