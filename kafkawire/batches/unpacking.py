@@ -9,8 +9,6 @@ from __future__ import annotations
 import mmap
 import zlib
 
-import cramjam
-
 from kafkawire.aliases import Buffer
 from kafkawire.compression import DEFAULT_LIMIT, GZIP_WINDOW, Compression, corrupt, snappy_blocks, too_large
 
@@ -37,6 +35,8 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
     elif kind is Compression.SNAPPY:
         size = _unpack_snappy(view, output)
     else:
+        import cramjam
+
         codec = cramjam.lz4 if kind is Compression.LZ4 else cramjam.zstd
         try:
             size = codec.decompress_into(view, output)
@@ -88,6 +88,8 @@ def _gunzip(data: memoryview, output: memoryview) -> int:
 
 
 def _unpack_snappy(data: memoryview, output: memoryview) -> int:
+    import cramjam
+
     size = 0
     for block in snappy_blocks(data):
         if not block:
