@@ -93,7 +93,7 @@ def _decode_flexible(version: int, body: memoryview) -> FetchRequest:
     topics = fixed[7]
     if topics > 0x7F:
         topics, position = read_unsigned(body, position - 1)
-    if not 0 < topics <= size - position + 1:
+    if not 0 < topics <= MAX_PARTITIONS + 1:
         raise invalid(f"{topics - 1} topics")
     partitions: list[FetchPartition] = []
     by_id = version >= _TOPIC_IDS
@@ -160,7 +160,7 @@ def _read_forgotten_flexible(
     version: int, body: memoryview, position: int, into: list[tuple[TopicRef, int]]
 ) -> int:
     topics, position = read_unsigned(body, position)
-    if not 0 < topics <= len(body) - position + 1:
+    if not 0 < topics <= MAX_PARTITIONS + 1:
         raise invalid(f"{topics - 1} forgotten topics")
     topic: TopicRef
     for _ in range(topics - 1):
@@ -192,7 +192,7 @@ def _decode_plain(version: int, body: memoryview) -> FetchRequest:
         *fixed, topics = _FIXED_4.unpack_from(body)
         fixed += (0, -1)  # no session
         position = _FIXED_4.size
-    if not 0 <= topics <= size - position:
+    if not 0 <= topics <= MAX_PARTITIONS:
         raise invalid(f"{topics} topics")
     partitions: list[FetchPartition] = []
     for _ in range(topics):
@@ -241,7 +241,7 @@ def _read_plain_topic(body: memoryview, position: int) -> tuple[str, int, int]:
 def _read_forgotten_plain(body: memoryview, position: int, into: list[tuple[TopicRef, int]]) -> int:
     (topics,) = _INT32.unpack_from(body, position)
     position += 4
-    if not 0 <= topics <= len(body) - position:
+    if not 0 <= topics <= MAX_PARTITIONS:
         raise invalid(f"{topics} forgotten topics")
     for _ in range(topics):
         topic, count, position = _read_plain_topic(body, position)

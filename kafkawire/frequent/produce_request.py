@@ -69,7 +69,7 @@ def _decode_flexible(version: int, body: memoryview) -> ProduceRequest:
     topics, position = body[position + 6], position + 7
     if topics > 0x7F:
         topics, position = read_unsigned(body, position - 1)
-    if not 0 < topics <= size - position + 1:
+    if not 0 < topics <= MAX_PARTITIONS + 1:
         raise invalid(f"{topics - 1} topics")
     partitions: list[ProducePartition] = []
     by_id = version >= _TOPIC_IDS
@@ -136,7 +136,7 @@ def _decode_plain(body: memoryview) -> ProduceRequest:
     acks, timeout_ms = _ACKS_TIMEOUT.unpack_from(body, position)
     (topics,) = _INT32.unpack_from(body, position + 6)
     position += 10
-    if not 0 <= topics <= size - position:
+    if not 0 <= topics <= MAX_PARTITIONS:
         raise invalid(f"{topics} topics")
     partitions: list[ProducePartition] = []
     for _ in range(topics):

@@ -7,7 +7,6 @@ error code for each partition.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
@@ -180,18 +179,18 @@ class TransactionVerification:
     async def _ask_all(
         self, transactional_id: str, questions: Sequence[Question], *, add: bool
     ) -> dict[PartitionName, ErrorCode]:
-        producers = dict.fromkeys(question.producer for question in questions)
-        groups = [[each for each in questions if each.producer == producer] for producer in producers]
-        answers = await asyncio.gather(*(self._ask_one(transactional_id, group, add) for group in groups))
+        if len({question.producer for question in questions}) != 1:
+            # As in Kafka, a request has one producer. Each further producer would need its own call.
+            return {question.place: ErrorCode.INVALID_PRODUCER_ID_MAPPING for question in questions}
+        codes = await self._ask_one(transactional_id, questions, add)
         taken_back = ErrorCode.CONCURRENT_TRANSACTIONS if add else ErrorCode.INVALID_TXN_STATE
         refused = {}
-        for group, codes in zip(groups, answers, strict=True):
-            for question, code in zip(group, codes, strict=True):
-                granted = code is ErrorCode.NONE and (
-                    question.partition.log.producers.verifications.grant(question.verification)
-                )
-                if not granted:
-                    refused[question.place] = code or taken_back
+        for question, code in zip(questions, codes, strict=True):
+            granted = code is ErrorCode.NONE and (
+                question.partition.log.producers.verifications.grant(question.verification)
+            )
+            if not granted:
+                refused[question.place] = code or taken_back
         return refused
 
     async def _ask_one(

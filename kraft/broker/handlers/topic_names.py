@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
-from metadata.controller.topics.topic_names import check_name
+from metadata.controller.topics.topic_names import MAX_NAME_LENGTH, check_name
 from metadata.image import TopicImage, TopicsImage
 
 
@@ -26,6 +26,16 @@ def are_same(names: Iterable[str], before: TopicsImage, now: TopicsImage) -> boo
         if was is None or present is None or was.topic_id != present.topic_id:
             return False
     return True
+
+
+def check_name_lengths(names: Iterable[str]) -> None:
+    """Raise KafkaError(INVALID_TOPIC_EXCEPTION) for an overlong topic name.
+
+    Commands repeat the name for each partition, so a small request could become gigabytes.
+    """
+    for name in names:
+        if len(name) > MAX_NAME_LENGTH:
+            check_name(name)
 
 
 def why_missing(name: str) -> ErrorCode:

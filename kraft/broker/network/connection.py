@@ -12,6 +12,7 @@ import msgspec
 
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
+from kafkawire.messages import LONG_REQUEST
 from kraft.broker.network.outgoing import Outgoing, ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_buffer import RequestBuffer
@@ -138,8 +139,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # As in Kafka: a client whose machine is gone does not wait for records for ever.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        peer = transport.get_extra_info("peername")
-        if peer:
+        if peer := transport.get_extra_info("peername"):
             self.peer = (peer[0], peer[1])
         self._last_active = self._loop.time()
         self._shared.open[self] = None
@@ -313,7 +313,7 @@ class ClientConnection(asyncio.BufferedProtocol):
                 answer = self._dispatch(self, frame)
                 held = self._is_held() if answer is None else self._answer(answer)
                 begun += 1
-                if begun == _LOOK_AFTER:
+                if begun == _LOOK_AFTER or len(frame) >= LONG_REQUEST:
                     begun = 0
                     if self._shared.now() > until:
                         self._turn_is_over = True  # uvloop would go on reading and calling us

@@ -9,6 +9,7 @@ from typing import Any, cast
 
 import pytest
 
+from coordinator.decision import TransactionOwner
 from coordinator.transaction.commands import AddPartitions, VerifyPartitions
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
@@ -172,3 +173,16 @@ async def test_a_partition_that_opens_while_others_are_asked_for_is_asked_for_ne
     assert codes == [ErrorCode.NONE, ErrorCode.NOT_ENOUGH_REPLICAS]
     again = handler.send(parts[1], transactional_id="copier")
     assert [result.error_code for result in await again.results()] == [ErrorCode.NONE]
+
+
+async def test_a_request_of_several_producers_is_refused() -> None:
+    coordinator = Coordinator()
+    coordinator.leader = 1
+    log = Log.open(MemoryStorage(random.Random(1)), "/data/orders-0", LogConfig(), now_ms=NOW_MS)
+    partition = LocalReplica("orders", (b"id", 0), log, 1, ReplicationSettings(), PendingWork(lambda: None))
+    verification = TransactionVerification(
+        1, cast(Any, coordinator), cast(Any, None), cast(Any, None), coordinator.leader_of, MetadataCache()
+    )
+    questions = [verification.question(partition, TransactionOwner(each, 0)) for each in (7, 8)]
+    refused = await verification.ask("copier", [each for each in questions if each])
+    assert refused == {("orders", 0): ErrorCode.INVALID_PRODUCER_ID_MAPPING}

@@ -104,3 +104,13 @@ def test_a_session_that_grows_beyond_the_bound_is_evicted() -> None:
         sessions.open(more, now=0.0)
     assert gone.value.code is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
     assert sessions.open(request(0, 0, size=100), now=0.0).session_id == 8
+
+
+def test_overlong_topic_names_are_not_cached(sessions: ClientSessions) -> None:
+    overlong = [FetchPartition("x" * 250, 0, -1, 0, -1, -1, 1000)]
+    assert sessions.open(request(0, 0)._replace(partitions=overlong), 0.0).session_id == 0
+    for forgotten in (0, 1):
+        session_id = sessions.open(request(0, 0), 0.0).session_id
+        with pytest.raises(KafkaError):
+            sessions.open(request(session_id, 1, forgotten=forgotten)._replace(partitions=overlong), 0.0)
+    assert len(sessions) == 0

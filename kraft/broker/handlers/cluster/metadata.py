@@ -172,8 +172,8 @@ class MetadataHandler:
         else:
             once = set()
             for asked in message.topics:
-                if (asked.name, asked.topic_id) not in once:
-                    once.add((asked.name, asked.topic_id))
+                if (key := asked.topic_id or asked.name) not in once:
+                    once.add(key)
                     topics.append((yield from self._asked(image, asked, errors)))
         if message.include_topic_authorized_operations:
             for topic in topics:

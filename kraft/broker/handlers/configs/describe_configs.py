@@ -37,11 +37,14 @@ class DescribeConfigsHandler:
 
     def __call__(self, request: Request, message: DescribeConfigsRequest) -> Steps[DescribeConfigsResponse]:
         plain: dict[str, _Config] = {}
-        results = []
+        results = {}
         for resource in message.resources:
-            results.append(self._answer(resource, message, plain))
+            # A resource of five bytes has a description of many kilobytes, so repetitions are dropped.
+            key = (resource.resource_type, resource.resource_name, *(resource.configuration_keys or ()))
+            if key not in results:
+                results[key] = self._answer(resource, message, plain)
             yield
-        return DescribeConfigsResponse(results=results)
+        return DescribeConfigsResponse(results=list(results.values()))
 
     def _answer(
         self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config]

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 from metadata.image import TopicsImage
 
 EVICTION_AFTER = 120.0
@@ -97,6 +98,11 @@ class ClientSession:
         return news
 
 
+def _is_cacheable(fetch: FetchRequest) -> bool:
+    """Whether all topic names have a legal length. The cache counts partitions, not bytes."""
+    return all(len(part.topic) <= MAX_NAME_LENGTH for part in fetch.partitions)
+
+
 class ClientSessions:
     """All sessions of one broker. Ids count from `first_id` on, which differs from start to start: none may
     come again soon."""
@@ -122,7 +128,11 @@ class ClientSessions:
         if fetch.session_epoch in (OPENING_EPOCH, CLOSING_EPOCH):
             self._drop(fetch.session_id)
             opened = ClientSession(fetch)
-            if fetch.session_epoch == OPENING_EPOCH and self._has_room(opened.size, now):
+            if (
+                fetch.session_epoch == OPENING_EPOCH
+                and _is_cacheable(fetch)
+                and self._has_room(opened.size, now)
+            ):
                 self._keep(opened, now)
             return opened
         session = self._sessions.get(fetch.session_id)
@@ -132,10 +142,11 @@ class ClientSessions:
             raise KafkaError(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if fetch.topic_ids != session.topic_ids:
             raise KafkaError(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
-        self._room += session.size
+        before = session.size
         session.amend(fetch)
-        self._room -= session.size
-        if self._room < 0:
+        grown = session.size - before
+        self._room -= grown
+        if self._room < 0 or ((grown or fetch.forgotten) and not _is_cacheable(fetch)):
             self._drop(fetch.session_id)
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if not session.size:

@@ -12,6 +12,7 @@ from kafkawire.protocol.topics.alter_partition_reassignments import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
+from kraft.broker.handlers.topic_names import check_name_lengths
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.partition_commands import (
     AlterPartitionReassignments,
@@ -42,6 +43,7 @@ class AlterPartitionReassignmentsHandler:
         command = AlterPartitionReassignments(wanted, message.allow_replication_factor_change)
         timeout = request_timeout(message.timeout_ms)
         try:
+            check_name_lengths(topic.name for topic in message.topics)
             reply = await context.controller.call(command, timeout)
             assert isinstance(reply, AlterPartitionReassignmentsReply)
         except KafkaError as error:

@@ -10,6 +10,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
+from kraft.broker.handlers.topic_names import check_name_lengths
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.partition_commands import (
     ElectionType,
@@ -38,6 +39,7 @@ class ElectLeadersHandler:
             )
         code = ErrorCode.NONE
         try:
+            check_name_lengths(topic.topic for topic in message.topic_partitions or ())
             results = await self._elect(
                 message.election_type, partitions, request_timeout(message.timeout_ms)
             )

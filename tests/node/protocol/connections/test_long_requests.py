@@ -11,6 +11,7 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import MAX_MESSAGE, ErrorCode
 from kafkawire.messages import MAX_REQUEST_ITEMS
+from metadata.configs.keys import BROKER_KEYS
 
 MANY = MAX_REQUEST_ITEMS // 2
 OTHERS = 30
@@ -58,7 +59,10 @@ LONG: Mapping[str, tuple[int, int, Mapping[str, Any]]] = {
         ApiKey.DESCRIBE_CONFIGS,
         4,
         {
-            "resources": [{"resource_type": 4, "resource_name": "1", "configuration_keys": None}] * 300,
+            "resources": [
+                {"resource_type": 4, "resource_name": "1", "configuration_keys": [*BROKER_KEYS, f"{n}"]}
+                for n in range(300)
+            ],
             "include_synonyms": True,
             "include_documentation": True,
         },
