@@ -16,7 +16,7 @@ from kraft.config.unknown_keys import report_unknown
 from kraft.config.values import parse_items, parse_text
 from metadata.configs.foreign_keys import find_broker_key, listener_key_name
 from metadata.configs.keys import BROKER_KEYS, ConfigKey
-from metadata.configs.types import checked_value
+from metadata.configs.types import ConfigValue, Unsupported, checked_value
 
 DEFAULT_LOG_DIR: Final = "/tmp/kafka-logs"
 
@@ -32,11 +32,12 @@ def build_config(
     place = read_place(reader)
     network = read_network(reader, place, machine.host_name)
     cluster = read_cluster(reader, place, network.advertised_node_listener, machine.local_secret)
-    log_dir = reader.take("log.dir", _parse_directory) or DEFAULT_LOG_DIR
-    log_dirs = reader.take("log.dirs", _parse_directories) or (log_dir,)
+    log_dirs = reader.take("log.dirs", _parse_directories) or (
+        reader.take("log.dir", _parse_directory) or DEFAULT_LOG_DIR,
+    )
     metadata_dir = reader.take("metadata.log.dir", parse_text) or log_dirs[0]
     rack = reader.take("broker.rack", str) or None
-    values = {name: reader.take_key(key) for name, key in keys.items() if name in reader.unread}
+    values = {name: _take_value(reader, key) for name, key in keys.items() if name in reader.unread}
     _check_listener_keys(reader, keys, [listener.name for listener in network.listeners])
     reader.finish()
     return NodeConfig(
@@ -57,6 +58,12 @@ def build_config(
         warnings=tuple(reader.warnings),
         process=process or ProcessConfig(),
     )
+
+
+def _take_value(reader: SettingsReader, key: ConfigKey) -> ConfigValue:
+    if key.name in BROKER_KEYS or key.obeyed or isinstance(key.limits, Unsupported):
+        return reader.take_key(key)
+    return reader.take_unneeded(key.name, lambda text: checked_value(key, text))
 
 
 def _is_kept(key: ConfigKey, setting: Setting) -> bool:

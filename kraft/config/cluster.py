@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from kraft.config.machine import random_secret, read_secret
@@ -14,6 +14,7 @@ from kraft.config.values import (
     Role,
     Secret,
     VoterAddress,
+    parse_items,
     parse_node_id,
     parse_roles,
     parse_secret,
@@ -37,6 +38,13 @@ class NodePlace(NamedTuple):
     roles: frozenset[Role]
     voters: tuple[VoterAddress, ...]
     bootstrap_servers: tuple[Address, ...]
+    written_for_kafka: bool
+    """Whether `cluster.secret` is missing or comes from a `KAFKA_…` variable."""
+
+    @property
+    def controllers(self) -> Sequence[Address]:
+        """The addresses of the voters, or else of the bootstrap servers."""
+        return [voter.address for voter in self.voters] or self.bootstrap_servers
 
     @property
     def voter_address(self) -> Address | None:
@@ -51,18 +59,21 @@ class NodePlace(NamedTuple):
     @property
     def has_local_quorum(self) -> bool:
         """Whether controllers are named, and all by loopback addresses."""
-        named = [voter.address for voter in self.voters] or self.bootstrap_servers
-        return bool(named) and all(address.is_loopback for address in named)
+        return bool(self.controllers) and all(address.is_loopback for address in self.controllers)
 
 
 def read_place(reader: SettingsReader) -> NodePlace:
     """Read the node's id, roles and controllers, and check that they agree."""
-    place = NodePlace(
-        _node_id(reader),
-        reader.take("process.roles", parse_roles) or frozenset(Role),
-        reader.take(_VOTERS, parse_voters) or (),
-        reader.take(_BOOTSTRAP, parse_servers) or (),
-    )
+    roles = reader.take("process.roles", parse_roles) or frozenset(Role)
+    voters = reader.take(_VOTERS, parse_voters) or ()
+    several = _BOOTSTRAP in reader.given and len(parse_items(reader.given[_BOOTSTRAP].text)) > 1
+    if voters or (Role.CONTROLLER in roles and not several):
+        servers = reader.take_unneeded(_BOOTSTRAP, parse_servers)
+    else:
+        servers = reader.take(_BOOTSTRAP, parse_servers)
+    secrets = reader.given.keys() & {"cluster.secret", "cluster.secret.file"}
+    for_kafka = all(reader.given[name].source is SettingSource.KAFKA_VARIABLE for name in secrets)
+    place = NodePlace(_node_id(reader), roles, voters, servers or (), for_kafka)
     if reader.valid(*PLACE_KEYS) and (problem := _problem_with_voters(place)):
         reader.refuse(_VOTERS, problem)
     return place

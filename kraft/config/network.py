@@ -43,7 +43,7 @@ def read_network(reader: SettingsReader, place: NodePlace, host_name: Callable[[
         listeners = listeners or {"PLAINTEXT": Address("", DEFAULT_KAFKA_PORT)}
         clients = {name: address for name, address in listeners.items() if name not in controller_names}
         _check_names(reader, clients, advertised.keys() - controller_names, inter_broker)
-    _check_protocols(reader, listeners, controller_names)
+    _check_protocols(reader, place, listeners, controller_names)
     for_clients = {
         name: _advertised(reader, clients[name], advertised.get(name), host_name) for name in clients
     }
@@ -77,14 +77,18 @@ def _check_names(reader: SettingsReader, clients: _Named, advertised: set[str], 
             reader.refuse(key, f"{name} is not in listeners. Add it there, or use {' or '.join(clients)}")
 
 
-def _check_protocols(reader: SettingsReader, listeners: _Named, controller_names: list[str]) -> None:
+def _check_protocols(
+    reader: SettingsReader, place: NodePlace, listeners: _Named, controller_names: list[str]
+) -> None:
     """Refuse TLS and SASL, also on the controller listener that a broker only connects to."""
     protocols = reader.take(_PROTOCOLS, parse_protocols) or {}
     for name in dict.fromkeys((*listeners, *controller_names)):
         key = "listeners" if name in listeners else "controller.listener.names"
         protocol = protocols.get(name, name if name in _SECURE else "PLAINTEXT")
         if protocol != "PLAINTEXT":
-            reader.refuse(
+            # A configuration with our secret relies on the secret for its links to the controllers.
+            report = reader.refuse if name in listeners or place.written_for_kafka else reader.warn
+            report(
                 key,
                 f"listener {name} asks for {protocol}, which is not supported. "
                 "Use PLAINTEXT, and restrict access by network",
@@ -126,13 +130,15 @@ def _default_node_port(place: NodePlace, listeners: _Named) -> int:
     if Role.CONTROLLER in place.roles:
         return place.voter_address.port if place.voter_address else DEFAULT_NODE_PORT
     # Kafka's brokers have no such port, so their files leave no room for it. A broker registers its port.
-    crowded = place.has_local_quorum or any(each.port == DEFAULT_NODE_PORT for each in listeners.values())
-    return 0 if crowded else DEFAULT_NODE_PORT
+    if place.written_for_kafka and place.has_local_quorum:
+        return 0
+    taken = (*listeners.values(), *(each for each in place.controllers if each.is_loopback))
+    return 0 if any(each.port == DEFAULT_NODE_PORT for each in taken) else DEFAULT_NODE_PORT
 
 
 def _host_for_nodes(place: NodePlace, inter_broker: Address | None) -> str:
     """The host of Kafka's inter-broker listener if the other nodes can reach it, else the machine's name."""
-    if inter_broker is not None and (place.has_local_quorum or not inter_broker.is_loopback):
+    if place.written_for_kafka and inter_broker and (place.has_local_quorum or not inter_broker.is_loopback):
         return inter_broker.host
     return socket.gethostname()
 

@@ -42,6 +42,18 @@ class SettingsReader:
             self.warn(name, slip)
         return value
 
+    def take_unneeded(self, name: str, parse: Callable[[str], T]) -> T | None:
+        """As `take`, for a key that the node can do without: an invalid value is only a warning."""
+
+        def parse_or_warn(text: str) -> T | None:
+            try:
+                return parse(text)
+            except ValueError as error:
+                self.warn(name, f"the value is ignored: {error}")
+                return None
+
+        return self.take(name, parse_or_warn, secret=True)
+
     def take_key(self, key: ConfigKey) -> ConfigValue:
         """As `take`, by the type and limits of a key of the tables."""
         return self.take(key.name, partial(_parse_with_advice, key), secret=key.sensitive)

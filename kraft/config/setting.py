@@ -23,6 +23,8 @@ class SettingSource(Enum):
     KAFKA_VARIABLE = auto()
     KRAFT_VARIABLE = auto()
     FLAG = auto()
+    STRAY_VARIABLE = auto()
+    """A `KAFKA_…` variable that is meant for other software. The variable's name stands in for a key."""
 
 
 class Setting(msgspec.Struct, frozen=True):

@@ -11,6 +11,8 @@ from kraft.config.setting import ConfigError, Setting, SettingSource
 
 VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSource.KRAFT_VARIABLE: "KRAFT_"}
 
+_OF_IMAGE: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
+"""Clients and scripts use `KAFKA_…` variables too, so these count only beside a variable of this set."""
 _NOT_CONFIGURATION: Final = re.compile(
     r"KRAFT_BOOTSTRAP"  # read by our client commands
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
@@ -29,14 +31,19 @@ def collect_settings(
 def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
     """Read variables as the `apache/kafka` image does: `_` is a dot, `__` an underscore, `___` a dash."""
     settings = {}
+    of_image = not _OF_IMAGE.isdisjoint(environment)
     # Other software uses the name CLUSTER_ID too, so it counts only beside the image's variables.
-    if environment.get("CLUSTER_ID") and environment.keys() & {"KAFKA_NODE_ID", "KAFKA_PROCESS_ROLES"}:
+    if environment.get("CLUSTER_ID") and of_image:
         settings["cluster.id"] = Setting(
             environment["CLUSTER_ID"], "CLUSTER_ID", SettingSource.KAFKA_VARIABLE
         )
     for source, prefix in VARIABLE_PREFIXES.items():
         for name, value in environment.items():
-            if name.startswith(prefix) and not _NOT_CONFIGURATION.fullmatch(name):
+            if not name.startswith(prefix) or _NOT_CONFIGURATION.fullmatch(name):
+                continue
+            if source is SettingSource.KAFKA_VARIABLE and not of_image:
+                settings[name] = Setting("", "environment", SettingSource.STRAY_VARIABLE)
+            else:
                 dotted = name.removeprefix(prefix).lower().replace("_", ".")
                 settings[dotted.replace("...", "-").replace("..", "_")] = Setting(value, name, source)
     return settings

@@ -19,6 +19,9 @@ _SHARED_PREFIXES = {"kafka", "client", "metrics", "config"}
 def report_unknown(reader: SettingsReader, name: str) -> bool:
     """Record a mistake or a warning. Returns True if the key is kept as a plugin's."""
     setting = reader.given[name]
+    if setting.source is SettingSource.STRAY_VARIABLE:
+        reader.warn(name, "ignored. Set KAFKA_NODE_ID too if Kafka's variables are meant for this node")
+        return False
     known = (*BROKER_KEYS, *foreign_keys())
     near = near_name(name, known)
     limits = plugin_key(name).limits

@@ -358,7 +358,8 @@ def test_the_environment_and_flags_spell_keys() -> None:
         "KRAFT_PORT_9092_TCP_ADDR": "10.0.0.1",
         "KAFKA_HEAP_OPTS": "-Xmx1G",
     }
-    environment |= {"KAFKA_LOG_DIRS": "/loses", "KAFKA_A__B___C_D": "1", "CLUSTER_ID": "of other software"}
+    environment |= {"KAFKA_LOG_DIRS": "/loses", "KAFKA_A__B___C_D": "1", "KAFKA_NODE_ID": "4"}
+    assert from_environment({"CLUSTER_ID": "of other software"}) == {}
     assert texts(from_environment(environment)) == {"node.id": "3", "log.dirs": "/a", "a_b-c.d": "1"}
     assert from_assignments(["a.b = c=d"]) == {"a.b": Setting("c=d", "--set")}
     with pytest.raises(ConfigError, match="--set a: not of the form key=value"):
