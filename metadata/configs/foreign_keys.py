@@ -63,7 +63,9 @@ def _listener_key(name: str) -> ConfigKey | None:
     """`listener.name.<listener>.<key>`. The listener may have dots, and be followed by a SASL mechanism."""
     if not name.startswith("listener.name."):
         return None
-    found = re.fullmatch(rf"listener\.name\..{{1,255}}\.({'|'.join(_PER_LISTENER)}|{_SECURITY})", name)
+    found = re.fullmatch(
+        rf"listener\.name\..{{1,255}}\.({'|'.join(_PER_LISTENER)}|{_SECURITY})", name, re.DOTALL
+    )
     if found is None:
         return None
     base = find_broker_key(found[1]) or plugin_key(found[1])

@@ -298,7 +298,7 @@ def _parse(kind: ConfigType, text: str) -> ConfigValue:
                 raise ValueError(f"Not a number of type {kind.name}")
             return int(text)
         case ConfigType.DOUBLE:
-            if not re.fullmatch(r"[+-]?[0-9]*\.?[0-9]+([eE][+-]?[0-9]{1,3})?", text):
+            if not re.fullmatch(r"[+-]?([0-9]*+\.)?[0-9]++([eE][+-]?[0-9]{1,3})?", text):
                 raise ValueError("Not a number of type DOUBLE")
             return float(text)
         case ConfigType.LIST:

@@ -257,3 +257,9 @@ def test_the_page_is_the_table():
     assert page.read_text(encoding="utf-8") == render(), (
         "python -m metadata.configs.docs > docs/configuration.md"
     )
+
+
+def test_a_long_number_is_refused_without_backtracking():
+    """A pattern that backtracks needs hours for this value."""
+    with pytest.raises(KafkaError, match="Not a number"):
+        validate_topic_configs({"min.cleanable.dirty.ratio": "1" * 1_000_000 + "x"})
