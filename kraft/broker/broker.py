@@ -27,6 +27,7 @@ from kraft.broker.handlers.records.fetch_sessions import ClientSessions
 from kraft.broker.network.connection import ConnectionLimits
 from kraft.broker.network.connection_quota import ConfiguredQuotas
 from kraft.broker.network.dispatch import Dispatcher
+from kraft.broker.network.dynamic_listeners import serve_added_listeners
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.turns import Turns
@@ -306,6 +307,7 @@ class BrokerServer:
             )
             self.listeners.listen()
             group.create_task(self.listeners.accept())
+            group.create_task(serve_added_listeners(self.listeners, self._configuration, self.metadata))
             started()
 
     async def _set_strays_aside(self) -> None:

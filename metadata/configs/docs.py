@@ -44,6 +44,8 @@ Later rows win.
 | flags | `--set node.id=1`, `--node-id 1` | an error |
 
 In a variable's name, `_` stands for a dot, `__` for an underscore and `___` for a dash.
+Clients use `KAFKA_…` variables too. A node reads them only if `KAFKA_NODE_ID`, `KAFKA_BROKER_ID` or
+`KAFKA_PROCESS_ROLES` is among them, and otherwise warns of each.
 
 Properties files follow Java's syntax, in UTF-8, Latin-1, or UTF-16 with a byte order mark. If a key is set
 twice, the last value wins, with a warning. A file named `*.toml` is TOML, where tables are prefixes of keys:
@@ -83,7 +85,10 @@ Clients are never authenticated. Keys that ask for TLS, SASL or ACLs are refused
 - `listener.name.<name>.max.connections` and `listener.name.<name>.max.connection.creation.rate` limit one
   listener. Write the name in lower case.
 - Nodes talk over `node.listener`, so brokers have one more port than in Kafka. A broker takes a free port
-  instead of 9093 if its controllers are on loopback addresses, or if a client listener uses 9093.
+  instead of 9093 if a client listener or a controller on a loopback address uses 9093.
+- A configuration counts as written for Kafka if it has no secret, or has it from a `KAFKA_…` variable. Such
+  a broker also takes a free port if all controllers are on loopback addresses. It gives other nodes the
+  host of `inter.broker.listener.name` instead of the machine's name.
 
 ## Changes while running
 
@@ -95,7 +100,13 @@ Clients are never authenticated. Keys that ask for TLS, SASL or ACLs are refused
 | `broker-loggers` | log levels of one broker, until it restarts |
 | `client-metrics` | subscriptions, which are stored and shown. Clients are not asked to push metrics |
 
-Unlike in Kafka, a change of `listeners` or `listener.security.protocol.map` needs a restart.
+`listeners` and `listener.security.protocol.map` of one broker add and remove up to 16 listeners. As in Kafka,
+the advertised listeners are fixed at start: the file's listeners must stay, and Metadata responses on an
+added listener do not list this broker. A port in use fails the request. If the port is in use at a later
+start, the broker logs `listener.failed`, serves its other listeners and retries.
+
+`max.connections`, `max.connection.creation.rate` and, without overrides, `max.connections.per.ip` cannot be
+changed to 0: no client could connect to undo the change.
 """
 
 _KAFKAS_KEYS: Final = """

@@ -27,6 +27,8 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
     ),
     "Tunes tiered storage, which is always off.": (
         KafkaKey("follower.fetch.last.tiered.offset.enable", ConfigType.BOOLEAN, False, dynamic=True),
+        KafkaKey("log.remote.copy.lag.bytes", ConfigType.LONG, -1, dynamic=True),
+        KafkaKey("log.remote.copy.lag.ms", ConfigType.LONG, 0, dynamic=True),
         KafkaKey("remote.fetch.max.wait.ms", ConfigType.INT, 500, dynamic=True),
         KafkaKey("remote.list.offsets.request.timeout.ms", ConfigType.LONG, 30_000, dynamic=True),
         KafkaKey(

@@ -99,6 +99,7 @@ PLACE: Final = (
         ("PLAINTEXT://:9092",),
         "Addresses for Kafka clients, each as `NAME://host:port`.",
         NotEmpty(),
+        update=Update.PER_BROKER,
     ),
     broker_setting(
         "advertised.listeners",
@@ -112,12 +113,14 @@ PLACE: Final = (
         _STRING,
         "PLAINTEXT:PLAINTEXT",
         "Listener name to security protocol; only PLAINTEXT is served.",
+        update=Update.PER_BROKER,
     ),
     broker_setting(
         "inter.broker.listener.name",
         _STRING,
         None,
-        "Listener whose advertised host is a broker's default for `advertised.node.listener`.",
+        "Listener whose advertised host is a broker's default for `advertised.node.listener`, "
+        "in a configuration written for Kafka.",
     ),
     node_setting(
         "node.listener",

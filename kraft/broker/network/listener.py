@@ -94,6 +94,17 @@ class Listeners:
             for listener, bound in self._bound:
                 group.create_task(self._accept(listener, bound))
 
+    async def serve(self, listener: str, sockets: list[socket.socket]) -> None:
+        """Accept on one more listener until cancelled, then close its connections."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                for bound in sockets:
+                    group.create_task(self._accept(listener, bound))
+        finally:
+            for connection in tuple(self.connections):
+                if connection.listener == listener:
+                    connection.close()
+
     async def _accept(self, listener: str, bound: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         while True:

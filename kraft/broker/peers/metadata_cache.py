@@ -21,6 +21,10 @@ class MetadataCache:
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
+    async def changed(self) -> None:
+        """Wait for the next image."""
+        await self._changed.wait()
+
     async def wait_until(self, satisfied: Callable[[MetadataImage], bool], timeout: float) -> bool:
         """Wait for an image that satisfies; False if none came within `timeout` seconds."""
         try:

@@ -107,12 +107,23 @@ def _check_once(counts: Counter[tuple[int, str]], resource: AlterConfigsResource
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
 
 
+def check_distinct_keys(resource: AlterConfigsResource) -> None:
+    """Raise KafkaError(INVALID_REQUEST) if a key is changed twice."""
+    if len({alteration.name for alteration in resource.ops}) < len(resource.ops):
+        raise KafkaError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
+
+
+def check_length(name: str, text: str) -> None:
+    """Raise KafkaError(INVALID_CONFIG) if DescribeConfigs could not carry the config."""
+    if max(len(name.encode()), len(text.encode())) > _MAX_STRING:
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"A config's name or value exceeds {_MAX_STRING} bytes.")
+
+
 def _alter(
     view: View, target: ConfigResource, resource: AlterConfigsResource, *, replace: bool
 ) -> list[ConfigRecord]:
     """The records of one resource. Raises KafkaError for what is wrong with it."""
-    if len({alteration.name for alteration in resource.ops}) < len(resource.ops):
-        raise KafkaError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
+    check_distinct_keys(resource)
     before = view.image.configs.of(target)
     after = {} if replace else dict(before)
     for alteration in resource.ops:
@@ -128,6 +139,8 @@ def _alter(
             ErrorCode.INVALID_CONFIG,
             "Cluster-level min.insync.replicas cannot be removed while eligible leader replicas are kept.",
         )
+    if target.type is ConfigResourceType.BROKER:
+        _check_reachable(view, target, after)
     names = [alteration.name for alteration in resource.ops]
     if replace:
         names += [name for name in before if name not in after]
@@ -136,6 +149,18 @@ def _alter(
         for name in names
         if after.get(name) != before.get(name)
     ]
+
+
+def _check_reachable(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:
+    """Refuse limits that admit no client: only a client could lift them, even after a restart."""
+    limits = ["max.connections", "max.connection.creation.rate"]
+    inherited = view.image.configs.cluster_defaults if target.name else {}
+    layers = ConfigLayers({}, values, inherited, view.config.static)
+    if not value_of(BROKER_KEYS["max.connections.per.ip.overrides"], layers):
+        limits.append("max.connections.per.ip")
+    for name in limits:
+        if name in values and value_of(BROKER_KEYS[name], layers) == 0:
+            raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name}=0 would lock out all clients. Use 1 or more.")
 
 
 def _existing(image: MetadataImage, resource: AlterConfigsResource) -> ConfigResource:
@@ -182,10 +207,10 @@ def _apply(view: View, target: ConfigResource, alteration: ConfigAlteration, val
     if text is None:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Null value not supported for : {name}")
     _check_agreed(target, name)
+    check_length(name, text)
     if op is not AlterConfigOp.SET:
-        text = _altered_list(view, target, _key(target, name), values, (op, text))
-    if max(len(name.encode()), len(text.encode())) > _MAX_STRING:
-        raise KafkaError(ErrorCode.INVALID_CONFIG, f"A config's name or value exceeds {_MAX_STRING} bytes.")
+        text = altered_list(_key(target, name), _layers(view, target, values), op, text)
+        check_length(name, text)
     if target.type is not ConfigResourceType.TOPIC:  # a topic's mistakes are reported together, at the end
         parse_value(_key(target, name), text)
     values[name] = text
@@ -217,25 +242,19 @@ def _check_agreed(target: ConfigResource, name: str) -> None:
         )
 
 
-def _altered_list(
-    view: View,
-    target: ConfigResource,
-    key: ConfigKey,
-    values: Mapping[str, str],
-    change: tuple[AlterConfigOp, str],
-) -> str:
+def _layers(view: View, target: ConfigResource, values: Mapping[str, str]) -> ConfigLayers:
+    if target.type is ConfigResourceType.TOPIC:
+        return view.layers(values)
+    return ConfigLayers({}, values, view.image.configs.cluster_defaults, view.config.static)
+
+
+def altered_list(key: ConfigKey, layers: ConfigLayers, op: AlterConfigOp, text: str) -> str:
     """The text of a list after APPEND or SUBTRACT: of the resource's own value, else of the value in
     effect."""
-    op, text = change
     if key.type is not ConfigType.LIST:
         raise KafkaError(
             ErrorCode.INVALID_CONFIG, f"Can't {op.name} to key {key.name} because its type is not LIST."
         )
-    own = {key.name: values[key.name]} if key.name in values else {}
-    if target.type is ConfigResourceType.TOPIC:
-        layers = view.layers(own)
-    else:
-        layers = ConfigLayers({}, own, view.image.configs.cluster_defaults, view.config.static)
     present = value_of(key, layers)
     items = dict.fromkeys(present if isinstance(present, tuple) else ())
     for item in (each.strip() for each in text.split(",")):

@@ -257,3 +257,11 @@ def test_a_resource_stands_once(scene):
     change = on_topic(ConfigAlteration("flush.ms", SET, "5"))
     assert {each.error_code for each in alter(scene, change, change)} == {ErrorCode.INVALID_REQUEST}
     assert scene.image is before
+
+
+@pytest.mark.parametrize(
+    "name", ["max.connections", "max.connections.per.ip", "max.connection.creation.rate"]
+)
+def test_a_limit_that_admits_no_client_is_refused(scene, name):
+    (result,) = alter(scene, AlterConfigsResource(BROKER, "", (ConfigAlteration(name, SET, "0"),)))
+    assert result.error_code is ErrorCode.INVALID_CONFIG

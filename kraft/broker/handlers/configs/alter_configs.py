@@ -35,7 +35,7 @@ class AlterConfigsHandler:
             for resource in message.resources
         )
         command = IncrementalAlterConfigs(resources, message.validate_only, replace=True)
-        results = await change_configs(self._context.controller, command)
+        results = await change_configs(self._context, command)
         make = AlterConfigsResponse.AlterConfigsResourceResponse
         return AlterConfigsResponse(
             responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]

@@ -44,7 +44,7 @@ class IncrementalAlterConfigsHandler:
         results: list[AlterConfigsResult] = []
         if stored := tuple(each for each in resources if each.type != ConfigResourceType.BROKER_LOGGER):
             command = IncrementalAlterConfigs(stored, message.validate_only, replace=False)
-            results += await change_configs(self._context.controller, command)
+            results += await change_configs(self._context, command)
         for each in resources:
             if each.type == ConfigResourceType.BROKER_LOGGER:
                 results.append(

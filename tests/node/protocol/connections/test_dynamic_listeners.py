@@ -1,0 +1,78 @@
+"""A running broker adds and removes listeners."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
+from kraft.client.cluster import Cluster
+from kraft.processes import reserve_port
+from metadata.controller.commands.all_commands import AlterConfigOp
+from tests.own_nodes import OwnNodes
+
+SET, DELETE, APPEND, SUBTRACT = AlterConfigOp
+API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
+Start = Callable[[int, int], Awaitable[OwnNodes]]
+
+
+async def alter(
+    nodes: OwnNodes, op: int, listeners: str, protocols: str = "B:PLAINTEXT", broker: str = "1"
+) -> str:
+    """The error message, or "" if the change was accepted."""
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    configs = [
+        resource.AlterableConfig("listeners", op, listeners),
+        resource.AlterableConfig("listener.security.protocol.map", SET, protocols),
+    ]
+    async with Cluster(nodes.plan.bootstrap) as client:
+        request = IncrementalAlterConfigsRequest([resource(4, broker, configs)])
+        (result,) = (await client.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request)).responses
+    assert result.error_code in {ErrorCode.NONE, ErrorCode.INVALID_REQUEST}
+    return result.error_message or ""
+
+
+async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async with asyncio.timeout(20):
+        while True:
+            with contextlib.suppress(ConnectionRefusedError):
+                return await asyncio.open_connection("127.0.0.1", port)
+
+
+async def test_a_listener_is_added_and_removed_also_across_a_restart(start_nodes: Start) -> None:
+    nodes, port = await start_nodes(1, 1), reserve_port()
+    for removal in (SUBTRACT, DELETE):
+        assert not await alter(nodes, APPEND, f"B://127.0.0.1:{port}")
+        if removal is DELETE:
+            await nodes.stop(nodes.plan.nodes[0])
+            await nodes.start(nodes.plan.nodes)
+        reader, writer = await connect(port)
+        with contextlib.closing(writer):
+            writer.write(API_VERSIONS)
+            assert (await reader.readexactly(8))[-1] == 7
+            assert not await alter(nodes, removal, f"B://127.0.0.1:{port}")
+            await asyncio.wait_for(reader.read(), 20)
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection("127.0.0.1", port)
+
+
+async def test_wrong_listeners_and_ports_in_use_do_not_end_the_broker(start_nodes: Start) -> None:
+    nodes, port = await start_nodes(1, 1), reserve_port()
+    added = f"B://127.0.0.1:{port}"
+    assert "is advertised" in await alter(nodes, SET, added)
+    assert "not a listener" in await alter(nodes, APPEND, "B")
+    assert "already in use" in await alter(nodes, APPEND, f"B://{nodes.plan.bootstrap}")
+    assert "per broker" in await alter(nodes, APPEND, added, broker="")
+    for protocols in ("", "B:SSL", "B:PLAINTEXT,PLAINTEXT:SSL"):
+        assert "only PLAINTEXT" in await alter(nodes, APPEND, added, protocols)
+    assert not await alter(nodes, APPEND, added)
+    await nodes.stop(nodes.plan.nodes[0])
+    with socket.create_server(("127.0.0.1", port)):
+        await nodes.start(nodes.plan.nodes)
+        assert not await alter(nodes, DELETE, "")
