@@ -52,17 +52,15 @@ class Compression(IntEnum):
     ZSTD = 4
 
 
-_MAGIC_NUMBERS: dict[int, bytes] = {
-    Compression.GZIP: b"\x1f\x8b",
-    Compression.LZ4: _LZ4_HEADER[:4],
-    Compression.ZSTD: b"\x28\xb5\x2f\xfd",
+USUAL_STARTS: dict[int, tuple[bytes, ...]] = {
+    Compression.GZIP: (b"\x1f\x8b",),
+    Compression.SNAPPY: (b"",),  # a bare block has no magic number
+    # Independent blocks, with or without checksums and the content size.
+    Compression.LZ4: tuple(_LZ4_HEADER[:_LZ4_FLAGS_AT] + bytes([flags]) for flags in range(0x60, 0x80, 4)),
+    Compression.ZSTD: (b"\x28\xb5\x2f\xfd",),
 }
-
-
-def has_usual_start(codec: int, data: Buffer) -> bool:
-    """Whether `data` begins as Kafka's clients begin the output of this codec. Decompresses nothing."""
-    magic = _MAGIC_NUMBERS.get(codec, b"")
-    return data[: len(magic)] == magic and not has_linked_blocks(codec, data)
+"""The first bytes of each codec's output, as Kafka's clients write it; LONGEST_START bytes at most."""
+LONGEST_START = 5
 
 
 def has_linked_blocks(codec: int, data: Buffer) -> bool:

@@ -203,9 +203,10 @@ class Log:
         if leader_epoch != content.epochs.latest:
             content.assign_newer_epoch(leader_epoch, first_offset)
         content.now_ms = now_ms
-        if content.segments.must_roll(config, size, next_offset, header.max_timestamp, now_ms):
+        max_timestamp = header.max_timestamp
+        if content.segments.must_roll(config, size, next_offset, max_timestamp, now_ms):
             content.roll()
-        content.write(records).note(size, next_offset, header.max_timestamp)
+        content.write(records).note(size, next_offset, max_timestamp)
         content.end_offset = next_offset
         if header.producer_id >= 0:
             content.note_producer(header, control, first_offset)

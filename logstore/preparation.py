@@ -29,7 +29,7 @@ from kafkawire.records import (
 from logstore.config import LogConfig
 from logstore.record_checks import InvalidRecordsError, check_records
 from logstore.steps import Aside, LogSteps, run
-from logstore.validation import writable
+from logstore.validation import check_size, writable
 
 AT_ONCE = 16 * 1024
 """Most bytes of a batch, and of its records when they are unpacked, that are worked on at once."""
@@ -103,11 +103,11 @@ def prepare(
         stamp_max_timestamp(records, 0, header, largest)
     if header.compression is not kind:
         if kind is Compression.NONE:
-            _check_size(BATCH_OVERHEAD + len(payload), config)
+            check_size(BATCH_OVERHEAD + len(payload), config, recompressed=True)
         compressing = Aside(lambda: recompress_batch(header, payload, kind, config.compression_level))
         yield compressing
         records = compressing.result
-        _check_size(len(records), config)
+        check_size(len(records), config, recompressed=True)
     if header.compression is not Compression.NONE and len(payload) > AT_ONCE:
         yield Aside(lambda: give_back(payload))
     return records
@@ -127,17 +127,3 @@ def _decompress(kind: Compression, section: memoryview, limit: int) -> LogSteps[
     if has_linked_blocks(kind, section):
         raise InvalidRecordsError(ErrorCode.INVALID_RECORD, [(0, "lz4 blocks must be independent")])
     return payload
-
-
-def _check_size(size: int, config: LogConfig) -> None:
-    """Refuse a batch that is too large when it is compressed as the topic wants it."""
-    if size > config.max_message_bytes:
-        raise KafkaError(
-            ErrorCode.MESSAGE_TOO_LARGE,
-            f"{size} bytes as {config.compression_type}, max.message.bytes is {config.max_message_bytes}",
-        )
-    if size > config.segment_bytes:
-        raise KafkaError(
-            ErrorCode.RECORD_LIST_TOO_LARGE,
-            f"{size} bytes as {config.compression_type}, segment.bytes is {config.segment_bytes}",
-        )

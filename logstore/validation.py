@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kafkawire.aliases import Buffer
 from kafkawire.batches.header import COMPRESSION_MASK, CONTROL, LOG_APPEND_TIME, TRANSACTIONAL
-from kafkawire.compression import has_usual_start
+from kafkawire.compression import LONGEST_START, USUAL_STARTS
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BATCH_OVERHEAD,
@@ -29,7 +29,6 @@ from logstore.producers.replay import control_of
 
 _PLAUSIBLE_RECORDS_PER_BYTE = 4
 
-_LAST_COMPRESSION = 4
 _REFUSED = LOG_APPEND_TIME | CONTROL
 
 
@@ -64,58 +63,48 @@ def check_client_batch(records: Buffer, header: BatchHeader, config: LogConfig, 
     Raises KafkaError: INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE,
     INVALID_TIMESTAMP.
     """
-    size, given = header.batch_length + LOG_OVERHEAD, len(records)
-    if size != given:
-        if size > given:
-            raise KafkaError(ErrorCode.INVALID_RECORD, f"{given} bytes of a batch of {size}")
+    offset, length, _, _, _, attributes, last_delta, base_ms, max_ms, producer, epoch, sequence, count = (
+        header
+    )
+    size = length + LOG_OVERHEAD
+    if size != len(records):
+        if size > len(records):
+            raise KafkaError(ErrorCode.INVALID_RECORD, f"{len(records)} bytes of a batch of {size}")
         raise KafkaError(ErrorCode.INVALID_RECORD, "a partition takes exactly one batch per request")
-    if header.base_offset != 0:
-        raise KafkaError(ErrorCode.INVALID_RECORD, f"base offset {header.base_offset} instead of 0")
-    if size > config.max_message_bytes:
-        raise KafkaError(
-            ErrorCode.MESSAGE_TOO_LARGE, f"{size} bytes, max.message.bytes is {config.max_message_bytes}"
-        )
-    if size > config.segment_bytes:
-        raise KafkaError(
-            ErrorCode.RECORD_LIST_TOO_LARGE, f"{size} bytes, segment.bytes is {config.segment_bytes}"
-        )
-    count = header.record_count
-    if count <= 0 or header.last_offset_delta != count - 1:
-        raise KafkaError(
-            ErrorCode.INVALID_RECORD, f"{count} records with a last offset of {header.last_offset_delta}"
-        )
-    attributes = header.attributes
-    if count * SMALLEST_RECORD > size - BATCH_OVERHEAD and not attributes & COMPRESSION_MASK:
-        raise KafkaError(ErrorCode.INVALID_RECORD, f"{count} records do not fit into {size} bytes")
+    if offset != 0:
+        raise KafkaError(ErrorCode.INVALID_RECORD, f"base offset {offset} instead of 0")
+    if size > config.max_message_bytes or size > config.segment_bytes:
+        check_size(size, config)
+    if count <= 0 or last_delta != count - 1:
+        raise KafkaError(ErrorCode.INVALID_RECORD, f"{count} records with a last offset of {last_delta}")
     if attributes & _REFUSED:
         _refuse(attributes)
-    if header.producer_id < 0:
+    if producer < 0:
         if attributes & TRANSACTIONAL:
             raise KafkaError(ErrorCode.INVALID_RECORD, "a transaction without a producer id")
-    elif header.base_sequence < 0 or header.producer_epoch < 0:
+    elif sequence < 0 or epoch < 0:
+        raise KafkaError(ErrorCode.INVALID_RECORD, f"producer id with epoch {epoch} and sequence {sequence}")
+    if codec := attributes & COMPRESSION_MASK:
+        if codec not in USUAL_STARTS:
+            raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {codec}")
+        start = bytes(records[BATCH_OVERHEAD : BATCH_OVERHEAD + LONGEST_START])
+        if count > _PLAUSIBLE_RECORDS_PER_BYTE * size or not start.startswith(USUAL_STARTS[codec]):
+            return True
+    elif count * SMALLEST_RECORD > size - BATCH_OVERHEAD:
+        raise KafkaError(ErrorCode.INVALID_RECORD, f"{count} records do not fit into {size} bytes")
+    plausible = 0 <= base_ms <= max_ms <= now_ms + config.message_timestamp_after_max_ms
+    return not plausible and config.message_timestamp_type == CREATE_TIME
+
+
+def check_size(size: int, config: LogConfig, *, recompressed: bool = False) -> None:
+    """Refuse a batch that is too large for the topic: MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE."""
+    batch = f"{size} bytes as {config.compression_type}" if recompressed else f"{size} bytes"
+    if size > config.max_message_bytes:
         raise KafkaError(
-            ErrorCode.INVALID_RECORD,
-            f"producer id with epoch {header.producer_epoch} and sequence {header.base_sequence}",
+            ErrorCode.MESSAGE_TOO_LARGE, f"{batch}, max.message.bytes is {config.max_message_bytes}"
         )
-    if attributes & COMPRESSION_MASK and _is_compression_doubtful(records, header):
-        return True
-    if config.message_timestamp_type != CREATE_TIME:
-        return False
-    return (
-        not 0
-        <= header.base_timestamp
-        <= header.max_timestamp
-        <= now_ms + config.message_timestamp_after_max_ms
-    )
-
-
-def _is_compression_doubtful(records: Buffer, header: BatchHeader) -> bool:
-    codec = header.attributes & COMPRESSION_MASK
-    if codec > _LAST_COMPRESSION:
-        raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {codec}")
-    section = memoryview(records)[BATCH_OVERHEAD:]
-    too_many = header.record_count > _PLAUSIBLE_RECORDS_PER_BYTE * len(section)
-    return too_many or not has_usual_start(codec, section)
+    if size > config.segment_bytes:
+        raise KafkaError(ErrorCode.RECORD_LIST_TOO_LARGE, f"{batch}, segment.bytes is {config.segment_bytes}")
 
 
 def _refuse(attributes: int) -> None:
@@ -169,6 +158,6 @@ def check_leader_batches(
 
 def writable(records: Buffer) -> bytearray | memoryview:
     """The same bytes, copied if they cannot be stamped where they are."""
-    if isinstance(records, bytes) or (isinstance(records, memoryview) and records.readonly):
-        return bytearray(records)
-    return records
+    if isinstance(records, memoryview):
+        return bytearray(records) if records.readonly else records
+    return bytearray(records) if isinstance(records, bytes) else records

@@ -37,6 +37,7 @@ class Answer:
     listener = "PLAINTEXT"
 
     def __init__(self) -> None:
+        self.accepted_batches = [0] * 8
         self.expect()
 
     def expect(self) -> None:

@@ -181,7 +181,9 @@ def check_crc(buffer: Buffer, position: int, header: BatchHeader) -> bool:
     end = position + LOG_OVERHEAD + header.batch_length
     if end > len(buffer):
         return False
-    return bool(crc32c(memoryview(buffer)[position + _AFTER_CRC_AT : end]) == header.crc)
+    view = buffer if isinstance(buffer, memoryview) else memoryview(buffer)
+    crc: int = crc32c(view[position + _AFTER_CRC_AT : end])
+    return crc == header.crc
 
 
 def stamp(buffer: bytearray | memoryview, position: int, base_offset: int, leader_epoch: int) -> None:

@@ -212,7 +212,8 @@ class ProducerStates:
             state.enter_epoch(header.producer_epoch)
         delta = header.last_offset_delta
         timestamp = header.largest_timestamp
-        state.batches.append(RememberedBatch(header.last_sequence, first_offset + delta, delta, timestamp))
+        batch = (header.last_sequence, first_offset + delta, delta, timestamp)
+        state.batches.append(tuple.__new__(RememberedBatch, batch))
         state.last_timestamp = now_ms if now_ms > timestamp else timestamp  # noqa: FURB136 - a call costs
         if state.transaction_start is None and header.is_transactional:
             state.transaction_start = first_offset

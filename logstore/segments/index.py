@@ -136,7 +136,7 @@ class TimeIndex:
 
     def append(self, timestamp: int, offset: int) -> None:
         """Add an entry if `timestamp` is larger than all before it."""
-        if timestamp > self.last[0]:
+        if timestamp > (self._timestamps[-1] if self._timestamps else -1):
             self._timestamps.append(timestamp)
             self._offsets.append(offset - self._base)
 

@@ -71,8 +71,7 @@ class Segments:
         limit = config.segment_ms
         if config.max_compaction_lag_ms < limit and config.compacts:
             limit = config.max_compaction_lag_ms  # in time for what has to be compacted by then
-        jitter = min(config.segment_jitter_ms, limit)
-        if jitter > 0:
+        if config.segment_jitter_ms and (jitter := min(config.segment_jitter_ms, limit)) > 0:
             # Spread over the segments, but the same for one of them every time.
             limit -= crc32(segment.path(LOG).encode()) % jitter
         return age > limit

@@ -113,16 +113,16 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._frames = RequestBuffer(limits.max_frame, shared.memory, self)
         self._waiting: deque[ResponseSlot] = deque()
         self._ready: list[ResponsePart] = []
-        self._ready_size = self._holds = 0
-        self._reading = True
+        self._ready_size = self._holds = self._heartbeats = 0
+        self._reading = self._was_active = True
         self._must_not_read = self._turn_is_over = self._was_heartbeat = False
-        self._heartbeats = 0
         self._inside = self._scheduled = self.closed = False
         self.peer: tuple[str, int] = ("", 0)
         self.client_software: tuple[str, str] = ("unknown", "unknown")
+        self.accepted_batches = [0] * 8
+        """Produced batches by the three codec bits, for sampling. Negative after an invalid record."""
         self.positions_told: set[tuple[bytes, int]] = set()
         """Partitions that the client was told a position of since its last fetch that had to wait."""
-        self._was_active = True
         self._last_active = 0.0
         self.when_lost: Callable[[], object] | None = None
         """Called when the connection is gone."""

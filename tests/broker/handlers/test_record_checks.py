@@ -11,8 +11,14 @@ from kafkawire.compression import Compression, compress
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition, ProduceResult
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header, records, stamp_max_timestamp
-from kraft.broker.handlers.records.batch_appender import FIRST_BATCHES, MAX_RECORD_ERRORS, SAMPLE_INTERVAL
+from kraft.broker.handlers.records.batch_appender import (
+    ENOUGH_RECORDS,
+    FIRST_BATCHES,
+    MAX_RECORD_ERRORS,
+    SAMPLE_INTERVAL,
+)
 from kraft.broker.handlers.records.refused_batches import RefusedBatches
+from tests.counted_calls import calls_of
 from tests.produce_requests import CLOCK, Answer, OwnHandler, led_partition
 
 NOW_MS = CLOCK.wall_ms()
@@ -81,6 +87,15 @@ async def test_later_batches_are_sampled_and_a_fault_ends_the_trust() -> None:
     assert (await client.produce(bad)).error_code == ErrorCode.INVALID_RECORD
     await client.gain_trust()
     assert (await client.produce(bad)).error_code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("kind", Compression)
+async def test_after_one_long_batch_the_next_is_not_decoded(kind: Compression) -> None:
+    client = OneConnection()
+    batch = build_batch([(NOW_MS, None, b"")] * ENOUGH_RECORDS, compression=kind)
+    await client.produce(batch)
+    assert calls_of(lambda: client.handler.send(("t", batch), connection=client.connection)) < ENOUGH_RECORDS
+    assert client.log.end_offset == 2 * ENOUGH_RECORDS
 
 
 async def test_a_key_asks_for_all_batches_to_be_decoded() -> None:

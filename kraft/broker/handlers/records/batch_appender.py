@@ -3,7 +3,7 @@
 Decoding every record would cost many times more than the rest of an append. A broken producer is usually
 broken from its first batch, so batches are sampled, separately for each connection and codec:
 
-1. The first FIRST_BATCHES batches are decoded.
+1. The first FIRST_BATCHES batches are decoded, or fewer if one of them has ENOUGH_RECORDS records.
 2. After these, one batch in SAMPLE_INTERVAL is decoded.
 3. After an invalid record, the next SAMPLE_INTERVAL batches are decoded.
 
@@ -13,7 +13,6 @@ broken from its first batch, so batches are sampled, separately for each connect
 from __future__ import annotations
 
 from typing import Final
-from weakref import WeakKeyDictionary
 
 from kafkawire.batches.header import COMPRESSION_MASK, FLAGS_AT, TRANSACTIONAL
 from kafkawire.codec.primitives import TopicRef
@@ -26,7 +25,6 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.leader_hints import leader_hint
 from kraft.broker.handlers.records.record_work import RecordWork
 from kraft.broker.handlers.records.refused_batches import RefusedBatches
-from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.dispatch import Request
 from logstore.disk.storage import StorageError
 from logstore.log import Origin
@@ -37,6 +35,7 @@ from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
 
 FIRST_BATCHES: Final = 3
+ENOUGH_RECORDS: Final = 200
 SAMPLE_INTERVAL: Final = 2000
 _NO_OFFSET: Final = -1
 _ZSTD: Final = Compression.ZSTD.value
@@ -65,8 +64,6 @@ class BatchAppender:
         self._replicas = context.replicas
         self._records = RecordWork(context.turns)
         self._refused = RefusedBatches()
-        self._accepted: WeakKeyDictionary[ClientConnection, list[int]] = WeakKeyDictionary()
-        """Accepted batches of each connection, by codec. Negative after an invalid record."""
 
     def append(
         self,
@@ -84,15 +81,12 @@ class BatchAppender:
         topic, index, records = part
         flags = records[FLAGS_AT] if records and len(records) >= BATCH_OVERHEAD else 0
         codec = flags & COMPRESSION_MASK
-        try:
-            accepted = self._accepted[request.connection]
-        except KeyError:
-            accepted = self._accepted[request.connection] = [0] * (COMPRESSION_MASK + 1)
+        accepted = request.connection.accepted_batches
         count = accepted[codec]
         if (count < FIRST_BATCHES or not count % SAMPLE_INTERVAL) and origin is Origin.CLIENT:
             origin = Origin.SAMPLED
         try:
-            if flags and origin is not Origin.PREPARED:
+            if (flags & TRANSACTIONAL or codec == _ZSTD) and origin is not Origin.PREPARED:
                 _check_flags(request, produce, flags)
             partition = None if topic in INTERNAL_TOPICS else self._replicas.find(topic, index)
             if partition is None or partition.topic in INTERNAL_TOPICS:  # only coordinators write there
@@ -108,7 +102,8 @@ class BatchAppender:
             return self.failed(topic, index, ErrorCode.KAFKA_STORAGE_ERROR, None)
         first_offset, last_offset, append_time_ms, log_start, duplicate = appended
         if not duplicate:
-            accepted[codec] = count + 1
+            enough = 0 <= count < FIRST_BATCHES and last_offset - first_offset + 1 >= ENOUGH_RECORDS
+            accepted[codec] = FIRST_BATCHES if enough else count + 1
         if produce.acks == -1 and partition.high_watermark <= last_offset:
             uncommitted.append((partition, last_offset + 1, partition.role))
         result = (topic, index, 0, first_offset, append_time_ms, log_start, None, None, ())
@@ -160,7 +155,7 @@ class BatchAppender:
         result = self.failed(part.topic, part.partition, error.code, error.message)
         if not isinstance(error, InvalidRecordsError):
             return result
-        self._accepted[request.connection] = [-SAMPLE_INTERVAL] * (COMPRESSION_MASK + 1)
+        request.connection.accepted_batches = [-SAMPLE_INTERVAL] * (COMPRESSION_MASK + 1)
         share = max(1, MAX_RECORD_ERRORS // len(produce.partitions))
         return result._replace(record_errors=error.record_errors[:share])
 

@@ -95,8 +95,8 @@ class ProduceHandler:
         that is given. Raises _Unfinished if the rest takes longer."""
         if len(produce.partitions) > MOST_AT_ONCE:
             raise _Unfinished([], [])
-        context = self._context
-        began = now = context.clock.monotonic()
+        monotonic = self._context.clock.monotonic
+        began = now = monotonic()
         results: list[ProduceResult] = []
         uncommitted: Uncommitted = []
         try:
@@ -105,11 +105,12 @@ class ProduceHandler:
                     raise _Unfinished(results, uncommitted)
                 refusal = self._refusal(request, part, refused) if refused else None
                 results.append(refusal or self._appender.append(request, produce, part, now, uncommitted))
-                now = context.clock.monotonic()
+                now = monotonic()
         except LongPreparation:
             raise _Unfinished(results, uncommitted) from None
         finally:
-            context.stalls.measured(began, now)
+            if now - began > TURN:
+                self._context.stalls.measured(began, now)
         if produce.acks and not uncommitted:
             connection, header, _ = request
             return self.encode(connection.listener, header.api_version, header.correlation_id, results)
