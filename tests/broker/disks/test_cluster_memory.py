@@ -78,3 +78,9 @@ def test_a_broker_that_is_refused_leaves_the_mark_of_a_clean_stop():
         assert start(storage).clean_epoch == 7
     start(storage).open("orders", UUID(int=7), 0, LogConfig())
     assert start(storage).clean_epoch == -1
+
+
+def test_the_end_of_the_leader_epochs_survives_a_restart():
+    storage = new_storage()
+    start(storage).memory.learn(image(OURS))
+    assert start(storage).memory.leader_epochs_end == image(OURS).leader_epochs_end > 0

@@ -33,6 +33,7 @@ from replication.settings import ReplicationSettings
 ROOT = "data"
 CONFIG = LogConfig(segment_bytes=220, retention_ms=0, file_delete_delay_ms=0)
 NEVER = 1_000.0
+STALL = 3.0
 TIMEOUT = 10.0
 
 
@@ -100,8 +101,9 @@ class WatchedStorage(MemoryStorage):
         self._loop = loop
 
     def remove(self, path: str) -> None:
+        existed = self.exists(path)  # a rename removes its target first
         super().remove(path)
-        if path.endswith(".deleted"):
+        if existed and path.endswith(".deleted"):
             self._loop.call_soon_threadsafe(self.removed.set)
 
 
@@ -123,11 +125,12 @@ class Place:
         self.directories.may_remove = threading.Event()
         self.hosted = Hosted(self.directories)
         self.failures: list[BaseException] = []
+        self.stalls = StallDetector(STALL, NEVER, lambda _: None, lambda: 0.0)
         self.durability = Durability(
             self.hosted,  # type: ignore[arg-type]
             self.directories,
             SystemClock(),
-            StallDetector(NEVER, NEVER, lambda _: None, lambda: 0.0),
+            self.stalls,
             DurabilitySettings(NEVER, checkpoints, retention, removal),
             lambda _: None,
             self.failed,
@@ -316,3 +319,19 @@ async def test_a_deleted_topic_does_not_wait_for_the_next_look_at_retention() ->
     place.hosted.leave(place.host("gone", 1))
     async with running(place):
         await place.directories.removing.wait()
+
+
+async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
+    class OneSecondEach(MemoryStorage):
+        now = 0.0
+
+        def sync(self, path: str, inode: Any) -> None:
+            self.now += 1
+            place.stalls.look(self.now)
+            super().sync(path, inode)
+
+    storage = OneSecondEach(random.Random(1))
+    place = Place(storage)
+    await place.durability.sync([place.host("here", 1)])
+    assert storage.now > 2 * STALL
+    assert not place.stalls.resting(storage.now)

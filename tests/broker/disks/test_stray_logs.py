@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 import shutil
@@ -15,7 +16,7 @@ from kraft.broker.disks.log_directories import LogDirectories
 from kraft.clock import SystemClock
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
-from logstore.disk.storage import CrossDeviceError, LocalStorage, Storage, StorageError
+from logstore.disk.storage import LocalStorage, Storage, StorageError, _storage_error
 from logstore.log import Log
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
@@ -29,7 +30,7 @@ class LowerLayer(LocalStorage):
 
     def rename(self, old: str, new: str) -> None:
         if Path(old).is_dir():
-            raise CrossDeviceError(old, "Invalid cross-device link")
+            raise _storage_error(OSError(errno.EXDEV, os.strerror(errno.EXDEV)), old)
         super().rename(old, new)
 
 

@@ -60,3 +60,19 @@ def test_a_snapshot_from_before_the_first_segment_opens_no_transaction() -> None
     replica.close_cleanly()
     replica.storage.flip_bit(f"{DIRECTORY}/{2:020d}.snapshot", MAGIC_BIT)
     assert replica.open(recovery_point=3).last_stable_offset(3) == 3
+
+
+@pytest.mark.parametrize("has_snapshots", [True, False])
+def test_a_corrupt_batch_that_producer_state_is_read_from_does_not_stop_the_start(
+    do_all: DoAll, has_snapshots: bool
+) -> None:
+    healthy, replica = written("ttCp").log, written("ttCp")
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[2], MAGIC_BIT)
+    if not has_snapshots:
+        for offset in range(5):
+            replica.storage.remove(f"{DIRECTORY}/{offset:020d}.snapshot")
+    log = replica.open(recovery_point=4)
+    look_at_all(log, do_all)
+    repair(log, healthy, do_all)
+    assert (log.end_offset, log.last_stable_offset(4)) == (4, 4)
