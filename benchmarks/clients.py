@@ -139,7 +139,7 @@ def consume(bootstrap: str, topic: str, count: int) -> float:
                     raise KafkaException(error)
                 seen += 1
             if time.monotonic() > deadline:
-                raise ClientFailedError(f"only {seen} of {count} records came")
+                raise ClientFailedError(f"only {seen} of {count} records arrived")
         return time.perf_counter() - started
     finally:
         consumer.close()

@@ -49,7 +49,7 @@ def _wait_for(path: Path) -> None:
     deadline = time.monotonic() + 5
     while not path.exists():
         if time.monotonic() > deadline:
-            raise TimeoutError(f"no profile came to {path}")
+            raise TimeoutError(f"no profile was written to {path}")
         time.sleep(0.01)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import sys
 import tempfile
 from pathlib import Path
 from typing import Annotated
@@ -20,6 +21,7 @@ from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.complaints import complain
 from kraft.processes import StartError
+from kraft.usage import invoke
 
 app = typer.Typer(no_args_is_help=True, pretty_exceptions_enable=False)
 
@@ -35,7 +37,7 @@ def demo(
         Path | None, typer.Option("--input", help="A text file instead of the standard library's sources")
     ] = None,
     data_dir: Annotated[
-        Path | None, typer.Option(help="Where data and logs stay; without it they go when it ends")
+        Path | None, typer.Option(help="Keep data and logs here (default: a temporary directory)")
     ] = None,
 ) -> None:
     """Stream every line of a text through six processes, kill a leader and the active controller, compare."""
@@ -44,7 +46,7 @@ def demo(
     try:
         lines = list(standard_library() if input_ is None else file_lines(input_))
         if not lines:
-            raise typer.BadParameter("there is not a line in it", param_hint="--input")
+            raise typer.BadParameter("the file is empty", param_hint="--input")
         status = asyncio.run(run_demo(lines, directory, console))
     except (StartError, KafkaError, *CONNECTION_FAILURES) as error:
         status = complain(str(error))
@@ -61,4 +63,4 @@ app.command("mutants")(mutants)
 
 
 if __name__ == "__main__":
-    app()
+    sys.exit(invoke(app, "python -m chaos", sys.argv[1:]))

@@ -42,7 +42,9 @@ def judgement_lines(judgement: Judgement) -> list[str]:
     }
     lines = [f"{name:<16}{count:>12,}" for name, count in figures.items()]
     if totals.unjudged:
-        lines.append(f"{totals.unjudged:,} acknowledged records were not read, and nobody looked for them")
+        lines.append(
+            f"{totals.unjudged:,} acknowledged records were not read, and no final read covered them"
+        )
     return [*lines, *judgement.lines(), "HELD" if judgement.held else "BROKEN"]
 
 

@@ -43,7 +43,7 @@ class _WithProcess(logging.Formatter):
 
 def sim(
     seed: Annotated[str, typer.Option(help="The first seed")] = "0",
-    histories: Annotated[int, typer.Option(min=1, help="How many seeds")] = 1,
+    histories: Annotated[int, typer.Option(min=1, help="Number of seeds")] = 1,
     jobs: Jobs = 1,
     layer: LayerName = "cluster",
     trace: Annotated[bool, typer.Option(help="Print what happens, a line for each event")] = False,
@@ -57,7 +57,7 @@ def sim(
     without: Annotated[
         str,
         typer.Option(
-            help="What to leave out, with commas: faults (pause), one of them (pause#3), clients (writer-1)"
+            help="Comma-separated parts to omit: faults (pause), one of them (pause#3), clients (writer-1)"
         ),
     ] = "",
     length: Annotated[float, typer.Option(min=0.1, max=3600, help="Virtual seconds of faults")] = LENGTH,
@@ -83,7 +83,7 @@ def sim(
 
 def _check_layer(layer: str) -> None:
     if layer not in LAYERS:
-        raise typer.BadParameter(f"{layer!r} is none of {', '.join(LAYERS)}", param_hint="--layer")
+        raise typer.BadParameter(f"{layer!r} is not one of {', '.join(LAYERS)}", param_hint="--layer")
 
 
 def _seed(text: str, option: str) -> int:
@@ -189,7 +189,7 @@ def mutants(
     only: Annotated[
         str, typer.Option(help="One bug by its name, or a layer: cluster, replication, quorum")
     ] = "",
-    within: Annotated[int, typer.Option(min=1, help="Histories to look through for each")] = 10_000,
+    within: Annotated[int, typer.Option(min=1, help="Histories to search for each bug")] = 10_000,
     first: Annotated[str, typer.Option(help="The first seed")] = "0",
     jobs: Jobs = 1,
     markdown: Annotated[bool, typer.Option(help="Print a table in Markdown")] = False,

@@ -43,7 +43,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--write-table", action="store_true", help="renew interop/recordings/ and docs/compatibility.md"
     )
-    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="so many clients at a time")
+    parser.add_argument(
+        "--jobs", type=int, default=1, metavar="N", help="number of clients to run in parallel"
+    )
     parser.add_argument("--list", action="store_true", help="say which clients this machine can run")
     chosen = parser.parse_args()
     if unknown := set(chosen.clients) - set(clients):
@@ -51,7 +53,7 @@ def arguments() -> argparse.Namespace:
     if chosen.against not in ("ours", "kafka") and ":" not in chosen.against:
         parser.error("--against is ours, kafka, or HOST:PORT,…")
     if chosen.against != "ours" and chosen.compare:
-        parser.error("--compare runs against both; --against is one")
+        parser.error("--compare and --against cannot be combined")
     return chosen
 
 

@@ -202,7 +202,7 @@ def _tail_of(log: Path) -> str:
 
 
 def _end(said: bytes) -> str:
-    return said[-_TAIL:].decode(errors="replace").strip() or "it said nothing"
+    return said[-_TAIL:].decode(errors="replace").strip() or "no output"
 
 
 async def _by_hand(directory: Path) -> None:

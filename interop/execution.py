@@ -75,7 +75,7 @@ def _check(report: Report, step: str, outcome: str) -> None:
     if step in report.outcomes:
         raise TellingError(f"{step} was reported twice")
     if outcome not in _WORDS and outcome not in ErrorCode.__members__:
-        raise TellingError(f"{step}: {outcome!r} is no outcome and no error of Kafka's")
+        raise TellingError(f"{step}: {outcome!r} is neither an outcome nor a Kafka error")
 
 
 def _one_line(detail: Any) -> str:

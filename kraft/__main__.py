@@ -40,7 +40,7 @@ def main() -> None:
 
             sys.exit((check if command == "check" else show)(ConfigsOptions(file, os.environ)))
     from cli.app import app
-    from cli.usage import invoke
+    from kraft.usage import invoke
 
     program = "kraft-node" if sys.argv[0].endswith("kraft-node") else "kraft"
 

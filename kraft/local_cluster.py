@@ -78,7 +78,10 @@ def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | No
     follow it; without it all are picked from the free ones. Raises ValueError for a count out of range.
     """
     if not 1 <= controllers <= MAX_NODES or not 1 <= brokers <= MAX_NODES:
-        raise ValueError(f"a cluster has 1 to {MAX_NODES} controllers and 1 to {MAX_NODES} brokers")
+        raise ValueError(
+            f"a cluster has 1 to {MAX_NODES} controllers and 1 to {MAX_NODES} brokers. "
+            "Choose counts in that range."
+        )
 
     def kafka_port(index: int) -> int:
         return reserve_port(HOST) if port is None else port + index

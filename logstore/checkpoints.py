@@ -47,17 +47,17 @@ def decode_entries(text: str, fields: int) -> list[list[str]]:
     """The entries of a checkpoint, `fields` words each; raises CorruptCheckpointError."""
     lines = text.split("\n")
     if len(lines) < 3 or lines[0] != _VERSION or lines.pop():
-        raise CorruptCheckpointError("no version 0, or cut off")
+        raise CorruptCheckpointError("not version 0, or truncated")
     entries = [line.split(" ") for line in lines[2:]]
     if lines[1] != str(len(entries)) or any(len(entry) != fields for entry in entries):
-        raise CorruptCheckpointError(f"{lines[1]} entries promised in {len(entries)} lines")
+        raise CorruptCheckpointError(f"{lines[1]} entries declared in {len(entries)} lines")
     return entries
 
 
 def _number(word: str) -> int:
     # Not int(): it takes "1_0", " 1" and other digits than Kafka's.
     if not (word.isascii() and word.isdigit()):
-        raise CorruptCheckpointError(f"{word!r} is no offset")
+        raise CorruptCheckpointError(f"{word!r} is not a valid offset")
     return int(word)
 
 

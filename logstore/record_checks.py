@@ -40,7 +40,7 @@ def check_records(header: BatchHeader, payload: memoryview, config: LogConfig, n
         for record in raw_records(header, payload):
             timestamp = record.timestamp
             if needs_keys and record.key is None:
-                errors.append((index, "a compacted topic takes no record without a key"))
+                errors.append((index, "a compacted topic does not accept a record without a key"))
             elif not earliest <= timestamp <= latest and keeps_timestamps and timestamp != NO_TIMESTAMP:
                 code = ErrorCode.INVALID_TIMESTAMP
                 errors.append((index, f"timestamp {timestamp} is not between {earliest} and {latest}"))

@@ -30,13 +30,13 @@ def step_violations(old: MetadataImage, new: MetadataImage) -> list[str]:
 def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iterator[str]:
     replicas, isr, elr = set(partition.replicas), set(partition.isr), set(partition.elr)
     if not replicas or len(replicas) < len(partition.replicas):
-        yield "the replicas are none, or not distinct"
+        yield "the replica list is empty or has duplicates"
     if len(isr) < len(partition.isr) or len(elr) < len(partition.elr):
-        yield "a replica stands twice in the ISR or ELR"
+        yield "a replica appears twice in the ISR or ELR"
     if not isr | elr <= replicas:
-        yield "the ISR or ELR holds a broker that is no replica"
+        yield "the ISR or ELR holds a broker that is not a replica"
     if not {*partition.adding, *partition.removing} <= replicas:
-        yield "a reassignment adds or removes a broker that is no replica"
+        yield "a reassignment adds or removes a broker that is not a replica"
     if replicas <= set(partition.removing):
         yield "a reassignment leaves no replica"
     if isr & elr:
@@ -46,7 +46,7 @@ def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iter
     if partition.has_leader and partition.leader not in isr:
         yield "the leader is not in the ISR"
     if not partition.has_leader and any(image.is_active(broker_id) for broker_id in isr | elr):
-        yield "nobody leads although somebody could"
+        yield "there is no leader although a replica is eligible"
     if partition.recovering and len(isr) > 1:
         yield "a leader that has not recovered has followers in sync"
 

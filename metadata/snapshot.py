@@ -58,7 +58,7 @@ def decode_snapshot(data: bytes) -> MetadataImage:
         raise UnknownRecordError(f"unknown version {body.get('version')!r} of a metadata snapshot")
     offset = body.get("offset")
     if type(offset) is not int or offset < -1:
-        raise MalformedError(f"{offset!r} is no offset of a metadata snapshot")
+        raise MalformedError(f"{offset!r} is not a valid offset for a metadata snapshot")
     records = [record_from_wire(each) for each in body["records"]]
     try:
         return rebuild(EMPTY_IMAGE, records, offset)

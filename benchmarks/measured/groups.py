@@ -180,7 +180,7 @@ def _join(wire: Wire, group_id: str) -> tuple[Wire, bytes]:
     who = {"group_id": group_id, "generation_id": joined.generation_id, "member_id": member_id}
     synced = wire.call(ApiKey.SYNC_GROUP, 3, sync(**who, group_instance_id=None, assignments=[given]))
     if synced.error_code:
-        raise ClientFailedError(f"a member is told {synced.error_code}")
+        raise ClientFailedError(f"a member received error {synced.error_code}")
     return wire, encode_request(ApiKey.HEARTBEAT, 3, 1, beat(**who, group_instance_id=None), "benchmark")
 
 
@@ -241,7 +241,7 @@ def _first_record(bootstrap: str, number: int) -> float:
         message = consumer.poll(PATIENCE)
         taken = time.perf_counter() - started
         if message is None or message.error() is not None:
-            raise ClientFailedError("no record came")
+            raise ClientFailedError("no record arrived")
         return taken
     finally:
         consumer.close()

@@ -92,6 +92,6 @@ def report_lines(judgement: Judgement, waits: Sequence[Wait], seconds: float) ->
         lines.append(f"{'altered':<14}{altered:>12,}")
     lines += [f"{wait.fault}: the producer waited {wait.producer_ms:.0f} ms" for wait in waits]
     lines += judgement.lines()
-    word = "nothing was lost" if judgement.held else "THE CLUSTER DID NOT KEEP ITS WORD"
+    word = "nothing was lost" if judgement.held else "THE CLUSTER VIOLATED ITS GUARANTEES"
     lines.append(f"{word}, in {seconds:.1f} s")
     return lines

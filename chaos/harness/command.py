@@ -30,26 +30,26 @@ def run_trial(
     nemesis: Annotated[
         str | None,
         typer.Option(
-            help=f"Names with commas, or all; without it all but power-cut. There are {', '.join(NEMESES)}"
+            help=f"Comma-separated names, or all; default: all but power-cut. Choices: {', '.join(NEMESES)}"
         ),
     ] = None,
-    for_: Annotated[str, typer.Option("--for", help="How long it is hurt: 90s, 10m, 1h")] = "1m",
-    every: Annotated[str, typer.Option(help="The time from one fault to the next, at least")] = "8s",
-    seed: Annotated[str | None, typer.Option(help="Decides what happens to whom; drawn if not given")] = None,
+    for_: Annotated[str, typer.Option("--for", help="Duration of the fault injection: 90s, 10m, 1h")] = "1m",
+    every: Annotated[str, typer.Option(help="Minimum time between faults")] = "8s",
+    seed: Annotated[str | None, typer.Option(help="Seed of the fault schedule (default: random)")] = None,
     records: Annotated[
         int | None,
-        typer.Option(min=1, help="How many to acknowledge; 500 for each second of --for if not given"),
+        typer.Option(min=1, help="Number of records to produce; 500 for each second of --for if not given"),
     ] = None,
     workload: Annotated[
-        str, typer.Option(help="Names with commas: produce, group, copy, large (records of 70 MB)")
+        str, typer.Option(help="Comma-separated names: produce, group, copy, large (records of 70 MB)")
     ] = "produce,group,copy",
     clients: Annotated[
         str | None,
         typer.Option(
-            help="Names with commas: confluent, aiokafka, kraft; all that are installed if not given"
+            help="Comma-separated names: confluent, aiokafka, kraft; all that are installed if not given"
         ),
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="Where the report goes; chaos-SEED if not given")] = None,
+    out: Annotated[Path | None, typer.Option(help="Directory of the report; chaos-SEED if not given")] = None,
     keep: Annotated[bool, typer.Option(help="Leave data, logs and journals beside the report")] = False,
 ) -> None:
     """Run clients against a cluster of real processes, hurt it, read everything back, and judge."""

@@ -64,11 +64,12 @@ def parse_nodes(text: str) -> tuple[int, int]:
     """`CONTROLLERS+BROKERS`; raises OptionError."""
     match = re.fullmatch(r"(\d{1,4})\+(\d{1,4})", text.strip(), re.ASCII)
     if match is None:
-        raise OptionError(f"--nodes {text}: is not CONTROLLERS+BROKERS, as in 3+3")
+        raise OptionError(f"--nodes {text}: is not CONTROLLERS+BROKERS. Write it like 3+3.")
     controllers, brokers = int(match[1]), int(match[2])
     if not 1 <= controllers <= MAX_NODES or not 1 <= brokers <= MAX_NODES:
         raise OptionError(
-            f"--nodes {text}: a cluster has 1 to {MAX_NODES} controllers and 1 to {MAX_NODES} brokers"
+            f"--nodes {text}: a cluster has 1 to {MAX_NODES} controllers and 1 to {MAX_NODES} brokers. "
+            "Choose counts in that range."
         )
     return controllers, brokers
 
@@ -78,7 +79,7 @@ def parse_duration(text: str, option: str = "--for") -> float:
     match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,3})?)([smh]?)", text.strip(), re.ASCII)
     seconds = 0.0 if match is None else float(match[1]) * _UNITS[match[2]]
     if seconds <= 0:
-        raise OptionError(f"{option} {text}: is no time, as in 90s, 10m or 1h")
+        raise OptionError(f"{option} {text}: is not a positive duration. Write it like 90s, 10m or 1h.")
     return seconds
 
 
@@ -87,7 +88,7 @@ def parse_seed(text: str | None, option: str = "--seed") -> int:
     if text is None:
         return secrets.randbelow(2**32)
     if not re.fullmatch(r"\d{1,18}", text, re.ASCII):
-        raise OptionError(f"{option} {text}: is not a whole number from 0 on")
+        raise OptionError(f"{option} {text}: is not a whole number. Use 0 or a positive integer.")
     return int(text)
 
 
@@ -106,7 +107,7 @@ def parse_libraries(text: str | None) -> tuple[Library, ...]:
         if library not in installed:
             package = _NEEDED[library].replace("_", "-")
             raise OptionError(
-                f"--clients {text}: {library} needs the package {package}, which is not installed"
+                f"--clients {text}: {library} needs the package {package}. Install it with pip."
             )
     return tuple(wanted)
 
@@ -115,9 +116,9 @@ def _names(text: str, option: str, known: Sequence[str]) -> list[str]:
     names = list(dict.fromkeys(name.strip() for name in text.split(",") if name.strip()))
     for name in names:
         if name not in known:
-            raise OptionError(f"{option} {name}: is unknown; there are {', '.join(known)}")
+            raise OptionError(f"{option} {name}: is unknown. Choose from {', '.join(known)}.")
     if not names:
-        raise OptionError(f"{option}: names none; there are {', '.join(known)}")
+        raise OptionError(f"{option}: is empty. Choose from {', '.join(known)}.")
     return names
 
 

@@ -128,9 +128,9 @@ def unproven(run: Run, judgement: Judgement) -> str | None:
 
 def _last_word(run: Run, judgement: Judgement) -> str:
     if not judgement.held or run.differing:
-        return "THE CLUSTER DID NOT KEEP ITS WORD"
+        return "THE CLUSTER VIOLATED ITS GUARANTEES"
     if run.tracebacks:
-        return "NODES COMPLAINED OF THEMSELVES: their logs have tracebacks"
+        return "NODES HAD INTERNAL ERRORS: their logs have tracebacks"
     reason = unproven(run, judgement)
     if reason is not None:
         return f"not finished: {reason}"

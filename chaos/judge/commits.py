@@ -74,7 +74,7 @@ class OffsetCommits:
                     continue
                 if unheard.get((group, topic, partition, event.offset), inf) <= event.at:
                     continue
-                text = "{} was told of {} for {}-{} (at {:.3f} s) after its commit of {} was acknowledged"
+                text = "{} fetched {} for {}-{} (at {:.3f} s) after its commit of {} was acknowledged"
                 offset = "no offset" if event.offset is None else f"offset {event.offset}"
                 details = group, offset, topic, partition, event.at, last.offset
                 findings.note(Anomaly.LOST_COMMIT, text, *details)

@@ -60,7 +60,7 @@ def read_history(path: Path) -> Iterator[Event]:
             except (ValueError, TypeError, LookupError) as error:
                 if not line.endswith(b"\n"):
                     return
-                raise HistoryFileError(f"line {number} is no event: {line[:80]!r}") from error
+                raise HistoryFileError(f"line {number} is not an event: {line[:80]!r}") from error
             yield event
 
 
@@ -76,7 +76,7 @@ def _check_head(line: bytes) -> None:
     try:
         form, version = json.loads(line)
     except (ValueError, TypeError) as error:
-        raise HistoryFileError("this is no history: its first line does not say so") from error
+        raise HistoryFileError("this is not a history file: the header line is missing") from error
     if (form, version) != (FORM, VERSION):
         raise HistoryFileError(f"this is {form} {version}, not {FORM} {VERSION}")
 
@@ -102,7 +102,7 @@ def _event(fields: list[Any]) -> Event:
     form = _FORMS[fields[0]]
     del fields[0]
     if not all(map(isinstance, fields, form.kinds)):
-        raise TypeError("a field is of another type")
+        raise TypeError("a field has the wrong type")
     for index, convert in form.converted:
         if index < len(fields):
             fields[index] = convert(fields[index])
@@ -116,12 +116,12 @@ def _reads(values: list[list[Any]]) -> tuple[Read, ...]:
 def _is_read(topic: str, partition: int, offset: int, record: int) -> bool:
     if isinstance(topic, str) and isinstance(partition, int) and isinstance(offset, int):
         return isinstance(record, int)
-    raise TypeError("this is no record that was read")
+    raise TypeError("not a valid consumed record")
 
 
 def _numbers(values: list[Any]) -> tuple[int, ...]:
     if not all(isinstance(value, int) for value in values):
-        raise TypeError("these are no numbers")
+        raise TypeError("expected numbers")
     return tuple(values)
 
 

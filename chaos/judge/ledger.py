@@ -148,7 +148,7 @@ class Ledger:
         client, _, record, topic, partition, key, transaction, copy_of = event
         slot = len(self.numbers)
         if self._slot_of.setdefault(record, slot) != slot or record < 0:
-            raise ValueError(f"record {record} of {client} is not a new one: numbers are unlike each other")
+            raise ValueError(f"record {record} of {client} was already sent: record numbers must be unique")
         self.numbers.append(record)
         stream = self._stream_of.get((client, topic, partition))
         if stream is None:
@@ -230,9 +230,9 @@ class Ledger:
     def _settle(self, client: str, record: int, outcome: int) -> int:
         slot = self._slot_of.get(record)
         if slot is None:
-            raise ValueError(f"{client} was told of record {record}, which was not sent")
+            raise ValueError(f"{client} got a result for record {record}, which was not sent")
         if self.outcomes[slot] not in (PENDING, UNKNOWN):
-            raise ValueError(f"{client} was told of record {record} once more")
+            raise ValueError(f"{client} got a result for record {record} once more")
         self.outcomes[slot] = outcome
         return slot
 
@@ -240,7 +240,7 @@ class Ledger:
         """Add the values that nobody sent until the end."""
         for number, reads in self._strangers.items():
             _, place, offset = reads[0]
-            text = "{} at offset {} holds record {}, which nobody sent"
+            text = "{} at offset {} holds record {}, which was never sent"
             findings.note(Anomaly.ALTERED, text, place, offset, number)
 
     def _found(self, slot: int, place: Place, offset: int) -> None:
@@ -261,7 +261,7 @@ class Ledger:
         if number != ALTERED:
             self._strangers.setdefault(number, []).append((poll, place, offset))
         elif self._is_news(place.number, offset, ALTERED):
-            text = "{} at offset {} holds a value that is not as anything was sent"
+            text = "{} at offset {} holds a value that matches no sent record"
             self._findings.note(Anomaly.ALTERED, text, place, offset)
 
     def _strayed(self, slot: int, place: Place, offset: int) -> None:

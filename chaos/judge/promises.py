@@ -94,10 +94,10 @@ class Promises:
         if self._may_be_gone(place, slot, offset):
             return
         if offset != NOWHERE and (offset < place.read_back_to or self._was_passed(place, offset)):
-            text = "record {} of {} was acknowledged at offset {} of {}, and is not there"
+            text = "record {} of {} was acknowledged at offset {} of {}, and is missing"
             findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], stream.client, offset, place)
         elif place.read_back_to != NOWHERE:
-            text = "record {} of {} was acknowledged{}; nobody found it in {}, which ends at {}"
+            text = "record {} of {} was acknowledged{}; it is missing from {}, which ends at {}"
             where = "" if offset == NOWHERE else f" at offset {offset}"
             details = ledger.numbers[slot], stream.client, where, place, place.read_back_to
             findings.note(Anomaly.UNSEEN, text, *details)
@@ -109,7 +109,7 @@ class Promises:
         ledger = self._ledger
         offset = ledger.offsets[slot]
         if not self._may_be_gone(place, slot, offset):
-            text = "record {} of {} was acknowledged, read at offset {} of {}, and is not there any more"
+            text = "record {} of {} was acknowledged, read at offset {} of {}, and has since disappeared"
             client = ledger.streams[ledger.stream[slot]].client
             findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], client, offset, place)
 

@@ -58,9 +58,7 @@ def _facts(record: RunRecord) -> str:
         ("started", f"{record.started:%Y-%m-%d %H:%M:%S %Z}, ran for {record.duration:,.1f} s"),
     ]
     if record.interrupted is not None:
-        rows.append(
-            ("interrupted", f"{escape(record.interrupted)}; what follows is what was seen until then")
-        )
+        rows.append(("interrupted", f"{escape(record.interrupted)}; the report covers the run until then"))
     return "<dl>" + "".join(f"<dt>{name}</dt><dd>{value}</dd>" for name, value in rows) + "</dl>"
 
 
@@ -83,7 +81,7 @@ def _anomalies(judgement: Judgement | None) -> str:
             rows.append(f'<tr><td class="number bad">{count:,}</td><td>{cells}</td></tr>')
     absent = ", ".join(kind.value for kind in Anomaly if not judgement.count(kind))
     found = f"<h2>What is wrong</h2><table>{''.join(rows)}</table>" if rows else ""
-    return f"{found}<h2>Looked for, and not found</h2><p>{absent}</p>"
+    return f"{found}<h2>Checks without violations</h2><p>{absent}</p>"
 
 
 def _faults(record: RunRecord) -> str:

@@ -105,9 +105,9 @@ def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
     wrong = [f"{kind.value} {count:,}" for kind, count in counts.items() if count] + [*record.complaints]
     if wrong:
         early = "; the run was interrupted as well" if record.interrupted is not None else ""
-        return Verdict.BROKEN, f"The cluster did not keep its word: {', '.join(wrong)}{early}."
+        return Verdict.BROKEN, f"The cluster violated its guarantees: {', '.join(wrong)}{early}."
     if record.interrupted is not None:
-        return Verdict.INTERRUPTED, f"{record.interrupted}. Nothing is known to be wrong with what was seen."
+        return Verdict.INTERRUPTED, f"{record.interrupted}. No violation was found until then."
     if judgement is None:
         return Verdict.NOTHING_SHOWN, "The run was not judged."
     totals = judgement.totals
@@ -116,7 +116,7 @@ def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
     faults = f"{len(record.faults):,} fault{'' if len(record.faults) == 1 else 's'}"
     sentence = f"{totals.acknowledged:,} records acknowledged through {faults}: all there, once, in order."
     if totals.unjudged:
-        sentence += f" {totals.unjudged:,} were never looked for."
+        sentence += f" {totals.unjudged:,} were not checked."
     return Verdict.HELD, sentence
 
 

@@ -74,7 +74,7 @@ class Reader:
     def string(self) -> str:
         text = self.nullable_string()
         if text is None:
-            raise invalid("null where a text has to be")
+            raise invalid("null in a non-nullable string")
         return text
 
     def nullable_string(self) -> str | None:

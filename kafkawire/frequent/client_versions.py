@@ -61,7 +61,7 @@ def _decode(version: int, body: bytes) -> ApiVersionsResponse:
     except (IndexError, struct_error):
         raise invalid("the ApiVersions response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the ApiVersions response is not UTF-8") from None
+        raise invalid("a string in the ApiVersions response is not UTF-8") from None
 
 
 def _read(version: int, body: bytes) -> ApiVersionsResponse:

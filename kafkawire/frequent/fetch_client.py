@@ -124,7 +124,7 @@ def decode_fetch_response(version: int, payload: memoryview) -> FetchResponse:
     except (IndexError, struct_error):
         raise invalid("the Fetch response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the Fetch response is not UTF-8") from None
+        raise invalid("a string in the Fetch response is not UTF-8") from None
 
 
 def _read_response(version: int, reader: Reader) -> FetchResponse:

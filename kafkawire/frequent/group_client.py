@@ -141,7 +141,7 @@ def decode_offset_commit_response(version: int, payload: memoryview) -> OffsetCo
     except (IndexError, struct_error):
         raise invalid("the OffsetCommit response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the OffsetCommit response is not UTF-8") from None
+        raise invalid("a string in the OffsetCommit response is not UTF-8") from None
 
 
 def _read_commit(version: int, reader: Reader) -> OffsetCommitResponse:

@@ -137,7 +137,7 @@ def _decode(api: Api, version: int, body: memoryview, read: Callable[[int, Reade
     except (IndexError, struct_error):
         raise invalid(f"the {api.name} request is cut off") from None
     except UnicodeDecodeError:
-        raise invalid(f"a text in the {api.name} request is not UTF-8") from None
+        raise invalid(f"a string in the {api.name} request is not UTF-8") from None
 
 
 def _heartbeat(version: int, reader: Reader) -> HeartbeatRequest:

@@ -99,7 +99,7 @@ def decode_metadata_response(version: int, payload: memoryview) -> MetadataRespo
     except (IndexError, struct_error):
         raise invalid("the Metadata response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the Metadata response is not UTF-8") from None
+        raise invalid("a string in the Metadata response is not UTF-8") from None
 
 
 def _read(version: int, reader: Reader) -> MetadataResponse:

@@ -80,7 +80,7 @@ def decode_produce_response(version: int, payload: memoryview) -> ProduceRespons
     except (IndexError, struct_error):
         raise invalid("the Produce response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the Produce response is not UTF-8") from None
+        raise invalid("a string in the Produce response is not UTF-8") from None
 
 
 def _read_response(version: int, reader: Reader) -> ProduceResponse:

@@ -148,7 +148,7 @@ def decode_txn_offsets_response(version: int, payload: memoryview) -> TxnOffsetC
     except (IndexError, struct_error):
         raise invalid("the TxnOffsetCommit response is cut off") from None
     except UnicodeDecodeError:
-        raise invalid("a text in the TxnOffsetCommit response is not UTF-8") from None
+        raise invalid("a string in the TxnOffsetCommit response is not UTF-8") from None
 
 
 def _read_txn_offsets(reader: Reader) -> TxnOffsetCommitResponse:

@@ -110,7 +110,7 @@ class Repair:
                 or not self._integrity.is_of_its_epoch(header)
                 or not check_crc(records, position, header)
             ):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no right batch at {self.next_offset}")
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {self.next_offset}")
             self._end = self.next_offset = header.next_offset
             yield from self._cleaned.add(bytes(records[position : position + header.size]))
             self.check()
@@ -162,7 +162,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     found = [number for number, each in enumerate(segments.all) if each.base_offset == base_offset]
     if not found or offset >= segments.all[found[0]].next_offset:
         integrity.damaged.pop(base_offset, None)
-        raise RepairAborted("what was damaged is gone")
+        raise RepairAborted("the corrupt segment no longer exists")
     if content.rewriting:
         raise RepairAborted("it is being compacted")
     (number,) = found

@@ -65,7 +65,7 @@ class AbortedTransactions:
     def decode(cls, base_offset: int, data: bytes) -> AbortedTransactions:
         """Read a `.txnindex` file; raises CorruptIndexError."""
         if len(data) % _ENTRY.size:
-            raise CorruptIndexError(f"{len(data)} bytes are no whole number of entries")
+            raise CorruptIndexError(f"{len(data)} bytes are not a whole number of entries")
         index = cls()
         before = base_offset - 1
         for version, *fields in _ENTRY.iter_unpack(data):

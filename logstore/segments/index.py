@@ -97,7 +97,7 @@ class OffsetIndex:
     def decode(cls, base_offset: int, data: bytes, log_size: int) -> OffsetIndex:
         """Read an `.index` file of a segment of `log_size` bytes; raises CorruptIndexError."""
         if len(data) % OFFSET_ENTRY:
-            raise CorruptIndexError(f"{len(data)} bytes are no whole number of entries")
+            raise CorruptIndexError(f"{len(data)} bytes are not a whole number of entries")
         entries = array("i", data)
         if sys.byteorder == "little":
             entries.byteswap()
@@ -166,7 +166,7 @@ class TimeIndex:
     def decode(cls, base_offset: int, data: bytes, next_offset: int) -> TimeIndex:
         """Read a `.timeindex` file of a segment that ends before `next_offset`; raises CorruptIndexError."""
         if len(data) % TIME_ENTRY:
-            raise CorruptIndexError(f"{len(data)} bytes are no whole number of entries")
+            raise CorruptIndexError(f"{len(data)} bytes are not a whole number of entries")
         index = cls(base_offset)
         if data:
             timestamps, offsets = zip(*_TIME.iter_unpack(data), strict=True)

@@ -118,7 +118,7 @@ def peek_largest_timestamp(
     except FileNotFoundError as error:
         raise CorruptIndexError(f"{error} is missing") from error
     if offsets_size % OFFSET_ENTRY or times_size % TIME_ENTRY or len(last) not in (0, TIME_ENTRY):
-        raise CorruptIndexError("no whole number of entries")
+        raise CorruptIndexError("not a whole number of entries")
     if not last:
         return NO_TIMESTAMP, base_offset
     timestamp, relative = _LAST_TIME.unpack(last)

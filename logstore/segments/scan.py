@@ -49,7 +49,7 @@ def in_order(
     after = base_offset
     for position, header in batches:
         if not after <= header.base_offset <= header.last_offset < base_offset + MAX_SPAN:
-            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch at {position} that says a wrong offset")
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a batch at {position} has a wrong offset")
         after = header.next_offset
         yield position, header
 

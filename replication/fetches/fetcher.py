@@ -126,7 +126,9 @@ class LeaderFetcher:
             records = payload[position : position + fetched.size]
             position += fetched.size
             if len(records) != fetched.size:
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than it says")
+                raise KafkaError(
+                    ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than its declared size"
+                )
             self._apply_one(fetched, records, now)
 
     def _apply_one(self, fetched: FetchedPartition, records: memoryview, now: float) -> None:

@@ -468,7 +468,7 @@ def test_examples_are_few_and_say_what_it_was() -> None:
     assert not judgement.held
     assert judgement.counts == {Anomaly.LOST_WRITE: 18}
     assert judgement.examples[Anomaly.LOST_WRITE][0] == (
-        "record 1 of p was acknowledged at offset 1 of t-0, and is not there"
+        "record 1 of p was acknowledged at offset 1 of t-0, and is missing"
     )
     assert len(judgement.examples[Anomaly.LOST_WRITE]) == 5
     assert judgement.lines()[0] == "lost write: 18"

@@ -249,13 +249,13 @@ def test_a_seed_that_is_no_number_is_one_line(option: tuple[str, str], seed: str
     ran = CliRunner().invoke(app, [*option[:1], f"{option[1]}={seed}"])
     assert ran.exit_code == 2
     assert ran.stdout == ""
-    assert ran.stderr == f"error: {option[1]} {seed}: is not a whole number from 0 on\n"
+    assert ran.stderr == f"error: {option[1]} {seed}: is not a whole number. Use 0 or a positive integer.\n"
 
 
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (("sim", "--layer", "nothing"), "'nothing' is none of cluster, operations, replication, quorum"),
+        (("sim", "--layer", "nothing"), "'nothing' is not one of cluster, operations, replication, quorum"),
         (("sim", "--histories", "0"), "'--histories'"),
         (("sim", "--trace", "--histories", "3"), "for one history"),
         (("mutants", "--only", "nothing"), "'nothing' is neither a planted bug nor a layer"),

@@ -152,5 +152,5 @@ def test_the_report_names_every_figure(history: ProducerHistory) -> None:
         ["altered", "1"],
     ]
     assert "leader 1 killed: the producer waited 412 ms" in lines
-    assert "  t-0 at offset 0 holds a value that is not as anything was sent" in lines
-    assert lines[-1] == "THE CLUSTER DID NOT KEEP ITS WORD, in 12.3 s"
+    assert "  t-0 at offset 0 holds a value that matches no sent record" in lines
+    assert lines[-1] == "THE CLUSTER VIOLATED ITS GUARANTEES, in 12.3 s"

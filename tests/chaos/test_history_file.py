@@ -118,7 +118,7 @@ def test_a_line_that_is_no_event_is_named(file: Path, line: str) -> None:
     lines = file.read_text().splitlines()
     lines.insert(3, line)
     file.write_text("\n".join(lines) + "\n")
-    with pytest.raises(HistoryFileError, match=r"^line 4 is no event"):
+    with pytest.raises(HistoryFileError, match=r"^line 4 is not an event"):
         list(read_history(file))
 
 
@@ -156,11 +156,11 @@ def test_the_command_judges(tmp_path: Path) -> None:
     assert output.endswith("HELD")
     status, output = judged(written(tmp_path / "bad", sent, settled, end))
     assert status == 1
-    assert "lost write: 1 record 1 of p was acknowledged at offset 0 of t-0, and is not there" in output
+    assert "lost write: 1 record 1 of p was acknowledged at offset 0 of t-0, and is missing" in output
     assert output.endswith("BROKEN")
     status, output = judged(written(tmp_path / "partial", sent, settled))
     assert status == 0
-    assert "1 acknowledged records were not read, and nobody looked for them" in output
+    assert "1 acknowledged records were not read, and no final read covered them" in output
 
 
 def test_the_command_refuses_what_is_no_history(tmp_path: Path) -> None:
@@ -170,8 +170,8 @@ def test_the_command_refuses_what_is_no_history(tmp_path: Path) -> None:
     (tmp_path / "other").write_text("x")
     status, output = judged(tmp_path / "other")
     assert status == 2
-    assert "this is no history" in output
+    assert "not a history file" in output
     sent = Sent("p", 0.0, 1, "t", 0, 7)
     status, output = judged(written(tmp_path / "twice", sent, sent))
     assert status == 2
-    assert "record 1 of p is not a new one" in output
+    assert "record 1 of p was already sent" in output

@@ -169,7 +169,7 @@ def test_a_broken_run_takes_the_place_of_the_last_report(tmp_path: Path) -> None
     assert "HELD" not in page.words
     assert page.texts["h1"] == ["BROKEN"]
     assert ("header", "class", "broken") in page.attributes
-    assert "The cluster did not keep its word: lost write 3." in page.words
+    assert "The cluster violated its guarantees: lost write 3." in page.words
     assert page.texts["li"] == ["<record> 1"]
     assert page.texts["td"][:2] == ["3", "lost write"]
     assert all(kind.value in page.words for kind in Anomaly), "what was looked for is all listed"
@@ -190,7 +190,7 @@ def test_an_interrupted_run_and_texts_that_look_like_markup(tmp_path: Path) -> N
     )
     page = written(odd, tmp_path)
     assert page.texts["h1"] == ["INTERRUPTED"]
-    assert f"{reason}. Nothing is known to be wrong with what was seen." in page.words
+    assert f"{reason}. No violation was found until then." in page.words
     assert "<b>$x^2$ & more</b>" in page.words
 
 
@@ -215,7 +215,7 @@ def test_verdicts(how: dict[str, object], verdict: Verdict) -> None:
 def test_a_verdict_says_what_nobody_looked_for() -> None:
     totals = Totals(sent=9, acknowledged=9, read=7, unjudged=2)
     assert verdict_of(run(judgement=Judgement({}, totals, {})))[1] == (
-        "9 records acknowledged through 0 faults: all there, once, in order. 2 were never looked for."
+        "9 records acknowledged through 0 faults: all there, once, in order. 2 were not checked."
     )
 
 

@@ -10,7 +10,6 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.app import app
-from cli.usage import invoke
 from kafkawire.errors import KafkaError
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.client.cluster import Backoff, Cluster, ClusterOptions
@@ -18,6 +17,7 @@ from kraft.client.connections import DisconnectedError
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import AuthenticationError
 from kraft.transport.server.server import NodeServer
+from kraft.usage import invoke
 
 
 @pytest.mark.parametrize("cluster_id", ["configured", "derived from the other secret"])

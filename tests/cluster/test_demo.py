@@ -47,7 +47,7 @@ def test_an_input_without_a_line_is_refused(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "chaos", "demo", "--input", str(tmp_path / "empty")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 2
-    assert "there is not a line in it" in done.stderr
+    assert "the file is empty" in done.stderr
 
 
 def test_an_input_that_is_not_there_is_one_line(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ KNOWN = Known("*", "acls", "ok", "SECURITY_DISABLED", "because")
         (b"{", "not JSON"),
         (b'{"steps": 1}', "neither a library nor a step"),
         (b'{"step": "fly", "outcome": "ok"}', "there is no step 'fly'"),
-        (b'{"step": "produce", "outcome": "great"}', "no outcome and no error of Kafka's"),
+        (b'{"step": "produce", "outcome": "great"}', "neither an outcome nor a Kafka error"),
         (b'{"step": "consume", "outcome": "ok"}', "reported twice"),
     ],
 )

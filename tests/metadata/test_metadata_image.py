@@ -390,14 +390,14 @@ def broken(base: MetadataImage, **changes: object) -> list[str]:
 @pytest.mark.parametrize(
     ("changes", "problem"),
     [
-        ({"replicas": (), "isr": (), "leader": -1}, "the replicas are none"),
-        ({"replicas": (1, 1)}, "not distinct"),
+        ({"replicas": (), "isr": (), "leader": -1}, "the replica list is empty"),
+        ({"replicas": (1, 1)}, "has duplicates"),
         ({"isr": (1, 1)}, "twice"),
-        ({"isr": (1, 4)}, "no replica"),
+        ({"isr": (1, 4)}, "not a replica"),
         ({"eligible_leader_replicas": (2,)}, "both in sync and eligible"),
         ({"replicas": (1, 3), "isr": (1, 3)}, "fenced"),
         ({"isr": (2,)}, "leader is not in the ISR"),
-        ({"leader": -1}, "nobody leads"),
+        ({"leader": -1}, "there is no leader"),
         ({"leader_recovery_state": LeaderRecoveryState.RECOVERING}, "not recovered"),
     ],
 )

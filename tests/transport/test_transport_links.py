@@ -324,5 +324,5 @@ async def test_calls_to_a_peer_that_is_away_fail_at_once(loopback: Any) -> None:
 def test_a_method_name_fits_into_a_url_and_is_used_once(loopback: Any, name: str) -> None:
     server = loopback.server()
     server.handlers.handle("taken", lambda link, value: CallResult(None))
-    with pytest.raises(ValueError, match=r"already|no method name"):
+    with pytest.raises(ValueError, match=r"already|not a valid method name"):
         server.handlers.handle_notify(name, lambda link, value: None)

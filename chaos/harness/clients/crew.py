@@ -90,7 +90,7 @@ class Crew:
         while (status := await member.process.wait()) != 0:
             if status != GAVE_UP or member.number >= MOST_PROCESSES:
                 said = member.process.log_path.read_text(errors="replace").strip().splitlines()
-                words = said[-1] if said else "it said nothing"
+                words = said[-1] if said else "no output"
                 raise ClientError(f"client {member.process.name} ended with status {status}: {words}")
             self.look()
             self.replaced += 1

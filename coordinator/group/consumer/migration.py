@@ -118,7 +118,7 @@ class Migration:
         if not self._policy.upgrades:
             raise _not_found(group_id, "is a classic group, and upgrades are disabled")
         if not group.uses_consumer_protocol:
-            raise _not_found(group_id, "is a classic group, and not one of consumers")
+            raise _not_found(group_id, "is a classic group, and does not use the consumer protocol")
         if len(group.members) > self.consumer.config.max_size:
             raise _not_found(group_id, "is a classic group with too many members")
         try:
@@ -255,7 +255,7 @@ def _embedded(
 
 def _assigned(given: EmbeddedAssignment, topics: KnownTopics) -> PartitionSet:
     if given.user_data:
-        raise MalformedProtocolError("an assignor of its own left user data")
+        raise MalformedProtocolError("a custom assignor left user data")
     return frozenset(
         (topic.topic_id, partition)
         for name, partitions in given.owned

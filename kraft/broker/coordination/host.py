@@ -319,7 +319,7 @@ class Host(Generic[S]):
             return
         if first_offset + len(written) != self._end:
             # The shard does not know its log any more; another one reads all of it.
-            self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "somebody else wrote to the partition"))
+            self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
             return
         self._await(replies)
 

@@ -158,7 +158,7 @@ class TransactionCoordinator:
         reply = await self._end(index, command)
         if isinstance(reply, SpareWanted):
             reply = await self._end(index, replace(command, spare_producer_id=await self._spare()))
-        assert isinstance(reply, Decided | TransactionOwner), "a spare one was given"
+        assert isinstance(reply, Decided | TransactionOwner), "a spare producer id was supplied"
         return reply.successor if isinstance(reply, Decided) else reply
 
     def _end(

@@ -86,4 +86,6 @@ def _parsed(text: str, path: str) -> UUID:
     try:
         return UUID(text)
     except ValueError:
-        raise StorageError(f"{path}/{CLUSTER_PROPERTIES}", f"{text[:50]!r} is no id of metadata") from None
+        raise StorageError(
+            f"{path}/{CLUSTER_PROPERTIES}", f"{text[:50]!r} is not a valid metadata id"
+        ) from None

@@ -158,7 +158,7 @@ class Listeners:
                 self._is_short_of_files = True
                 _EVENTS.warning(
                     "listener.exhausted",
-                    reason="clients wait, since the open files that are left are for logs",
+                    reason="new clients wait: the remaining file descriptors are reserved for logs",
                     limit=limit(),
                 )
             await self._until_one_left(_PAUSE)

@@ -154,7 +154,7 @@ class Peer:
         if self._dialling is not None:
             self._dialling.cancel()
         if isinstance(self._state, Up):
-            self._state.connection.drop(PeerUnavailable("the peer is another process now, or has moved"))
+            self._state.connection.drop(PeerUnavailable("the peer has restarted or changed its address"))
 
     def start(self) -> None:
         """Keep a link up from now on."""
@@ -327,7 +327,7 @@ class Peer:
         try:
             return URL.build(scheme=scheme, host=host, port=port)
         except ValueError as error:
-            raise PeerUnavailable(f"{host}:{port} is no address: {error}") from error
+            raise PeerUnavailable(f"{host}:{port} is not a valid address: {error}") from error
 
     async def _introduce(
         self, http: aiohttp.ClientSession, connector: CuttableConnector, url: URL

@@ -84,7 +84,7 @@ class PeerConnection:
         finally:
             pulse.stop()
             reading.cancel()
-            self._fail(f"{self._url.authority}: the link was lost before the answer came")
+            self._fail(f"{self._url.authority}: the link was lost before the response arrived")
             await asyncio.wait((reading,))
             await self._close(grace)
 
@@ -108,7 +108,7 @@ class PeerConnection:
             self._lost.set_result(reason)
 
     def _fell_silent(self) -> None:
-        self.drop(PeerUnavailable(f"nothing came for {self._limits.dead_after} s"))
+        self.drop(PeerUnavailable(f"nothing was received for {self._limits.dead_after} s"))
 
     def _overflowed(self) -> None:
         self.drop(PeerUnavailable(f"it did not read, with {self._limits.outgoing_bytes} bytes waiting"))

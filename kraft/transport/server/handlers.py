@@ -50,7 +50,7 @@ class Handlers(msgspec.Struct, frozen=True):
     def check_name(self, method: str) -> None:
         """ValueError for a name that is taken or does not fit into a URL."""
         if not METHOD_NAME.fullmatch(method):
-            raise ValueError(f"{method!r} is no method name")
+            raise ValueError(f"{method!r} is not a valid method name")
         if method in self.calls or method in self.streams or method in self.notifications:
             raise ValueError(f"{method!r} has a handler already")
 

@@ -198,7 +198,7 @@ class NodeServer:
             async with asyncio.timeout(self._limits.handshake_seconds):
                 return await bulk.read_at_most(request.content, limit)
         except TimeoutError:
-            raise ProtocolError("a body that does not arrive") from None
+            raise ProtocolError("the request body did not arrive") from None
 
     async def _hello(self, request: web.Request) -> web.Response:
         body = await self._body(request, self._limits.handshake_bytes)

@@ -34,18 +34,18 @@ def test_all_means_what_can_be_done_here_and_the_default_no_more_than_that() -> 
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--nemesis", "kil"], "--nemesis kil: is unknown; there are kill, kill-all, pause"),
-        (["--nemesis", ","], "--nemesis: names none"),
+        (["--nemesis", "kil"], "--nemesis kil: is unknown. Choose from kill, kill-all, pause"),
+        (["--nemesis", ","], "--nemesis: is empty"),
         (["--nodes", "1+1", "--nemesis", "cut"], "--nemesis cut: needs two nodes at least"),
         (["--seed", "x1"], "--seed x1: is not a whole number"),
         (["--seed", "-1"], "--seed -1: is not a whole number"),
         (["--nodes", "3"], "--nodes 3: is not CONTROLLERS+BROKERS"),
         (["--nodes", "3+0"], "--nodes 3+0: a cluster has 1 to 100"),
-        (["--for", "10x"], "--for 10x: is no time"),
-        (["--for", "0s"], "--for 0s: is no time"),
-        (["--every", "soon"], "--every soon: is no time"),
-        (["--workload", "quake"], "--workload quake: is unknown; there are produce, group, copy"),
-        (["--clients", "java"], "--clients java: is unknown; there are confluent, aiokafka, kraft"),
+        (["--for", "10x"], "--for 10x: is not a positive duration"),
+        (["--for", "0s"], "--for 0s: is not a positive duration"),
+        (["--every", "soon"], "--every soon: is not a positive duration"),
+        (["--workload", "quake"], "--workload quake: is unknown. Choose from produce, group, copy"),
+        (["--clients", "java"], "--clients java: is unknown. Choose from confluent, aiokafka, kraft"),
     ],
 )
 def test_a_mistake_is_one_line_and_nothing_is_started(

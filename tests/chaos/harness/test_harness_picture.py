@@ -92,12 +92,12 @@ def test_the_figures_end_with_the_command_and_the_verdict(scene: Scene, tmp_path
         "seed 7: kraft chaos run --nodes 3+3 --nemesis kill,pause --for 1m --every 8s --seed 7 "
         "--records 30000 --workload produce"
     )
-    assert word.startswith("NODES COMPLAINED")
+    assert word.startswith("NODES HAD INTERNAL ERRORS")
     run.tracebacks = []
     assert [*verdict_lines(run, judgement)][-1].startswith("it held")
     run.differing = ["t-0 of broker-1 and broker-2 differ at byte 4"]
     *lines, word = verdict_lines(run, judgement)
-    assert word == "THE CLUSTER DID NOT KEEP ITS WORD"
+    assert word == "THE CLUSTER VIOLATED ITS GUARANTEES"
     assert run.differing[0] in lines
 
 
@@ -116,9 +116,9 @@ READ_BACK = [
         ({"failure": "interrupted"}, READ_BACK, Verdict.INTERRUPTED, "not finished: interrupted"),
         ({}, READ_BACK[:-1], Verdict.INTERRUPTED, "not finished: 1 partitions were not read back"),
         ({}, READ_BACK[:1], Verdict.INTERRUPTED, "not finished: no record was acknowledged"),
-        ({"differing": ["t-0 differs"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER DID NOT KEEP ITS WORD"),
-        ({"tracebacks": ["broker-1"]}, READ_BACK, Verdict.BROKEN, "NODES COMPLAINED OF THEMSELVES"),
-        ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER DID NOT KEEP ITS WORD"),
+        ({"differing": ["t-0 differs"]}, READ_BACK, Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
+        ({"tracebacks": ["broker-1"]}, READ_BACK, Verdict.BROKEN, "NODES HAD INTERNAL ERRORS"),
+        ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
     ],
 )
 def test_only_what_was_looked_at_held_in_the_report_as_in_the_last_line(
@@ -145,7 +145,7 @@ def test_what_shows_that_it_did_not_hold_is_kept(tmp_path: Path) -> None:
     run.journals = [journal, clients / "read-back.journal"]
     judgement = judge(run, Interruptions())
     assert [kind.value for kind in judgement.counts] == ["lost write"]
-    assert [*verdict_lines(run, judgement)][-1] == "THE CLUSTER DID NOT KEEP ITS WORD"
+    assert [*verdict_lines(run, judgement)][-1] == "THE CLUSTER VIOLATED ITS GUARANTEES"
     keep_evidence(run, tmp_path / "evidence")
     kept = {path.name for path in (tmp_path / "evidence").iterdir()}
     assert kept == {"broker-1.log", "producer-kraft.journal", "read-back.journal", "history.jsonl"}

@@ -113,7 +113,7 @@ def test_a_source_that_is_damaged_as_well_mends_nothing(do_all: DoAll) -> None:
     with repairing(rotten.log.integrity, rotten.log.end_offset, 1000) as work:
         do_all(work.copy())
         damaged = other.storage.open(other.segments()[0])
-        with pytest.raises(KafkaError, match="no right batch"):
+        with pytest.raises(KafkaError, match="no valid batch"):
             do_all(work.add(damaged.read_at(0, damaged.size()), work.up_to))
     assert rotten.log.integrity.damaged
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith(".cleaned")]
@@ -339,7 +339,7 @@ def test_a_batch_of_another_leader_is_not_taken(do_all: DoAll) -> None:
         append(other.log, number, 5)
     rot(rotten, rotten.segments()[0], 70)
     look_at_all(rotten.log, do_all)
-    with pytest.raises(KafkaError, match="no right batch"):
+    with pytest.raises(KafkaError, match="no valid batch"):
         repair(rotten.log, other.log, do_all)
 
 

@@ -38,7 +38,7 @@ from tests.metadata.conftest import Cluster, begin, unchecked_cluster
 
 PARTITIONS = 3000
 LATER = 60.0
-WAITING = "nobody leads although somebody could"
+WAITING = "there is no leader although a replica is eligible"
 
 
 @pytest.fixture

@@ -85,7 +85,7 @@ class FindCoordinatorHandler:
         if broker is not None and not broker.fenced and not self._context.suspected_leaders.suspects(leader):
             endpoint = broker.endpoint(request.connection.listener)
         if endpoint is None:
-            return self._none(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, "the coordinator is not there now")
+            return self._none(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, "the coordinator is not available")
         return _Coordinator(
             key=key,
             node_id=leader,
