@@ -23,6 +23,7 @@ def test_without_a_seed_one_is_drawn() -> None:
     assert parse_seed(None) != parse_seed(None)
 
 
+@pytest.mark.cluster
 def test_all_means_what_can_be_done_here_and_the_default_no_more_than_that() -> None:
     everything = choose("all", 3, 3)
     assert (
