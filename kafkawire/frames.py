@@ -86,6 +86,11 @@ class FrameReader:
         needed = _SIZE_BYTES + self._waiting_size()
         return needed if buffered < needed else 0
 
+    @property
+    def has_frame(self) -> bool:
+        """Whether a whole frame is buffered."""
+        return self.buffered >= _SIZE_BYTES and not self.arriving
+
     def give_back(self) -> None:
         """Give a grown buffer back if nothing is in it."""
         if self._write == self._read and self._capacity > self._least:

@@ -50,7 +50,7 @@ class Answer:
     def stop_reading(self) -> None:
         """Nothing more comes."""
 
-    read_again = release = stop_reading
+    keep_frame = read_again = release = stop_reading
 
     def send(self, segments: Sequence[bytes]) -> None:
         self._frame.set_result(b"".join(segments))

@@ -24,7 +24,7 @@ from kraft.broker.disks.stalls import StallDetector
 from kraft.broker.handlers import frame_handlers, message_handlers
 from kraft.broker.handlers.records.fetch import FetchHandler
 from kraft.broker.handlers.records.fetch_sessions import ClientSessions
-from kraft.broker.network.connection import ConnectionLimits
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import ConfiguredQuotas
 from kraft.broker.network.dispatch import Dispatcher
 from kraft.broker.network.dynamic_listeners import serve_added_listeners

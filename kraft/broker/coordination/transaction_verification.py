@@ -7,7 +7,10 @@ error code for each partition.
 
 from __future__ import annotations
 
+import asyncio
+from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any, Final, NamedTuple
 
 from coordinator.decision import TransactionOwner
@@ -19,6 +22,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProduceRequest
 from kafkawire.records import NO_SEQUENCE, read_header
 from kraft.broker.coordination.transactions import TransactionCoordinator
+from kraft.broker.network.turns import Steps
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import Neighbours
 from kraft.transport.errors import PeerError
@@ -39,6 +43,11 @@ KNOWN_TIMEOUT: Final = 0.5
 
 ADD_ATTEMPTS: Final = 3
 """Times that a partition is added while the transaction before is not over: each waits for its end."""
+
+MAX_CALLS: Final = 1024
+"""Unanswered calls to one broker; further calls wait. Exceeding `Limits.calls_per_link` closes the link."""
+
+BATCHES_A_STEP: Final = 200
 
 
 class Question(NamedTuple):
@@ -73,6 +82,7 @@ class TransactionVerification:
         self._replicas = replicas
         self._leader_of = leader_of
         self._metadata = metadata
+        self._slots: dict[int, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(MAX_CALLS))
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer VERIFY."""
@@ -131,12 +141,17 @@ class TransactionVerification:
                     questions.append(question)
         return questions
 
-    def not_asked(self, produce: ProduceRequest, asked: Sequence[Question]) -> list[Question]:
-        """What is to be asked of the same request by now, and was not: its producer has to repeat it. Some of
-        the partitions of a new topic may have been opened since."""
-        places = {question.place for question in asked}
-        questions = self.questions(produce, begins_at_zero=False)
-        return [question for question in questions if question.place not in places]
+    def questions_in_steps(self, produce: ProduceRequest, *, begins_at_zero: bool) -> Steps[list[Question]]:
+        """As `questions`, for a long request. A repeated partition is asked for with its lowest sequence."""
+        lowest: dict[tuple[LocalReplica, TransactionOwner], Question] = {}
+        for start in range(0, len(produce.partitions), BATCHES_A_STEP):
+            some = produce._replace(partitions=produce.partitions[start : start + BATCHES_A_STEP])
+            for question in self.questions(some, begins_at_zero=begins_at_zero):
+                key = question.partition, question.producer
+                if key not in lowest or question.sequence < lowest[key].sequence:
+                    lowest[key] = question
+            yield
+        return list(lowest.values())
 
     def question(
         self, partition: LocalReplica, producer: TransactionOwner, sequence: int = NO_SEQUENCE
@@ -211,7 +226,7 @@ class TransactionVerification:
         if broker == self._local_id:
             return await self._answer(command, add)
         peer = None if broker is None else self._neighbours.peer(broker)
-        if peer is None:
+        if broker is None or peer is None:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         producer = command.producer
         value = [
@@ -221,9 +236,11 @@ class TransactionVerification:
             [list(each) for each in command.partitions],
             add,
         ]
+        slots = self._slots[broker]
         try:
-            response = await peer.call(VERIFY, value, timeout=VERIFY_TIMEOUT)
-        except PeerError as error:
+            async with asyncio.timeout(VERIFY_TIMEOUT) if slots.locked() else nullcontext(), slots:
+                response = await peer.call(VERIFY, value, timeout=VERIFY_TIMEOUT)
+        except (PeerError, TimeoutError) as error:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         return [ErrorCode(code) for code in response.value]
 

@@ -13,10 +13,10 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kafkawire.frames import FrameError
 from kafkawire.messages import LONG_REQUEST
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.outgoing import Outgoing, ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_buffer import RequestBuffer
-from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.request_memory import RequestMemory
 from kraft.broker.network.unread_answers import UnreadAnswers
 from kraft.events import Events
@@ -35,16 +35,6 @@ POSITIONS_KEPT = 10_000
 looks how far groups are behind, begins with none."""
 
 _EVENTS = Events("listener")
-
-
-class ConnectionLimits(msgspec.Struct, frozen=True):
-    """Bounds of one connection. Sizes in bytes, times in seconds."""
-
-    max_frame: int = 104_857_600
-    max_request_memory: int = REQUEST_MEMORY
-    """Of all connections together."""
-    max_unanswered: int = 128
-    max_idle: float = 600.0
 
 
 class SharedByConnections(msgspec.Struct, frozen=True):
@@ -174,6 +164,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         elif self._heartbeats:
             self._become_lively()
 
+    def eof_received(self) -> bool:
+        """Stay open while received requests wait, as Kafka does: a producer with acks=0 sends and closes."""
+        self._frames.end_of_stream()
+        self._adjust_reading()
+        return self._frames.full
+
     def pause_writing(self) -> None:
         self._shared.unread.begin(self)
         self._outgoing.pause()
@@ -250,6 +246,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Called by a handler that holds back the requests behind its own for long: they wait in the socket,
         and the request stays where it is. `read_again` has to follow before the answer."""
         self._must_not_read = True
+        self._frames.keep()
         self._adjust_reading()
 
     def read_again(self) -> None:
@@ -259,6 +256,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def released(self) -> None:
         """A request that held back the others does not any more; see `ResponseSlot.release`."""
         self._holds -= 1
+        self._frames.end_keeping()
         self._process_later()
 
     def close(self) -> None:

@@ -13,7 +13,8 @@ import socket
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits, Dispatch, SharedByConnections
+from kraft.broker.network.connection import ClientConnection, Dispatch, SharedByConnections
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_memory import RequestMemory

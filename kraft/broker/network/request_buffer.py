@@ -38,12 +38,18 @@ class RequestBuffer(FrameReader):
         return (
             self._write != self._read
             or self._capacity + self._kept != self.taken
-            or (self.taken != self._first_capacity and self._memory.is_short)
+            or (self.taken != self._first_capacity and (self._memory.is_short or self.taken > self._usual))
         )
 
     def take_memory(self, *, is_held: bool) -> None:
         """Take what the request that is arriving needs, or wait for it. With `is_held` that request could not
         be begun, and a large one is left to TCP."""
+        if self._owner is None:
+            return
+        if is_held and self.buffered <= self._usual < self._capacity:
+            # A fetch may wait for minutes. Later requests must not occupy a large buffer meanwhile.
+            super().keep()
+            self._account()
         if self._memory.is_short:
             self.give_back()
         arriving = self.arriving
@@ -80,9 +86,13 @@ class RequestBuffer(FrameReader):
         """The request that was kept is answered."""
         self._kept = 0
 
+    def end_of_stream(self) -> None:
+        """Count as full while a whole request waits. Reading then resumes, and finds the end again."""
+        self.full = self.has_frame
+
     def progress(self) -> Arrival:
         """See `Receiver`."""
-        return Arrival(0, 0) if self.lacks_memory else Arrival(self.arriving, self.buffered)
+        return Arrival(0, 0) if self.lacks_memory or self._kept else Arrival(self.arriving, self.buffered)
 
     def give_back(self) -> None:
         """See `Receiver`."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -14,8 +15,9 @@ from coordinator.transaction.commands import AddPartitions, VerifyPartitions
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
-from kraft.broker.coordination.transaction_verification import TransactionVerification
+from kraft.broker.coordination.transaction_verification import VERIFY, TransactionVerification
 from kraft.broker.peers.metadata_cache import MetadataCache
+from kraft.transport import DEFAULT_LIMITS, CallResult, NodeServer, Peer
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
@@ -186,3 +188,60 @@ async def test_a_request_of_several_producers_is_refused() -> None:
     questions = [verification.question(partition, TransactionOwner(each, 0)) for each in (7, 8)]
     refused = await verification.ask("copier", [each for each in questions if each])
     assert refused == {("orders", 0): ErrorCode.INVALID_PRODUCER_ID_MAPPING}
+
+
+async def test_a_long_request_is_verified_in_steps_and_once_for_each_partition() -> None:
+    asked: list[tuple[str, int]] = []
+
+    class Recording(Coordinator):
+        leader = 1
+
+        async def verify(self, command: VerifyPartitions) -> Sequence[ErrorCode]:
+            asked.extend(command.partitions)
+            return await super().verify(command)
+
+    coordinator, partition = cast(Any, Recording()), led_partition("orders", isr=(1,))
+    replicas = cast(Any, OnePartition(partition))
+    verification = TransactionVerification(
+        1, coordinator, cast(Any, None), replicas, coordinator.leader_of, MetadataCache()
+    )
+    handler = OwnHandler(partition, verification=verification)
+    for first in (0, 500):  # the second request finds the transaction open
+        parts = [("orders", bytes(produce(first + each).partitions[0].records or b"")) for each in range(500)]
+        answer = handler.send(*parts, transactional_id="copier")
+        assert not partition.log.producers.verifications
+        assert {result.error_code for result in await answer.results()} == {ErrorCode.NONE}
+    assert asked == [("orders", 0)]
+    assert partition.log.end_offset == 1000
+
+
+async def test_thousands_of_verifications_do_not_close_the_link() -> None:
+    up, decided = asyncio.Event(), asyncio.Event()
+
+    async def verify(_link: object, _value: object) -> CallResult:
+        await decided.wait()
+        return CallResult([0])
+
+    server = NodeServer(2, "cluster", b"secret")
+    server.handlers.handle(VERIFY, verify)
+    server.handlers.handle("ping", lambda *_: CallResult(None))
+    peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", await server.start("127.0.0.1", 0)), on_up=up.set)
+    peer.start()
+    neighbours = cast(Any, SimpleNamespace(peer=lambda _: peer))
+    verification = TransactionVerification(
+        1, cast(Any, Coordinator()), neighbours, cast(Any, None), lambda _: 2, MetadataCache()
+    )
+    question = verification.question(led_partition("orders"), TransactionOwner(7, 0))
+    assert question is not None
+    try:
+        async with asyncio.timeout(60), asyncio.TaskGroup() as clients:
+            await up.wait()
+            for _ in range(DEFAULT_LIMITS.calls_per_link + 1):
+                clients.create_task(verification.ask("copier", [question]))
+            await asyncio.sleep(0)
+            await peer.call("ping", None, timeout=10)
+            decided.set()
+        assert await verification.ask("copier", [question]) == {}
+    finally:
+        await peer.close()
+        await server.close()

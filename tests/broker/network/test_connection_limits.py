@@ -16,7 +16,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 
 import pytest
 
-from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection, ConnectionLimits, ResponseSlot
+from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection, ResponseSlot
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import ConnectionQuota
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart

@@ -7,7 +7,8 @@ import itertools
 import socket
 
 from kafkawire.messages import LONG_REQUEST
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 
 

@@ -13,7 +13,8 @@ from typing import TypeVar
 import pytest
 import uvloop
 
-from kraft.broker.network.connection import QUIET_AFTER, ClientConnection, ConnectionLimits, ResponseSlot
+from kraft.broker.network.connection import QUIET_AFTER, ClientConnection, ResponseSlot
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections

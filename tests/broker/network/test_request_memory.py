@@ -9,7 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import pytest
 
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.request_memory import LEAST_PROGRESS, Arrival, RequestMemory

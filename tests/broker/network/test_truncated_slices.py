@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import SENDFILE_FROM, ResponsePart
 from logstore.disk.memory import MemoryStorage

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import PIECE, ResponsePart
 from kraft.broker.network.unread_answers import READ_AT_LEAST, UnreadAnswers

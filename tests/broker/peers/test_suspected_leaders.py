@@ -8,7 +8,8 @@ from uuid import UUID
 
 import pytest
 
-from kraft.broker.network.connection import ClientConnection, ConnectionLimits
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import PING, Neighbours

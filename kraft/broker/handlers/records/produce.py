@@ -24,6 +24,7 @@ from typing import Final
 
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode
+from kafkawire.messages import LONG_REQUEST
 from kafkawire.produce import (
     ProducePartition,
     ProduceRequest,
@@ -73,10 +74,13 @@ class ProduceHandler:
             results = [self.failed(part.topic, part.partition, code, None) for part in produce.partitions]
             return self._answer(request, results)
         if produce.transactional_id is not None:
+            if len(produce.partitions) > MOST_AT_ONCE:
+                self._verify_first(request, produce, [])
+                return None
             begins_at_zero = produce_adds_partitions(header.api_version)
             questions = self._verification.questions(produce, begins_at_zero=begins_at_zero)
             if questions:
-                self._verify_first(request, produce.transactional_id, questions)
+                self._verify_first(request, produce, questions)
                 return None
         try:
             return self._produce(request, produce)
@@ -201,12 +205,23 @@ class ProduceHandler:
 
     # -- transactions that begin ------------------------------------------------------------------
 
-    def _verify_first(self, request: Request, transactional_id: str, questions: list[Question]) -> None:
+    def _verify_first(self, request: Request, produce: ProduceRequest, questions: list[Question]) -> None:
         """Ask, and produce then. No request behind this one is begun before, so that sequences stay in
-        order; the body is copied, since its buffer is used again."""
-        reply = request.connection.defer(hold=True)
-        kept = Request(request.connection, request.header, memoryview(bytearray(request.body)))
-        self._begin(request.connection, self._produce_verified(kept, transactional_id, questions, reply))
+        order; a short body is copied, since its buffer is used again. A long request has no questions yet."""
+        connection, header, body = request
+        reply = connection.defer(hold=True)
+        if len(body) >= LONG_REQUEST:
+            connection.keep_frame()
+        else:
+            request = Request(connection, header, memoryview(bytearray(body)))
+            produce = decode_produce_request(header.api_version, request.body)
+        self._begin(connection, self._produce_verified(request, produce, questions, reply))
+
+    async def _questions(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[Question]:
+        if len(produce.partitions) <= MOST_AT_ONCE:
+            return self._verification.questions(produce, begins_at_zero=begins_at_zero)
+        steps = self._verification.questions_in_steps(produce, begins_at_zero=begins_at_zero)
+        return await self._context.turns.finish(steps)
 
     def _begin(self, connection: ClientConnection, work: Coroutine[object, None, None]) -> None:
         task = asyncio.ensure_future(work)
@@ -214,15 +229,18 @@ class ProduceHandler:
         task.add_done_callback(partial(self._ended, connection))
 
     async def _produce_verified(
-        self, request: Request, transactional_id: str, questions: list[Question], reply: ResponseSlot
+        self, request: Request, produce: ProduceRequest, questions: list[Question], reply: ResponseSlot
     ) -> None:
+        assert produce.transactional_id is not None
+        adds = produce_adds_partitions(request.version)
+        ask = self._verification.add if adds else self._verification.ask
+        questions = questions or await self._questions(produce, begins_at_zero=adds)
         try:
-            if produce_adds_partitions(request.version):
-                refused = await self._verification.add(transactional_id, questions)
-            else:
-                refused = await self._verification.ask(transactional_id, questions)
-            produce = decode_produce_request(request.version, request.body)
-            late = self._verification.not_asked(produce, questions)
+            refused = await ask(produce.transactional_id, questions) if questions else {}
+            # Partitions of a new topic may have been opened meanwhile. The producer retries their batches.
+            asked = {each.place for each in questions}
+            current = await self._questions(produce, begins_at_zero=False)
+            late = [each for each in current if each.place not in asked]
             refused.update(dict.fromkeys((each.place for each in late), ErrorCode.NOT_ENOUGH_REPLICAS))
             questions += late
             try:
