@@ -62,8 +62,9 @@ class RequestMemory:
     def take(self, receiver: Receiver, size: int) -> bool:
         """Let a connection have `size` bytes, more than it had. False if there is too little."""
         if not self._has_room(size):
-            for each in tuple(self._taken):
-                each.give_back()
+            if not self.is_short:  # during a shortage, connections give back unused buffers by themselves
+                for each in tuple(self._taken):
+                    each.give_back()
             if not self._has_room(size) and not self._all_others_wait(receiver):
                 return False
         self._waiting.pop(receiver, None)

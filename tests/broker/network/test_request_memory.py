@@ -198,3 +198,18 @@ async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one()
         memory.look()
         memory.set(producer, 0)
     assert not producer.aborted
+
+
+async def test_only_the_first_waiting_connection_searches_for_unused_buffers() -> None:
+    asked = []
+
+    class Holder(Slow):
+        def give_back(self) -> None:
+            asked.append(self)
+
+    memory = RequestMemory(LARGE)
+    assert memory.take(Holder(LARGE), LARGE)
+    for waiting in [Slow(LARGE) for _ in range(10)]:
+        assert not memory.take(waiting, LARGE)
+        memory.wait(waiting)
+    assert len(asked) == 1
