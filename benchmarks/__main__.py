@@ -1,7 +1,7 @@
-"""Measure what the project promises: `python -m benchmarks [NAME …]`, or `make bench`.
+"""Measure the project's performance targets: `python -m benchmarks [NAME …]`, or `make bench`.
 
-Nodes are real processes and clients real clients. One table comes at the end: what was measured, what it
-should be, and whether it is. See docs/benchmarks.md for what each figure means.
+The benchmarks use real node processes and real clients. A final table shows each figure, its bound and
+whether the bound is met. docs/benchmarks.md explains the figures.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def arguments() -> argparse.Namespace:
 
 
 async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
-    """Measure one after the other; `figures` has what there is so far, also when one of them fails."""
+    """Run the benchmarks in turn. `figures` keeps the earlier results if a benchmark fails."""
     for name in names:
         module = importlib.import_module(f"benchmarks.measured.{name}")
         print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
@@ -66,9 +66,9 @@ async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
 
 
 def main() -> int:
-    """Returns the exit status: 0 also when a bound is missed, since a loaded machine is no failure."""
+    """Return the exit status. A missed bound still gives 0, since the machine may be loaded."""
     chosen = arguments()
-    # An installed node finds its bytecode; compiling itself at each start is not what a start costs.
+    # An installed node has cached bytecode, so compilation must not count as startup time.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     profiles = Profiles(chosen.profile, chosen.clock) if chosen.profile else None
     bench = Bench(chosen.quick, chosen.directory, profiles)

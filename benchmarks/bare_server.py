@@ -18,7 +18,7 @@ from kafkawire.frames import FrameReader
 
 
 class BareServer(asyncio.BufferedProtocol):
-    """One connection. Answers leave once for each piece of input."""
+    """One connection. Sends its responses once per received chunk."""
 
     def __init__(self, descriptor: int, answer: bytes) -> None:
         self._frames = FrameReader(max_frame=1 << 20)

@@ -1,4 +1,4 @@
-"""What every benchmark is given: how long it may take, clusters of real processes, meters."""
+"""The context of every benchmark: run length, clusters of real processes, and meters."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kraft.local_cluster import LocalCluster, plan_cluster
 
 @dataclass(slots=True)
 class Measured:
-    """What a metered block took, filled in when it ends."""
+    """The time and CPU of a metered block, filled in when it ends."""
 
     seconds: float = 0.0
     cpu: dict[str, Cpu] = field(default_factory=dict)
@@ -26,23 +26,23 @@ class Measured:
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """`quick` asks for fewer rounds. Data goes below `parent`, a file system of one's choice."""
+    """`quick` selects fewer rounds. Data is stored under `parent`, which can be on any file system."""
 
     quick: bool
     parent: Path | None
     profiles: Profiles | None
 
     def rounds(self, full: int, quick: int) -> int:
-        """How often something is to be done."""
+        """Number of repetitions."""
         return quick if self.quick else full
 
     def say(self, text: str) -> None:
-        """Progress, for whoever waits."""
+        """Print a progress message."""
         print(f"  {text}", flush=True)
 
     @contextlib.contextmanager
     def directory(self) -> Iterator[Path]:
-        """A directory that is gone afterwards."""
+        """A temporary directory."""
         path = Path(tempfile.mkdtemp(prefix="kraft-bench-", dir=self.parent))
         try:
             yield path

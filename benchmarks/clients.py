@@ -22,13 +22,13 @@ PATIENCE = 120.0
 
 
 SESSION_TIMEOUT = 6.0
-"""Seconds; that of members of groups."""
+"""Session timeout of group members, in seconds."""
 
 Setting = str | int | float | bool
 
 
 class Load(NamedTuple):
-    """So many records with values of so many bytes."""
+    """A record count and a value size in bytes."""
 
     records: int
     size: int
@@ -40,11 +40,11 @@ class Load(NamedTuple):
 
 
 class ClientFailedError(Exception):
-    """A client did not do what it was asked to; the figure would be of something else."""
+    """A client failed, so the measurement is invalid."""
 
 
 def quiet(bootstrap: str) -> dict[str, Setting]:
-    """Settings that all clients share: where the cluster is, and no chatter about lost connections."""
+    """Settings for all clients: the bootstrap servers, and no logging of lost connections."""
     return {"bootstrap.servers": bootstrap, "log_level": 0}
 
 
@@ -63,7 +63,7 @@ def member_settings(bootstrap: str) -> dict[str, Setting]:
 def create_topic(
     bootstrap: str, name: str, partitions: int = 1, replicas: int = 1, config: dict[str, str] | None = None
 ) -> None:
-    """Create a topic and wait until clients are told of all its leaders."""
+    """Create a topic and wait until the metadata shows all its leaders."""
     admin = AdminClient(quiet(bootstrap))
     new = NewTopic(name, partitions, replicas, config=config or {})
     admin.create_topics([new])[name].result(timeout=PATIENCE)
@@ -121,7 +121,7 @@ def consume(bootstrap: str, topic: str, count: int) -> float:
             **quiet(bootstrap),
             "group.id": "benchmark",
             "enable.auto.commit": False,
-            # With the defaults the client pauses between fetches and would be what is measured.
+            # With the defaults, the client pauses between fetches and becomes the bottleneck.
             "queued.min.messages": 1_000_000,
             "queued.max.messages.kbytes": 1_000_000,
             "fetch.message.max.bytes": 10_000_000,

@@ -10,8 +10,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One measured number. `bound` is the most it should be, or the least with `at_least`; None where it is
-    shown for information."""
+    """One measured number.
+
+    `bound` is its maximum, or its minimum with `at_least`; None for informational figures.
+    """
 
     name: str
     value: float

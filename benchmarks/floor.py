@@ -1,4 +1,4 @@
-"""What the same work costs without a broker, measured in the same run: a noisy machine shows here as well."""
+"""Baselines: the same work without a broker, measured in the same run to reveal a noisy machine."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ CHUNK = 1_000_000
 
 
 def checksum_and_write(directory: Path, size: int) -> float:
-    """CPU seconds per GB to check and write `size` bytes to a new file, in pieces of 1 MB.
+    """CPU seconds per GB to checksum and write `size` bytes to a new file, in 1 MB pieces.
 
-    It is done twice. The first round makes the machine hand out memory, maybe from what it uses to cache
-    other files, at a price that depends on the machine. That memory is free again for the second round,
-    which is measured, and for the broker that writes as much after it.
+    Only the second of two rounds is measured. The first round pays the machine-dependent cost of allocating
+    memory, possibly by evicting cached files. That memory is then free for the second round and for the
+    broker, which writes the same amount.
     """
     chunk = os.urandom(CHUNK)
     count = size // CHUNK
@@ -38,7 +38,7 @@ def checksum_and_write(directory: Path, size: int) -> float:
 
 
 def synced_write(directory: Path, rounds: int = 100) -> float:
-    """The median seconds of a write of 512 bytes to the end of a file and its fdatasync."""
+    """Median seconds to append 512 bytes to a file and fdatasync it."""
     taken = []
     path = directory / "floor"
     descriptor = os.open(path, os.O_CREAT | os.O_RDWR)

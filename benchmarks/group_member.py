@@ -1,6 +1,6 @@
-"""A consumer in a process of its own, to be killed: `python -m benchmarks.group_member BOOTSTRAP TOPIC`.
+"""A consumer process that can be killed: `python -m benchmarks.group_member BOOTSTRAP TOPIC`.
 
-It says "assigned" for each assignment, and leaves the group in order when its standard input ends.
+Prints "assigned" for each assignment, and leaves the group cleanly when its standard input closes.
 """
 
 from __future__ import annotations

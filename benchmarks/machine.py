@@ -1,4 +1,4 @@
-"""The machine and what processes use of it, read from /proc."""
+"""Machine details and process resource usage, read from /proc."""
 
 from __future__ import annotations
 
@@ -22,33 +22,33 @@ class Cpu(NamedTuple):
 
     @property
     def total(self) -> float:
-        """Both together."""
+        """User plus system time."""
         return self.user + self.system
 
     def __sub__(self, earlier: Cpu) -> Cpu:
         return Cpu(self.user - earlier.user, self.system - earlier.system)
 
     def split(self) -> str:
-        """What share the kernel had, for a note."""
+        """The kernel's share, formatted for a note."""
         return f"{self.system / self.total:.0%} in the kernel" if self.total else "no CPU used"
 
 
 def cpu_of(pid: int) -> Cpu:
-    """What the process has used so far, in steps of 1/100 s."""
+    """The process's CPU time so far, with 10 ms resolution."""
     # The name in parentheses may contain anything; the fields after it are numbers.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return Cpu(int(fields[11]) / _TICKS, int(fields[12]) / _TICKS)
 
 
 class CpuMeter:
-    """Measures what some processes use from now on."""
+    """Measures the CPU time of some processes from now on."""
 
     def __init__(self, pids: Mapping[str, int]) -> None:
         self._pids = dict(pids)
         self._before = {name: cpu_of(pid) for name, pid in self._pids.items()}
 
     def read(self) -> dict[str, Cpu]:
-        """What each has used since the meter was made."""
+        """Each process's CPU time since the meter was created."""
         return {name: cpu_of(pid) - self._before[name] for name, pid in self._pids.items()}
 
 
@@ -61,7 +61,7 @@ class Memory:
 
 
 def memory_of(pid: int) -> Memory:
-    """What the process has in memory now."""
+    """The process's current memory usage."""
     sizes = {}
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()[1:]:
         name, _, rest = line.partition(":")
@@ -78,7 +78,7 @@ def event_loop() -> str:
 
 
 def busy_cores(seconds: float = 2.0) -> float:
-    """How many cores' worth of work is done now, by whomever; sleeps for so long to see it."""
+    """Machine-wide CPU load in cores, sampled by sleeping for the given time."""
 
     def used() -> int:
         fields = [int(field) for field in Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]]
@@ -90,7 +90,7 @@ def busy_cores(seconds: float = 2.0) -> float:
 
 
 def describe() -> str:
-    """One line: processor, cores, memory, kernel, Python, event loop, client, what others do just now."""
+    """One line: processor, cores, memory, kernel, Python, event loop, client and background load."""
     model = platform.machine()
     for line in Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):

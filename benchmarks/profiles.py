@@ -54,7 +54,7 @@ def _wait_for(path: Path) -> None:
 
 
 def summary(folded: Path) -> str:
-    """The lines that took most of the time themselves, and the functions that did with all they called."""
+    """The top lines by self time, and the top functions by cumulative time."""
     own: collections.Counter[str] = collections.Counter()
     below: collections.Counter[str] = collections.Counter()
     for line in folded.read_text(encoding="utf-8").splitlines():
@@ -69,14 +69,14 @@ def summary(folded: Path) -> str:
     lines = [f"  {total / 1e6:.2f} s; own share, by line:"]
     lines += [f"  {count / total:6.1%}  {name}" for name, count in own.most_common(_TOP)]
     lines += ["  with all that it calls, by function:"]
-    # What everything runs below, from `main` to the event loop, says nothing.
+    # Skip the frames common to all stacks, from `main` to the event loop.
     shares = [(name, count) for name, count in below.most_common() if count < 0.995 * total]
     lines += [f"  {count / total:6.1%}  {name}" for name, count in shares[: 2 * _TOP]]
     return "\n".join(lines)
 
 
 def _short(frame: str) -> str:
-    """A path relative to the checkout, or to what it is installed in."""
+    """A path relative to the checkout or the installation directory."""
     path, _, rest = frame.partition(":")
     if path.startswith(f"{_ROOT}/") and "site-packages" not in path:
         path = path[len(str(_ROOT)) + 1 :]

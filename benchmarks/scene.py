@@ -1,4 +1,4 @@
-"""A cluster to be hurt again and again: three controllers, three brokers, one partition on all three."""
+"""A cluster for repeated faults: three controllers, three brokers, one partition with three replicas."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from kraft.processes import ManagedProcess
 TOPIC = "trials"
 PATIENCE = 30.0
 CLEAR_AFTER = 1.0
-"""Seconds after a blow in which a wait may begin: detection that hits clients late counts as well."""
+"""Seconds after a fault in which a wait may still begin, since its detection may affect clients late."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """What every trial needs."""
+    """The setup shared by all trials."""
 
     cluster: LocalCluster
     admin: AdminClient
@@ -67,7 +67,7 @@ class Scene:
         raise ClientFailedError("no controller became active")
 
     async def wait_after(self, blow: Callable[[], None]) -> float:
-        """Deal the blow, and return the longest silence around it when traffic flows again."""
+        """Inject the fault, wait for traffic to resume, and return the longest acknowledgement gap."""
         await self.traffic.flows(time.perf_counter())
         struck = time.perf_counter()
         blow()
@@ -76,7 +76,7 @@ class Scene:
         return self.traffic.longest_silence(struck)
 
     async def create_topic(self, name: str) -> float:
-        """Ask until a creation is acknowledged; return when that was."""
+        """Retry a topic creation until it is acknowledged; return the time of the acknowledgement."""
         deadline = time.monotonic() + PATIENCE
         attempt = 0
         while time.monotonic() < deadline:

@@ -1,7 +1,7 @@
-"""A producer that never stops while the cluster is hurt, and how long it heard nothing.
+"""A producer that keeps sending during faults and measures gaps in acknowledgements.
 
-An idempotent confluent-kafka producer sends a small record every two milliseconds. It
-runs on a thread of its own; the acknowledgements' times are kept.
+An idempotent confluent-kafka producer sends a small record every 2 ms from its own thread, and records
+acknowledgement times.
 """
 
 from __future__ import annotations
@@ -18,13 +18,16 @@ from benchmarks.clients import ClientFailedError, Setting, quiet
 
 PACE = 0.002
 STEADY = 0.1
-"""Seconds: traffic flows when the last acknowledgement is no older."""
+"""Maximum age in seconds of the last acknowledgement while traffic counts as flowing."""
 PATIENCE = 60.0
 
 
 class Traffic:
-    """Sends from `with` until its end, which raises ClientFailedError if a record was refused or never
-    acknowledged. Times are those of `time.perf_counter`."""
+    """Sends inside a `with` block.
+
+    On exit, raises ClientFailedError if a record was rejected or never acknowledged. Times come from
+    `time.perf_counter`.
+    """
 
     def __init__(self, bootstrap: str, topic: str, settings: dict[str, Setting]) -> None:
         self._producer = Producer({**quiet(bootstrap), "enable.idempotence": True, **settings})
@@ -49,7 +52,7 @@ class Traffic:
 
     @property
     def acknowledged(self) -> int:
-        """How many records so far."""
+        """Number of records acknowledged so far."""
         return len(self._acknowledged)
 
     def _send(self) -> None:

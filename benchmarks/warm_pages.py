@@ -1,8 +1,8 @@
-"""Memory that a broker's page cache can grow into without the machine having to fetch it first.
+"""Keeps memory warm for a broker's page cache.
 
-A virtual machine may give memory that is free for a second or two back to its host, and a page that comes
-back costs several times what writing to it does: then the host is what is measured. So a file holds as much
-as the brokers are going to write, and shrinks just ahead of them.
+A virtual machine may return memory to its host once it is free for a second or two. Getting a page back costs
+several times more than writing it, so the benchmark would measure the host. A file therefore reserves as much
+as the brokers will write, and shrinks just ahead of them.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 MARGIN = 2_000_000_000
-"""Bytes given up ahead of what is written: clients, sockets and whatever else runs take their memory from
-there too."""
+"""Bytes released ahead of the writes, since clients, sockets and other processes also need memory."""
 
 INTERVAL = 0.02
-"""Seconds between two looks at how much is written."""
+"""Seconds between checks of the bytes written."""
 
 _CHUNK = bytes(1_000_000)
 
 
 @contextlib.contextmanager
 def warm_pages(reserve: Path, logs: Path, size: int) -> Iterator[None]:
-    """While the block runs, the `size` bytes that it writes to log segments below `logs` meet warm memory.
+    """Provide warm memory for the `size` bytes that the block writes to segments under `logs`.
 
-    `reserve` is a directory on the same file system for the file that is filled first and emptied meanwhile.
+    `reserve` is a directory on the same file system for the reserve file, which is filled first and then
+    shrinks.
     """
     path = reserve / "warm"
     total = size + MARGIN

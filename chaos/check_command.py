@@ -1,4 +1,4 @@
-"""`python -m chaos check FILE`: judge a history that a run has left."""
+"""`python -m chaos check FILE`: check the recorded history of a run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kraft.complaints import MISUSE, complain
 def check_history(
     file: Annotated[Path, typer.Argument(help="A history, as a run writes it (JSON lines)")],
 ) -> None:
-    """Judge a history that was written down: exit status 0 if it held, 1 if not, 2 if it is none."""
+    """Check a recorded history: exit status 0 if it held, 1 if not, 2 if the file is not a history."""
     console = Console(emoji=False, highlight=False)
     try:
         judgement = check(read_history(file))
@@ -30,7 +30,7 @@ def check_history(
 
 
 def judgement_lines(judgement: Judgement) -> list[str]:
-    """A judgement for people, a figure a line and the verdict at the end."""
+    """Format a judgement: one figure per line, then the verdict."""
     totals = judgement.totals
     figures = {
         "sent": totals.sent,

@@ -1,4 +1,4 @@
-"""A client that looks at a cluster and waits until it is as one wants it."""
+"""A client that polls a cluster until it reaches a given state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Observer:
-    """Asks through `client`; whatever takes longer than `timeout` seconds raises TimeoutError."""
+    """Queries through `client`. Every wait raises TimeoutError after `timeout` seconds."""
 
     def __init__(self, client: Cluster, timeout: float) -> None:
         self.client = client
@@ -24,7 +24,7 @@ class Observer:
         self.admin = Admin(client, timeout=timeout)
 
     async def until(self, condition: Callable[[], Awaitable[T | None]]) -> T:
-        """Ask again and again until the answer is true; what fails to answer is asked again."""
+        """Poll `condition` until it is true, retrying failed requests."""
         backoff = Backoff()
         async with asyncio.timeout(self.timeout):
             while True:
@@ -57,7 +57,7 @@ class Observer:
         return await self.until(known)
 
     async def leader(self, name: str, partition: int = 0) -> int:
-        """Who leads a partition; waits while nobody does."""
+        """Wait until the partition has a leader, and return its id."""
 
         async def led() -> int | None:
             leader = (await self.admin.topic(name)).partitions[partition].leader
@@ -66,7 +66,7 @@ class Observer:
         return await self.until(led)
 
     async def until_led_by_another(self, name: str, node_id: int, partition: int = 0) -> int:
-        """Wait until somebody else than `node_id` leads."""
+        """Wait for a leader other than `node_id`."""
 
         async def moved() -> int | None:
             leader = (await self.admin.topic(name)).partitions[partition].leader
@@ -75,7 +75,7 @@ class Observer:
         return await self.until(moved)
 
     async def active_controller(self) -> int:
-        """Who leads the quorum; waits while nobody does."""
+        """Wait until the quorum has a leader, and return its id."""
 
         async def active() -> int | None:
             leader = (await self.admin.quorum()).leader_id

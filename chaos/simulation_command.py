@@ -27,7 +27,7 @@ Jobs = Annotated[int, typer.Option(min=1, max=256, help="Processes that run hist
 
 
 class _WithProcess(logging.Formatter):
-    """What a node logs, as a line of the trace."""
+    """Formats a node's log record as a trace line."""
 
     def format(self, record: logging.LogRecord) -> str:
         try:
@@ -87,7 +87,7 @@ def _check_layer(layer: str) -> None:
 
 
 def _seed(text: str, option: str) -> int:
-    """The number; what is none is told in a line, which ends the program."""
+    """Parse a seed; exit with a one-line error if it is invalid."""
     try:
         return parse_seed(text, option)
     except OptionError as error:
@@ -113,7 +113,7 @@ def _trace(console: Console, plan: Plan) -> int:
     handler.setFormatter(_WithProcess())
     logging.getLogger("kraft").addHandler(handler)
     logging.getLogger("kraft").setLevel(logging.INFO)
-    # A reader that has enough, as in `| head`, ends the history; it is nothing that happened in it.
+    # A closed pipe, as with `| head`, ends the program and is not a failure of the history.
     before = signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     try:
         return _tell(console, "cluster", plan, run_plan(plan, printed=True))
@@ -147,7 +147,7 @@ def _shrink(console: Console, plan: Plan) -> int:
 
 
 class Search(NamedTuple):
-    """The search for a planted bug, from seed `first` on through `within` histories, and what came of it."""
+    """A search for a planted bug in `within` histories from seed `first`, and its result."""
 
     layer: str
     name: str
@@ -161,7 +161,7 @@ TABLE_HEAD = """\
 | planted bug | layer | what it does | found by | in | what the history showed |
 |---|---|---|---|---|---|"""
 SHOWN = 150
-"""Characters of a problem."""
+"""Maximum characters shown of a problem."""
 
 
 def _line(search: Search) -> str:
@@ -194,7 +194,7 @@ def mutants(
     jobs: Jobs = 1,
     markdown: Annotated[bool, typer.Option(help="Print a table in Markdown")] = False,
 ) -> None:
-    """Plant each known bug and look for a history that betrays it; exit status 1 if one is not found."""
+    """Plant each known bug and search for a history that exposes it; exit status 1 if a bug is missed."""
     console = Console(emoji=False, highlight=False, soft_wrap=True, markup=False)
     chosen = [
         (layer, name)

@@ -1,6 +1,6 @@
-"""How long a producer waited: the time in which something was sent and nothing came back.
+"""Measures producer waits: periods with records in flight and no acknowledgement.
 
-Pure; times are seconds of one clock, passed in.
+Pure; times are passed in as seconds of one clock.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 
 class Pause(NamedTuple):
-    """A stretch in which a partition had unacknowledged records and heard nothing."""
+    """A period in which a partition had records in flight and no acknowledgement."""
 
     start: float
     end: float
@@ -26,20 +26,20 @@ class _Lane:
 
 
 class WaitMeter:
-    """Told of every send and acknowledgement, partition by partition; any name of a partition will do."""
+    """Tracks sends and acknowledgements per partition. Any hashable value can name a partition."""
 
     def __init__(self) -> None:
         self._lanes: dict[Hashable, _Lane] = {}
 
     def sent(self, partition: Hashable, now: float, count: int = 1) -> None:
-        """So many more records are on their way."""
+        """Count `count` more records as in flight."""
         lane = self._lanes.setdefault(partition, _Lane())
         if lane.unacknowledged == 0:
             lane.quiet_since = now
         lane.unacknowledged += count
 
     def acknowledged(self, partition: Hashable, count: int, now: float) -> None:
-        """Some records came back: a pause ends, and another begins if there are more to come."""
+        """End the current pause, and start another if records are still in flight."""
         lane = self._lanes[partition]
         lane.pauses.append(Pause(lane.quiet_since, now))
         lane.unacknowledged -= count
@@ -58,14 +58,14 @@ class WaitMeter:
         )
 
     def longer_than(self, seconds: float) -> Iterator[tuple[Hashable, Pause]]:
-        """Every pause that took longer, by partition."""
+        """Every pause longer than `seconds`, with its partition."""
         for partition, lane in self._lanes.items():
             for pause in lane.pauses:
                 if pause.end - pause.start > seconds:
                     yield partition, pause
 
     def quiet_for(self, now: float) -> float:
-        """How long the partition that has waited longest has been waiting now; 0.0 if none does."""
+        """The longest current wait of any partition; 0.0 if none is waiting."""
         return max(
             (now - each.quiet_since for each in self._lanes.values() if each.unacknowledged > 0), default=0.0
         )

@@ -1,4 +1,4 @@
-"""`kraft-node dev`: a whole cluster on loopback, each node a process, gone at Ctrl-C."""
+"""`kraft-node dev`: runs a cluster on loopback, one process per node, until Ctrl-C."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta
 from logstore.disk.storage import LocalStorage, StorageError
 
 DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
-"""What differs from a cluster for production: a consumer that starts alone gets its partitions at once."""
+"""Overrides of production defaults, so that a lone consumer gets its partitions at once."""
 
 
 PLACED = frozenset(
@@ -34,7 +34,7 @@ PLACED = frozenset(
         *("listeners", "node.listener", "log.dir", "log.dirs"),
     }
 )
-"""What every node is told by flags, which win: set for all of them, it would count for none."""
+"""Keys that per-node flags override, so a cluster-wide value would have no effect."""
 
 
 class DevOptions(msgspec.Struct, frozen=True):
@@ -80,9 +80,11 @@ def _given(assignments: tuple[str, ...]) -> dict[str, str]:
 
 
 def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
-    """The setting that has nodes join the cluster whose data is there: from this start's secret they would
-    derive another id. Raises ConfigError if that cluster has other controllers, since a majority of new ones
-    would know nothing of it; and for data that cannot be read."""
+    """The setting that keeps the cluster id of existing data.
+
+    Otherwise the nodes would derive a different id from the new secret. Raises ConfigError for unreadable
+    data or a changed set of controllers. A majority of new controllers would lack the metadata.
+    """
     found = {path.parent.name for path in plan.directory.glob(f"*/{META_PROPERTIES}")}
     voters = {name for name in found if name.startswith("controller")}
     if voters and voters != {node.name for node in plan.nodes if node.votes}:
@@ -101,7 +103,7 @@ def _kept_cluster(plan: ClusterPlan) -> dict[str, str]:
 
 
 def _check_ports(plan: ClusterPlan) -> None:
-    """Raises StartError for a port that somebody else listens on, before anything is started."""
+    """Raise StartError if a port is in use, before any node starts."""
     for node in plan.nodes:
         if node.kafka_port is None:
             continue

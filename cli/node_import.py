@@ -1,7 +1,7 @@
-"""Importing what a node runs, without the certificates of the world.
+"""Imports the node's code without loading the system's CA certificates.
 
-aiohttp loads the system's certificate authorities as soon as it is imported, which takes a tenth of a second
-and two megabytes. Nodes trust the cluster's secret, and never one of them.
+aiohttp loads them on import, which costs a tenth of a second and two megabytes. Nodes trust only the
+cluster's secret.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import Final
 from kraft.config import NodeConfig
 
 _WHERE: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
-"""Where OpenSSL looks for certificate authorities, if not in its own places."""
+"""The environment variables that override OpenSSL's CA locations."""
 
 
 @contextmanager
 def no_authorities() -> Iterator[None]:
-    """OpenSSL finds no certificate authority meanwhile."""
+    """Hide all certificate authorities from OpenSSL within this context."""
     before = {name: os.environ.get(name) for name in _WHERE}
     os.environ.update(dict.fromkeys(_WHERE, os.devnull))
     try:
@@ -34,7 +34,7 @@ def no_authorities() -> Iterator[None]:
 
 
 def import_node() -> Callable[[NodeConfig], int]:
-    """`kraft.node.main`. For a process that is a node and nothing else."""
+    """Import `kraft.node.main`. Only for a process that runs nothing but a node."""
     # Imports create many objects and hardly any garbage. Collecting them would take a tenth of the start.
     gc.disable()
     with no_authorities():

@@ -1,8 +1,7 @@
-"""The command line of `kraft-node run`, read without Typer, which would stay in a node's memory as long as it
-runs, and takes longer to import than anything else that a start needs.
+"""Parses `kraft-node run` without Typer, which is the slowest import and would stay in memory.
 
-What programs and scripts write is understood here. For anything else, help and mistakes above all, the answer
-is None: then Typer, which has the same options, does the talking.
+Handles the forms that programs and scripts use. Returns None for anything else, especially help and errors.
+Typer, which has the same options, then takes over.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _ONCE: Final = frozenset({*KEYS, "--config", "--log-format", "--ready-fd", "--pa
 
 
 def read_arguments(arguments: Sequence[str]) -> RunOptions | None:
-    """The options in `arguments`, what follows `run`; None if Typer has to look at them."""
+    """Parse the `arguments` after `run`; None if Typer must handle them."""
     given: dict[str, str] = {}
     assignments: list[str] = []
     words = iter(arguments)

@@ -32,7 +32,7 @@ KEYS: Final = {
 
 
 class RunOptions(msgspec.Struct, frozen=True):
-    """The command line of `run`. `flags` maps a key to the flag that stands for it and what it was given."""
+    """The command line of `run`. `flags` maps a config key to its flag and value."""
 
     config: Path | None
     flags: Mapping[str, tuple[str, str | None]]

@@ -1,9 +1,8 @@
-"""What a coordinator core and the runtime that keeps it exchange: records, decisions, replies that come
-later.
+"""The values that a coordinator core and its runtime exchange: records, decisions and deferred replies.
 
-Everything here is a plain value, so that cores need no event loop. The shape is that of the controller:
-`decide(command, now, now_ms) -> Decision(records, reply)`, and the only mutation of durable state is
-`replay(record)`. The source is Kafka's `coordinator-common` module (`CoordinatorShard`, `CoordinatorResult`).
+Cores need no event loop. Like the controller, they compute `decide(command, now, now_ms) ->
+ShardDecision(records, reply)`, and only `replay(record)` changes durable state. Source: Kafka's
+`coordinator-common` (`CoordinatorShard`, `CoordinatorResult`).
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ NO_TIMESTAMP: Final = -1
 NO_OFFSET: Final = -1
 NO_PRODUCER_ID: Final = -1
 RECORD_OVERHEAD: Final = 32
-"""More bytes than a record takes beside its key and value."""
+"""Upper bound of a record's bytes besides its key and value."""
 FOREVER: Final = float("inf")
-"""A `next_deadline` of a shard that waits for nothing."""
+"""The `next_deadline` of a shard without timers."""
 
 
 class LogRecord(msgspec.Struct, frozen=True):
@@ -62,31 +61,30 @@ class TransactionMarker(msgspec.Struct, frozen=True):
 
 
 class TransactionOwner(msgspec.Struct, frozen=True):
-    """In whose transaction records are written."""
+    """The producer id and epoch that own a transaction."""
 
     producer_id: int
     producer_epoch: int
 
 
 class Ticket:
-    """Stands for a reply that comes with a later decision; compared by identity, made by the core."""
+    """A placeholder for a reply that a later decision provides. Tickets are compared by identity."""
 
     __slots__ = ()
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """The reply to the command that got `ticket`. If it is a KafkaError, whoever waits sees it raised."""
+    """The reply to the command that got `ticket`. A KafkaError is raised in the waiting request."""
 
     ticket: Ticket
     reply: Any
 
 
 class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
-    """What a command comes to.
+    """The records and the reply that result from a command.
 
-    `reply` leaves when `records` and all before them are committed, or later if it is a Ticket: then some
-    later decision has it among its `answers`, which leave when that decision is committed. With `producer`
-    the records belong to its transaction and get a batch of their own.
+    `reply` is sent when `records` and all earlier records are committed. A Ticket as reply is completed by
+    the `answers` of a later decision. With `producer`, the records form a separate transactional batch.
     """
 
     records: tuple[LogRecord, ...]
@@ -96,37 +94,44 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
 
 
 class Shard(Protocol):
-    """The state machine of one partition. Pure: no event loop, clock, thread or chance.
+    """The state machine of one partition. Pure: no event loop, clock, thread or randomness.
 
-    Methods of its own decide: they take (command, now, now_ms), `now` being monotonic seconds and `now_ms`
-    wall clock milliseconds, and return a Decision, or raise KafkaError and have changed nothing. They may
-    change soft state (timers, members that are not written yet) at once.
+    Its command methods take (command, now, now_ms), in monotonic seconds and wall clock milliseconds. They
+    return a ShardDecision, or raise KafkaError without any change. They may change soft state (timers,
+    unwritten members) at once.
     """
 
     def replay(self, record: LogRecord) -> None:
-        """Take a record into account: while loading, and at once when a decision of our own wrote it, before
-        it is committed. A record that cannot be read raises KafkaError."""
+        """Apply a record, while loading or right after this shard decided it.
+
+        Raises KafkaError if malformed.
+        """
 
     def replay_marker(self, marker: TransactionMarker) -> None:
-        """A transaction ended here: what it wrote counts from now on, or is dropped."""
+        """Apply a marker: the transaction's records take effect or are dropped."""
 
     def loaded(self, now: float, now_ms: int) -> None:
-        """Everything that the log holds has been replayed: start timers. What has to be decided at once is
-        for `tick`, so that `next_deadline` is over."""
+        """Start timers after the log is replayed.
+
+        Immediate work is left to `tick`, by an expired deadline.
+        """
 
     def tick(self, now: float, now_ms: int) -> Iterable[ShardDecision[Any] | None]:
-        """Decide on everything whose time has come, in steps; None is a step that decided nothing. A decision
-        is replayed before the next step is asked for.
+        """Handle expired deadlines in steps. Each step yields a decision or None.
 
-        The caller may stop after any step, so that others get their turn. What is left stays due, and comes
-        with the next call. A Ticket makes no sense as a reply here; a reply that is not None goes to the
-        runtime's `Following` once it is committed.
+        A decision is replayed before the next step. The caller may stop after any step; the rest stays due. A
+        reply must not be a Ticket. A reply other than None goes to the runtime's `Following` after its
+        commit.
         """
 
     def resumed(self, now: float) -> None:
-        """Nothing could be written for a while, and deadlines have passed meanwhile. Called before `tick`:
-        clients whose requests were refused may need more time."""
+        """Extend deadlines after the partition was unwritable.
+
+        Called before `tick`, since rejected clients need time to retry.
+        """
 
     def next_deadline(self) -> float:
-        """When to call `tick` (monotonic seconds), FOREVER if never. May be too early, never too late;
-        cheap, as it is asked for after every decision."""
+        """The time of the next `tick` in monotonic seconds, or FOREVER.
+
+        May be early, never late. Must be cheap: it is read after every decision.
+        """

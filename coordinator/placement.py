@@ -1,5 +1,4 @@
-"""Which partition of an internal topic a group or a transactional id belongs to: the same one as in Kafka, so
-that its tools look in the right place."""
+"""Maps a group or transactional id to its internal partition exactly as Kafka does, for Kafka's tools."""
 
 from __future__ import annotations
 
@@ -8,7 +7,7 @@ from typing import Final
 
 _KNOWN_KEYS: Final = 16_384
 _LONGEST_KNOWN: Final = 512
-"""Keys whose partition is remembered, and characters of the longest: clients choose them."""
+"""Bounds of the cache: its entries, and the characters of a key. Clients choose the keys."""
 
 
 def java_hash(text: str) -> int:

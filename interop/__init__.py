@@ -1,1 +1,1 @@
-"""Other people's clients, run against a cluster of ours and against Apache Kafka."""
+"""Third-party clients, run against our cluster and against Apache Kafka."""

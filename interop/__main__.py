@@ -1,8 +1,8 @@
-"""Run other people's clients: `python -m interop [CLIENT…]`, or `make interop`.
+"""Run third-party clients: `python -m interop [CLIENT…]`, or `make interop`.
 
-Each client walks through the same steps; see interop/README.md. The exit status is 1 when a step comes to
-something else than on Apache Kafka, unless interop/known_differences.toml gives the reason; and when no
-client could be run, or one that was named could not.
+Every client runs the same steps; see interop/README.md. The exit status is 1 if:
+- an outcome differs from Apache Kafka's and interop/known_differences.toml gives no reason, or
+- no client could be run, or a named client could not be run.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def arguments() -> argparse.Namespace:
 
 
 def able(names: Sequence[str]) -> list[Client]:
-    """The clients that this machine can run, installed. Says in a line why another is left out."""
+    """Install and return the clients that this machine can run. Prints a reason for each skipped client."""
     clients = every_client()
     found = []
     for name in names or clients:
@@ -103,7 +103,7 @@ async def run_all(clients: Sequence[Client], against: str, jobs: int) -> tuple[s
 
 
 def judge(reports: Sequence[Report], against: str, kafka: Recording) -> list[Difference]:
-    """What fails the run: differences that nobody gave a reason for, and steps that fail on Apache Kafka."""
+    """Find the run's failures: unexplained differences, and steps that fail on Apache Kafka."""
     known = known_differences()
     bad = []
     for report in reports:
@@ -117,7 +117,7 @@ def judge(reports: Sequence[Report], against: str, kafka: Recording) -> list[Dif
 
 
 def show(title: str, reports: Sequence[Report], bad: Sequence[Difference]) -> None:
-    """The table, and under it what is wrong."""
+    """Print the table, then the problems."""
     by_name = {report.client: report for report in reports}
     _CONSOLE.print(
         page.run_table(title, reports, {(each.client, each.step) for each in bad}), soft_wrap=False
@@ -150,7 +150,7 @@ def main() -> int:
 
 
 def _run(chosen: argparse.Namespace, clients: Sequence[Client]) -> int:
-    # Who was asked for by name and left out has not passed.
+    # Skipping a named client counts as a failure.
     failed = len(clients) < len(chosen.clients)
     recordings = {"kafka": Recording.read(KAFKA), "ours": Recording.read(OURS)}
     for against in ("kafka", "ours") if chosen.compare else (chosen.against,):

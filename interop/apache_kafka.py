@@ -1,6 +1,6 @@
-"""A single Apache Kafka node on loopback, from the jars of Maven Central: what ours is compared with.
+"""The reference broker: one Apache Kafka node on loopback, from the jars on Maven Central.
 
-`python -m interop.apache_kafka` runs one by hand until Ctrl-C. It needs Java 17 and Maven.
+`python -m interop.apache_kafka` runs the node until Ctrl-C. It needs Java 17 and Maven.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ async def running(cache: Path, directory: Path) -> AsyncIterator[Target]:
 
 
 def download(cache: Path) -> Path:
-    """The folder with all jars, fetched by Maven unless they are there. Raises Unavailable."""
+    """Return the folder with all jars, fetching them with Maven if needed. Raises Unavailable."""
     for program in ("java", "mvn"):
         if shutil.which(program) is None:
             raise Unavailable(f"Apache Kafka: {program} is not installed")
@@ -94,7 +94,7 @@ def java(jars: Path, main: str, *arguments: str, options: Sequence[str] = ()) ->
 
 
 def _prepare(directory: Path, port: int) -> Path:
-    """Make the directory; the node's properties in it."""
+    """Create the directory and write the node's properties file."""
     directory.mkdir(parents=True, exist_ok=True)
     properties = directory / "server.properties"
     properties.write_text(_properties(directory / "data", port, reserve_port(_HOST)), encoding="utf-8")
@@ -109,7 +109,7 @@ def _properties(data: Path, port: int, controller_port: int) -> str:
         "controller.listener.names": "CONTROLLER",
         "listeners": f"PLAINTEXT://{_HOST}:{port},CONTROLLER://{_HOST}:{controller_port}",
         "log.dirs": str(data),
-        # A single node can not hold the three replicas that these have by default.
+        # A single node cannot hold the default three replicas of the internal topics.
         "offsets.topic.replication.factor": "1",
         "transaction.state.log.replication.factor": "1",
         "transaction.state.log.min.isr": "1",
@@ -121,7 +121,7 @@ def _properties(data: Path, port: int, controller_port: int) -> str:
 
 
 async def _format(jars: Path, properties: Path, directory: Path) -> None:
-    """Make the data directory what a first start needs. Raises StartError."""
+    """Format the data directory. Raises StartError."""
     cluster_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
     tool = ["format", f"--cluster-id={cluster_id}", "--config", str(properties)]
     process = await asyncio.create_subprocess_exec(
@@ -138,7 +138,7 @@ async def _format(jars: Path, properties: Path, directory: Path) -> None:
 
 @contextlib.asynccontextmanager
 async def _server(jars: Path, properties: Path, log: Path) -> AsyncIterator[None]:
-    """The node's process, from when it serves to when it has ended."""
+    """Run the node's process: wait until it serves, and stop it on exit."""
     parent = os.getpid()
     process = await asyncio.create_subprocess_exec(
         *java(jars, "kafka.Kafka", str(properties), options=["-Xms256m", _HEAP]),
@@ -178,7 +178,7 @@ class _Log:
 
 
 async def _keep(output: asyncio.StreamReader, log: _Log, serves: asyncio.Event) -> None:
-    """Write what the node says to its log, and notice when it says that it serves."""
+    """Copy the node's output to its log, and watch for the ready message."""
     with contextlib.closing(log):
         async for line in output:
             log.write(line)

@@ -1,4 +1,4 @@
-"""The clients there are: what each needs of the machine, and how it is installed and called."""
+"""The available clients: their requirements, installation and command lines."""
 
 from __future__ import annotations
 
@@ -33,16 +33,19 @@ _LOCK = Path(tempfile.gettempdir()) / f"kraft-interop-{os.geteuid()}.lock"
 _ENVIRONMENT = {
     "MAVEN_OPTS": "-Xmx512m -Dmaven.wagon.http.retryHandler.count=3 -Dmaven.wagon.rto=60000",
 }
-"""What `install` is given unless the environment says otherwise. Left to itself Maven takes a quarter of the
-memory, gives up when a connection that it kept was dropped, and waits half an hour for a silent one."""
+"""Default environment for `install`.
+
+Otherwise Maven takes a quarter of the memory, fails on a dropped pooled connection, and waits half an hour on
+a stalled connection.
+"""
 
 
 class InstallError(Exception):
-    """A client's `install` failed; the text has the end of what it printed."""
+    """A client's `install` failed. The message has the tail of its output."""
 
 
 class FetchError(InstallError):
-    """It failed because a registry did not give what it was asked for: no fault of the client's files."""
+    """The installation failed because of a registry, not because of the client's files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +65,7 @@ class Client:
 
     @property
     def home(self) -> Path:
-        """Where its copy is, and where its commands run."""
+        """The directory of the client's copy, in which its commands run."""
         return CACHE / self.name
 
     def command(self, *arguments: str) -> list[str]:
@@ -112,9 +115,9 @@ def check_needs(client: Client) -> None:
 
 
 def prepare(client: Client) -> None:
-    """Copy the client's folder to its home and install it there, if either is not as it should be.
+    """Copy the client's folder to its home and install it, unless both are up to date.
 
-    Raises Unavailable, or InstallError, which is a FetchError if a registry is to blame.
+    Raises Unavailable or InstallError; FetchError if a registry failed.
     """
     check_needs(client)
     with _alone() if client.install else contextlib.nullcontext():
@@ -123,8 +126,10 @@ def prepare(client: Client) -> None:
 
 @contextlib.contextmanager
 def _alone() -> Iterator[None]:
-    """One installation of this user's at a time: homes are shared by processes, and what registries gave is
-    kept in one place for all checkouts. Maven 3 does not guard its own against a second one."""
+    """Allow one installation per user at a time.
+
+    Processes share the homes, and all checkouts share the download caches. Maven 3 does not lock its cache.
+    """
     descriptor = os.open(_LOCK, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -150,9 +155,9 @@ def _prepare(client: Client) -> None:
 
 
 def _install(client: Client, command: list[str]) -> None:
-    """Run it, and once more if it fails: registries and the way to them have their moments.
+    """Run `install`, with one retry for transient registry or network failures.
 
-    Raises FetchError if the last attempt says one of the client's `unfetched`, otherwise InstallError.
+    Raises FetchError if the last output matches the client's `unfetched`, otherwise InstallError.
     """
     said = ""
     for _ in range(_INSTALL_ATTEMPTS):
@@ -165,7 +170,7 @@ def _install(client: Client, command: list[str]) -> None:
 
 
 def _attempt(client: Client, command: list[str]) -> tuple[int, str]:
-    """The command's exit status and all that it said. Raises InstallError if it does not end."""
+    """Return the command's exit status and output. Raises InstallError on timeout."""
     try:
         done = subprocess.run(
             command,

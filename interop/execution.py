@@ -1,4 +1,4 @@
-"""Running one client's script, and reading what it tells."""
+"""Runs one client's script and parses its output."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _WORDS = frozenset({OK, FAILED, UNSUPPORTED})
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one step came to: `ok`, an error's name, `unsupported`, `failed` or `missing`; and why."""
+    """A step's outcome (`ok`, an error name, `unsupported`, `failed` or `missing`) and the reason."""
 
     outcome: str
     detail: str = ""
@@ -33,7 +33,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Report:
-    """All that a script told. `trouble` is what went wrong with the script itself, empty if nothing did."""
+    """A script's results. `trouble` describes a failure of the script itself, or is empty."""
 
     client: str
     library: str = ""
@@ -43,12 +43,12 @@ class Report:
     complaints: str = ""
 
     def outcome(self, step: str) -> Outcome:
-        """That of any step of the table."""
+        """The outcome of any step in the table."""
         return self.outcomes.get(step, Outcome(MISSING, "the script did not report it"))
 
 
 class TellingError(Exception):
-    """A script printed what is not as README.md says."""
+    """A script's output does not follow the format in README.md."""
 
 
 def read_line(report: Report, line: bytes) -> None:
@@ -83,7 +83,7 @@ def _one_line(detail: Any) -> str:
 
 
 async def run(client: Client, target: Target) -> Report:
-    """Run the script until it ends or its time is up. Whatever it started is dead afterwards."""
+    """Run the script until it exits or times out, then kill any processes that it started."""
     report = Report(client.name)
     arguments = ["--bootstrap", target.bootstrap, "--prefix", f"{client.name}-{secrets.token_hex(4)}"]
     arguments += ["--replication-factor", str(target.replication_factor)]
@@ -109,7 +109,7 @@ async def run(client: Client, target: Target) -> Report:
     except TimeoutError:
         report.trouble = f"killed after {client.seconds} s"
     finally:
-        # Its session is its own, so this reaches what it started and nothing else.
+        # The script has its own session, so this kills only its processes.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()

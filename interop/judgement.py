@@ -1,4 +1,4 @@
-"""Is an outcome as it should be? Compared with Apache Kafka, and with the differences that are known."""
+"""Compares outcomes with Apache Kafka's and with the known differences."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Outcomes = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """A difference that stays, and why. `client` is a name or `*`."""
+    """An accepted difference and its reason. `client` is a name or `*`."""
 
     client: str
     step: str
@@ -27,13 +27,13 @@ class Known:
     reason: str
 
     def covers(self, client: str, step: str, ours: str, kafka: str) -> bool:
-        """True if it is this difference that is meant."""
+        """Whether this entry matches the difference."""
         return self.client in ("*", client) and (self.step, self.ours, self.kafka) == (step, ours, kafka)
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One step that came to something else than on Apache Kafka; `reason` is empty if nobody gave one."""
+    """A step whose outcome differs from Apache Kafka's. `reason` is empty if unexplained."""
 
     client: str
     step: str
@@ -43,23 +43,23 @@ class Difference:
 
 
 def known_differences(path: Path = KNOWN_FILE) -> list[Known]:
-    """What the file lists. Raises TypeError for an entry with other keys than it should have."""
+    """Load the known differences. Raises TypeError for an entry with wrong keys."""
     said = tomllib.loads(path.read_text(encoding="utf-8"))
     return [Known(**each) for each in said.get("difference", [])]
 
 
 def expected(step: str, kafka: Outcomes | None) -> str:
-    """What a step has to come to: what it does on Apache Kafka if that is known, else what the table says."""
+    """A step's expected outcome: the recording on Apache Kafka if available, else the table's value."""
     return EXPECTED[step] if kafka is None else kafka.get(step, EXPECTED[step])
 
 
 def differences(
     client: str, ours: Outcomes, kafka: Outcomes | None, known: Iterable[Known]
 ) -> Iterator[Difference]:
-    """Every step that is not as it should be, with the reason if there is one.
+    """Every step with an unexpected outcome, with its known reason if any.
 
-    What the library can not do is its own affair, unless it can do it against Apache Kafka. A step that fails
-    on both is a difference too: between what the script expects and what there is.
+    An unsupported step counts only if the library can run it against Apache Kafka. A step that fails on both
+    brokers also counts, because it contradicts the script.
     """
     listed = list(known)
     for step in EXPECTED:

@@ -33,7 +33,7 @@ def write_page(text: str, path: Path = PAGE) -> None:
 def generated(
     ours: Recording, kafka: Recording, known: Sequence[Known], clients: Mapping[str, Client]
 ) -> str:
-    """All that stands between the markers."""
+    """The text between the markers."""
     names = [name for name in clients if name in ours.clients]
     parts = [_versions(names, ours, clients), _matrix(names, ours), _notes(names, ours)]
     parts.append(_comparison(names, ours, kafka, known))
@@ -69,7 +69,7 @@ def _matrix(names: Sequence[str], ours: Recording) -> str:
 
 
 def _sign(step: str, outcome: str) -> str:
-    """A tick for what the step usually comes to; else a sign, or the error's name."""
+    """A tick for the expected outcome; otherwise a symbol or the error name."""
     return (
         _SIGNS[OK] if outcome == EXPECTED[step] else "ok" if outcome == OK else _SIGNS.get(outcome, outcome)
     )
@@ -107,7 +107,7 @@ def _comparison(names: Sequence[str], ours: Recording, kafka: Recording, known: 
 def recorded_differences(
     client: str, ours: Recording, kafka: Recording, known: Sequence[Known]
 ) -> Iterator[Difference]:
-    """Where the recordings of a client differ."""
+    """Differences between a client's two recordings."""
     return differences(client, ours.outcomes(client) or {}, kafka.outcomes(client), known)
 
 

@@ -1,7 +1,7 @@
-"""What clients came to at their last run, kept as JSON: on ours, and on Apache Kafka.
+"""Each client's latest outcomes against our broker and Apache Kafka, stored as JSON.
 
-The page `docs/compatibility.md` is made of both recordings, so that a run of one client, or on a machine that
-lacks some, renews a part of it.
+`docs/compatibility.md` is generated from both recordings, so a run with only some clients updates only their
+part.
 """
 
 from __future__ import annotations
@@ -41,32 +41,32 @@ class Recording:
 
     @classmethod
     def read(cls, path: Path) -> Self:
-        """What the file has; an empty recording if there is none."""
+        """Load a recording; empty if the file does not exist."""
         if not path.exists():
             return cls()
         said = json.loads(path.read_text(encoding="utf-8"))
         return cls(said["title"], {name: Recorded(**each) for name, each in said["clients"].items()})
 
     def write(self, path: Path) -> None:
-        """Sorted, so that a difference of two versions of the file is one of outcomes."""
+        """Write the recording sorted, so that diffs show only changed outcomes."""
         path.parent.mkdir(exist_ok=True)
         clients = {name: asdict(self.clients[name]) for name in sorted(self.clients)}
         said = {"title": self.title, "clients": clients}
         path.write_text(json.dumps(said, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
 
     def renew(self, title: str, reports: Iterable[Report]) -> None:
-        """Take over these runs."""
+        """Update the recording with these runs."""
         self.title = title
         for report in reports:
             self.clients[report.client] = recorded(report)
 
     def outcomes(self, client: str) -> dict[str, str] | None:
-        """By step; None if the client is not in it."""
+        """A client's outcomes by step; None if the client is not recorded."""
         return self.clients[client].outcomes if client in self.clients else None
 
 
 def recorded(report: Report) -> Recorded:
-    """A report as it is kept, steps in the order of the table."""
+    """Convert a report to its stored form, with steps in table order."""
     found: dict[str, Outcome] = {step: report.outcome(step) for step in EXPECTED}
     return Recorded(
         report.library,

@@ -1,7 +1,7 @@
-"""What every client is asked to do, step by step, and what each step comes to on Apache Kafka.
+"""The steps that every client runs, and their outcomes on Apache Kafka.
 
-The names are those that the scripts print. `EXPECTED` is what a step has to come to unless a recording of
-the same client on Apache Kafka says otherwise (`interop/recording.py`).
+The scripts print these step names. A recording of the same client on Apache Kafka (`interop/recording.py`)
+overrides `EXPECTED`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ OK = "ok"
 UNSUPPORTED = "unsupported"
 FAILED = "failed"
 MISSING = "missing"
-"""A step of which the script said nothing: it crashed before, or ran out of time."""
+"""An unreported step: the script crashed or timed out first."""
 
 EXPECTED: Mapping[str, str] = MappingProxyType(
     {
@@ -66,4 +66,4 @@ EXPECTED: Mapping[str, str] = MappingProxyType(
         "delete_topic_unknown": "UNKNOWN_TOPIC_OR_PARTITION",
     }
 )
-"""Every step, in the order of the table, and what it comes to."""
+"""The expected outcome of every step, in table order."""

@@ -17,7 +17,7 @@ class Unavailable(Exception):  # noqa: N818 - a fact about this machine, not an 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A running cluster: how tables call it, where it is, and how many replicas a topic can have."""
+    """A running cluster: its title in tables, its address and its maximum replication factor."""
 
     title: str
     bootstrap: str

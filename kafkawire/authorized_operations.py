@@ -1,4 +1,4 @@
-"""Which operations a client may do that is allowed everything (Kafka's `AclEntry.supportedOperations`)."""
+"""The authorized operations of an unrestricted client (Kafka's `AclEntry.supportedOperations`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 
 class AclOperation(IntEnum):
-    """Kafka's numbers of what ACLs allow."""
+    """Kafka's codes for ACL operations."""
 
     READ = 3
     WRITE = 4
@@ -60,5 +60,5 @@ ON_CLUSTER: Final = frozenset(
 
 
 def bits(operations: Iterable[AclOperation]) -> int:
-    """As one number, where a message has no set."""
+    """The operations as a bit field, for messages that do not take a set."""
     return sum(1 << operation for operation in operations)

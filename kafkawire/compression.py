@@ -19,7 +19,7 @@ from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 
 DEFAULT_LIMIT = 128 * 1024 * 1024
-"""Most bytes that one record batch may decompress to, unless the caller says otherwise."""
+"""The default limit of a record batch's decompressed bytes."""
 
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
 _FIRST_GUESS = 64 * 1024
@@ -29,9 +29,8 @@ _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"  # version 
 _XERIAL_BLOCK = 32 * 1024
 _XERIAL_LENGTH = Struct(">i")
 
-# Magic; flags: version 1, independent blocks; blocks of 64 KiB; the checksum of those two bytes. What Kafka
-# writes too: its readers refuse dependent blocks, which are cramjam's default, and take a buffer of one
-# block each.
+# Magic; flags (version 1, independent blocks); 64 KiB blocks; header checksum. Kafka writes the same header.
+# Its readers allocate a buffer of one block, and reject cramjam's default of dependent blocks.
 _LZ4_HEADER = b"\x04\x22\x4d\x18\x60\x40\x82"
 _LZ4_FLAGS_AT = 4
 _LZ4_INDEPENDENT = 0x20
@@ -95,11 +94,10 @@ def compress(kind: Compression, data: Buffer, level: int | None = None) -> bytes
 
 
 def decompress(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> bytes:
-    """What `compress` was given, at most `limit` bytes.
+    """Decompress `data` to at most `limit` bytes.
 
-    Raises KafkaError(CORRUPT_MESSAGE) if `data` is damaged and KafkaError(MESSAGE_TOO_LARGE) if it holds
-    more than `limit` bytes. For lz4 and zstd the two cannot be told apart: a frame that does not fit is
-    called corrupt.
+    Raises KafkaError: CORRUPT_MESSAGE for damaged data, MESSAGE_TOO_LARGE beyond `limit`. For lz4 and zstd
+    the two cases are indistinguishable, so an oversized frame is reported as corrupt.
     """
     match kind:
         case Compression.NONE:
@@ -123,12 +121,12 @@ def decompress(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> b
 
 
 def too_large(limit: int) -> KafkaError:
-    """The records hold more than `limit` bytes."""
+    """The error for records that exceed `limit` bytes."""
     return KafkaError(ErrorCode.MESSAGE_TOO_LARGE, f"the records decompress to more than {limit} bytes")
 
 
 def corrupt(reason: object) -> KafkaError:
-    """The records are damaged."""
+    """The error for damaged records."""
     return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the records cannot be decompressed: {reason}")
 
 
@@ -230,10 +228,9 @@ def _compress_lz4(data: Buffer, level: int | None) -> bytes:
 def _decompress_growing(
     decompress_into: Callable[[Buffer, bytearray], int], data: Buffer, limit: int
 ) -> bytes:
-    """Decompress into a buffer of a guessed size, a larger one as long as it does not fit, never above
-    `limit`.
+    """Decompress into a buffer of a guessed size, and retry with larger buffers up to `limit`.
 
-    The frames of lz4 and zstd need not say how much they hold, and what they say need not be true.
+    The content size in lz4 and zstd frames is optional, and may be wrong.
     """
     import cramjam
 

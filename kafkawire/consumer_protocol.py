@@ -1,7 +1,7 @@
-"""What consumers of the classic protocol say inside JoinGroup and SyncGroup (Kafka's `ConsumerProtocol`).
+"""The payloads of classic consumers in JoinGroup and SyncGroup (Kafka's `ConsumerProtocol`).
 
 subscription  version int16 · [topic string] · user data bytes?
-  1 on          · [topic string · [partition int32]] what it owns
+  1 on          · [topic string · [partition int32]] owned partitions
   2 on          · generation int32
   3             · rack string?
 assignment    version int16 · [topic string · [partition int32]] · user data bytes?
@@ -28,11 +28,11 @@ Owned = tuple[tuple[str, tuple[int, ...]], ...]
 
 
 class MalformedProtocolError(ValueError):
-    """What a client said cannot be read."""
+    """A client's subscription or assignment cannot be parsed."""
 
 
 class Subscription(msgspec.Struct, frozen=True):
-    """What a consumer wants, and what it says that it owns."""
+    """A consumer's subscribed topics, and the partitions that it claims to own."""
 
     version: int
     topics: tuple[str, ...]
@@ -42,7 +42,7 @@ class Subscription(msgspec.Struct, frozen=True):
 
 
 class EmbeddedAssignment(msgspec.Struct, frozen=True):
-    """What a consumer was given by its group's leader."""
+    """A consumer's assignment from its group leader."""
 
     owned: Owned
     user_data: bytes = b""
@@ -66,7 +66,7 @@ def read_subscription(metadata: bytes) -> Subscription:
 
 
 def write_subscription(subscription: Subscription) -> bytes:
-    """The same as bytes, in its version but the newest that is known at most."""
+    """Encode a subscription in its own version, capped at the newest known version."""
     version = min(subscription.version, _NEWEST)
     parts = [_INT16.pack(version), _INT32.pack(len(subscription.topics))]
     parts += map(plain_string, subscription.topics)
@@ -81,7 +81,7 @@ def write_subscription(subscription: Subscription) -> bytes:
 
 
 def read_assignment(assignment: bytes) -> EmbeddedAssignment:
-    """Nothing stands for an assignment that has not been made. Raises MalformedProtocolError."""
+    """Decode an assignment; empty data means not assigned yet. Raises MalformedProtocolError."""
     if not assignment:
         return EmbeddedAssignment(())
     reader = Reader(memoryview(assignment), compact=False)

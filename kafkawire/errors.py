@@ -192,14 +192,13 @@ _RETRIABLE = frozenset(
 
 
 MAX_MESSAGE = 1000
-"""Characters of an error message, which may repeat a name or value of any length. The middle is left out."""
+"""Character limit of an error message, which may quote any value. The middle is cut out."""
 
 
 class KafkaError(Exception):
-    """A failure that a client gets to see: an error code and, if there is more to say, a message.
+    """A client-visible failure: an error code and an optional message.
 
-    Raised by any package for what Kafka answers with an error code. Neither disk failures nor bugs are of
-    this kind.
+    Any package raises it where Kafka responds with an error code. It is not used for disk failures or bugs.
     """
 
     def __init__(self, code: ErrorCode, message: str = "") -> None:

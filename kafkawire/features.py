@@ -1,4 +1,4 @@
-"""The features that a broker finalizes (KIP-584): what a client may rely on beyond versions of requests."""
+"""Finalized features (KIP-584): the capabilities that clients may rely on beyond API versions."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 
 class Feature(NamedTuple):
-    """A feature, the levels of it that are supported, and the one that is in force."""
+    """A feature with its supported levels and its finalized level."""
 
     name: str
     min_level: int
@@ -16,23 +16,25 @@ class Feature(NamedTuple):
 
 
 FINALIZED_EPOCH: Final = 0
-"""Since when the features are in force: ever since."""
+"""The epoch of the finalized features, which apply from the start."""
 
 FEATURES: Final = (
     Feature("eligible.leader.replicas.version", 0, 1, finalized=1),
     Feature("group.version", 0, 1, finalized=1),
     Feature("transaction.version", 0, 2, finalized=2),
 )
-"""What each lets clients rely on:
+"""The features and their guarantees to clients.
 
-`eligible.leader.replicas.version` 1: a replica that left the ISR may still be safe to elect (KIP-966).
-`group.version` 1: there are groups of the next generation (KIP-848).
-`transaction.version` 2: Produce and TxnOffsetCommit make partitions part of a transaction, and each
-transaction has an epoch of its own (KIP-890).
+- `eligible.leader.replicas.version` 1: a replica that left the ISR may still be safe to elect (KIP-966).
+- `group.version` 1: the new consumer group protocol is available (KIP-848).
+- `transaction.version` 2: Produce and TxnOffsetCommit add partitions to a transaction, and each transaction
+  has its own epoch (KIP-890).
 """
 
 
 def supported_features(version: int) -> Sequence[Feature]:
-    """The features that ApiVersions of this version may name as supported: before 4, clients refuse a level
-    of zero (KAFKA-17011)."""
+    """The supported features to list in this ApiVersions version.
+
+    Before version 4, clients reject a level of zero (KAFKA-17011).
+    """
     return [feature for feature in FEATURES if version >= 4 or feature.min_level > 0]

@@ -1,7 +1,7 @@
-"""Frames of a TCP stream: a size as int32, then as many bytes.
+"""Splits a TCP stream into frames, each prefixed by its size as int32.
 
-A reader for `asyncio.BufferedProtocol`: the transport writes into one buffer that is kept, and frames are
-handed out as views into it, so that a frame is copied only when it lies across the buffer's end.
+The reader suits `asyncio.BufferedProtocol`. The transport writes into one reused buffer, and frames are views
+into that buffer. A frame is copied only if it crosses the buffer's end.
 """
 
 from __future__ import annotations
@@ -18,34 +18,35 @@ _READ_EXACTLY = 65_536
 # Less room than this is not worth a read.
 _LEAST_ROOM = 4_096
 
-# What a buffer begins with: enough for a connection that only ever sends small requests, of which there may
-# be many.
+# The initial buffer size. Many connections only send small requests, and never need more.
 _FIRST_CAPACITY = 16_384
 
-# A buffer that grew is kept up to this multiple of the usual capacity while big frames keep coming; a
-# larger one is given back as soon as it is empty.
+# A buffer up to this multiple of the usual capacity is kept while large frames arrive. A larger buffer is
+# released as soon as it is empty.
 _KEPT_MULTIPLE = 8
 _SMALL_ROUNDS = 32
 
 
 class FrameError(Exception):
-    """The stream holds no frames, or one beyond the limit: nothing after this point can be understood."""
+    """A frame size is invalid or exceeds the limit. The rest of the stream cannot be parsed."""
 
 
 class FrameReader:
-    """Cuts a byte stream into frames. Sizes are bytes.
+    """Splits a byte stream into frames. Sizes are bytes.
 
-    A shell asks `get_buffer()` for room, reports with `received(n)`, then calls `next_frame()` until it
-    gives None. When it stops calling it (a muted connection), it has to look at `full` after each
-    `received` and stop reading once that is true: memory stays within `capacity`, or within the one frame
-    that is larger. A buffer begins small and has `capacity` from the first time on that this was not enough.
+    1. Receive into `get_buffer()`.
+    2. Report the count with `received(n)`.
+    3. Call `next_frame()` until it returns None.
 
-    `max_frame` is Kafka's `socket.request.max.bytes`. A frame larger than the buffer makes it grow with
-    what has really arrived (doubling), so announcing a large frame alone costs the peer's connection, not
-    our memory.
+    A muted connection skips step 3, and must stop reading once `full` is true. Memory then stays within
+    `capacity`, or within one larger frame. The buffer starts small, and grows to `capacity` when first
+    needed.
 
-    A subclass that bounds the memory of many readers is asked by `may_grow`. For frames that are larger
-    than the buffer it looks at `arriving` before it asks for more room.
+    `max_frame` is Kafka's `socket.request.max.bytes`. For a large frame the buffer doubles as bytes arrive,
+    so an announced size alone cannot exhaust memory.
+
+    A subclass can bound the memory of many readers with `may_grow`. For frames larger than the buffer, it
+    checks `arriving` before requesting more room.
     """
 
     def __init__(self, max_frame: int, capacity: int = 262_144) -> None:
@@ -70,16 +71,16 @@ class FrameReader:
 
     @property
     def capacity(self) -> int:
-        """Bytes that the buffer takes now."""
+        """The current buffer size in bytes."""
         return self._capacity
 
     def may_grow(self, capacity: int) -> bool:
-        """Whether a buffer that is full of small frames may have `capacity` bytes."""
+        """Whether a buffer that is full of small frames may grow to `capacity` bytes."""
         return capacity <= self._usual
 
     @property
     def arriving(self) -> int:
-        """Bytes of the frame at the front, if it has begun to arrive and is not whole; else 0."""
+        """The size of the next frame if it is partly received, else 0."""
         buffered = self._write - self._read
         if buffered < _SIZE_BYTES:
             return 0
@@ -92,7 +93,7 @@ class FrameReader:
         return self.buffered >= _SIZE_BYTES and not self.arriving
 
     def give_back(self) -> None:
-        """Give a grown buffer back if nothing is in it."""
+        """Release an enlarged buffer if it is empty."""
         if self._write == self._read and self._capacity > self._least:
             self._replace(self._least)
 
@@ -101,10 +102,9 @@ class FrameReader:
         return self._capacity - buffered < _LEAST_ROOM and buffered >= _SIZE_BYTES + self._waiting_size()
 
     def get_buffer(self, sizehint: int = -1) -> memoryview:  # noqa: ARG002
-        """Room to receive into, never empty. Ends the life of every frame that was handed out.
+        """A non-empty buffer to receive into. Invalidates all frames returned so far.
 
-        `sizehint` is the transport's wish and is ignored. Raises BufferError if the caller read on although
-        `full` was true, up to the last byte.
+        `sizehint` is ignored. Raises BufferError if the caller ignored `full` until no room was left.
         """
         if self._write == 0:
             return self._view
@@ -127,7 +127,7 @@ class FrameReader:
         return self._view[self._write :]
 
     def received(self, count: int) -> None:
-        """`count` bytes were written to the front of what `get_buffer` gave."""
+        """Record that `count` bytes were written to the buffer from `get_buffer`."""
         self._write += count
         if self._capacity - self._write < _LEAST_ROOM:
             if self._capacity < self._usual and not self.arriving and self.may_grow(self._usual):
@@ -162,20 +162,18 @@ class FrameReader:
         return self._view[start:end]
 
     def _waiting_size(self) -> int:
-        """The size of the frame that comes next; 0 for one that `next_frame` will refuse."""
+        """The size of the next frame; 0 if `next_frame` will reject it."""
         (size,) = _SIZE.unpack_from(self._buffer, self._read)
         return size if 0 <= size <= self._max_frame else 0
 
     def _grown(self, needed: int) -> int:
-        """The next capacity on the way to `needed`: all of it at once if that is little, else as bytes
-        arrive.
-        """
+        """The next capacity. A small `needed` is allocated at once, a large size as its bytes arrive."""
         if needed <= self._usual * _KEPT_MULTIPLE:
             return -(-needed // self._usual) * self._usual
         return min(needed, self._capacity * 2)
 
     def _move_to(self, capacity: int) -> None:
-        """Put what is buffered at the front, of a new buffer if the capacity is another one."""
+        """Move buffered bytes to the front. Allocates a new buffer if the capacity changes."""
         buffered = self._write - self._read
         if capacity == self._capacity:
             self._view[:buffered] = self._view[self._read : self._write]
@@ -184,7 +182,7 @@ class FrameReader:
             self._replace(capacity)
 
     def keep(self) -> None:
-        """Let the frames that were handed out live on: what comes next goes to a buffer of its own."""
+        """Keep the returned frames valid, by switching to a new buffer."""
         buffered = self._write - self._read
         self._replace(self._usual if buffered > _FIRST_CAPACITY - _LEAST_ROOM else self._least)
         self.full = self._is_full()
@@ -197,10 +195,9 @@ class FrameReader:
         self._read, self._write = 0, buffered
 
     def _shrink(self) -> None:
-        """Give a grown buffer back, at once if it is large, otherwise when only small frames came for a
-        while.
+        """Release an enlarged buffer: at once if it is large, otherwise after a run of small frames.
 
-        Frames that were handed out keep the old buffer alive.
+        Returned frames keep the old buffer alive.
         """
         self._small_rounds += 1
         if self._small_rounds > _SMALL_ROUNDS or self._capacity > self._usual * _KEPT_MULTIPLE:

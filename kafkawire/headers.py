@@ -17,7 +17,7 @@ _FIXED = Struct(">hhih")
 _UP_TO_CLIENT_ID = Struct(">hhi")
 _NO_CLIENT_ID = -1
 
-# The first flexible version by API key; one past any int16 where there is none.
+# The first flexible version by API key. APIs without flexible versions get a value above int16.
 _NEVER = 32_768
 _FLEXIBLE_FROM = {
     key: _NEVER if api.flexible_from is None else api.flexible_from for key, api in APIS.items()
@@ -26,7 +26,7 @@ _MAX_VERSION = {key: api.max_version for key, api in APIS.items()}
 
 
 class RequestHeader(NamedTuple):
-    """What stands before a request's body. `body` is the body's position in the frame."""
+    """A request header. `body` is the body's position in the frame."""
 
     api_key: int
     api_version: int

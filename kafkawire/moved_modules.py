@@ -1,4 +1,4 @@
-"""Imports of a module under a name that it had in an earlier release."""
+"""Keeps renamed modules importable under their released names."""
 
 from __future__ import annotations
 
@@ -43,4 +43,4 @@ class _Redirect(Loader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._own_spec  # the import system has replaced it by that of the old name
+        module.__spec__ = self._own_spec  # the import system has set the old name's spec

@@ -1,8 +1,8 @@
-"""Boot: find the server's packages, then hand over to the command line; to the short one for a node.
+"""Locates the server packages, then runs the command line. A node uses a lightweight parser.
 
-In a checkout the packages `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `chaos` stand
-beside `kraft`. In a wheel they would overwrite other distributions' packages of the same names, so there they
-travel inside `kraft/_server`, which goes first on the path of the node's own process and of no other.
+In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `chaos` are siblings of
+`kraft`. In a wheel those names could collide with other distributions, so the packages ship inside
+`kraft/_server`. Only the node's own process puts that folder first on its path.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The port to time. Whatever needs the time takes a `Clock`; nothing reads a global one."""
+"""The clock interface. Code that needs the time takes a `Clock`, and never reads a global clock."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Two clocks in one: one that never goes back, and one that people set."""
+    """A monotonic clock and a wall clock."""
 
     def monotonic(self) -> float:
         """Seconds since some fixed moment; never goes back. For deadlines, leases and heartbeats."""
@@ -19,7 +19,7 @@ class Clock(Protocol):
 class SystemClock:
     """The clocks of this machine; see `Clock`."""
 
-    # Asked for at every request, so not wrapped in a function of ours.
+    # Called for every request, so it avoids a wrapper function.
     monotonic = staticmethod(time.monotonic)
 
     def wall_ms(self) -> int:

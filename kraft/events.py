@@ -29,7 +29,7 @@ _RESERVED = frozenset({"at", "level", "from", "event", "node", "trace"})
 
 
 class LogFormat(Enum):
-    """For people or for programs."""
+    """Human-readable or JSON output."""
 
     HUMAN = "human"
     JSON = "json"
@@ -50,19 +50,19 @@ class Events:
         return Events(self._source, **{**self._bound, **values})
 
     def debug(self, event: str, /, **values: object) -> None:
-        """What helps while looking for a mistake."""
+        """Log a detail for debugging."""
         self._log(logging.DEBUG, event, values)
 
     def info(self, event: str, /, **values: object) -> None:
-        """What an operator wants to know happened."""
+        """Log an event of interest to operators."""
         self._log(logging.INFO, event, values)
 
     def warning(self, event: str, /, **values: object) -> None:
-        """What went wrong and is being coped with."""
+        """Log a problem that the node is handling."""
         self._log(logging.WARNING, event, values)
 
     def error(self, event: str, /, *, failure: BaseException | None = None, **values: object) -> None:
-        """What went wrong and costs something; `failure` adds its traceback."""
+        """Log a problem with consequences. `failure` adds its traceback."""
         self._log(logging.ERROR, event, values, failure)
 
     def _log(
@@ -74,7 +74,7 @@ class Events:
 
 
 def _parts(record: logging.LogRecord) -> tuple[str, str, dict[str, object]]:
-    """Source, event and values of a record, whoever logged it."""
+    """Source, event and values of a record from any logger."""
     fields = getattr(record, _FIELDS, None)
     if isinstance(fields, dict):
         return record.name.removeprefix(f"{ROOT_LOGGER}."), record.getMessage(), fields

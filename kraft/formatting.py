@@ -1,10 +1,10 @@
-"""Data directories: a first start makes them this node's own, and one that belongs elsewhere is refused.
+"""Formats data directories at the first start, and rejects directories of other nodes or clusters.
 
-`meta.properties` in each directory says whose it is (Kafka's format, version 1): cluster, node, and an id of
-the directory itself. `.lock` keeps two processes from using one directory at the same time.
+Each directory's `meta.properties` (Kafka's format, version 1) holds the cluster, node and directory ids.
+`.lock` prevents two processes from using the same directory.
 
-A cluster of which nobody has told the id gets one that its nodes derive from the secret that they share, so
-that they agree on it without asking each other; once a directory has an id, that is the cluster's.
+Without a configured cluster id, all nodes derive the same id from their shared secret. Once a directory
+stores a cluster id, that id is used.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ class FormatError(Exception):
 
 
 class DirectoryIds(msgspec.Struct, frozen=True):
-    """Whose the directories are: the cluster's id, and the id of each directory by its path."""
+    """The cluster id, and each directory's id by path."""
 
     cluster_id: str
     directory_ids: Mapping[str, str]
 
     def uuids(self, directories: Sequence[str]) -> tuple[uuid.UUID, ...]:
-        """The ids of these directories as values."""
+        """The ids of these directories as UUIDs."""
         return tuple(_uuid(self.directory_ids[directory]) for directory in directories)
 
 
@@ -53,8 +53,10 @@ def directories_of(config: NodeConfig) -> tuple[str, ...]:
 
 
 def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
-    """Check the node's directories and format those that are new; raises FormatError and changes nothing of
-    a directory that belongs to another node or cluster."""
+    """Check the node's directories, and format new directories.
+
+    Raises FormatError for a directory of another node or cluster, and leaves it unchanged.
+    """
     found = {directory: _read(storage, directory) for directory in directories_of(config)}
     cluster_id = config.cluster.cluster_id
     for directory, meta in found.items():
@@ -83,9 +85,9 @@ def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
 
 
 def derived_cluster_id(secret: Secret) -> str:
-    """The id of a cluster with this secret, in Kafka's form (22 characters of URL-safe base64).
+    """Derive a cluster id from the secret, in Kafka's form (22 characters of URL-safe base64).
 
-    The id is public, so the way back to the secret is made as dear as that to a stored password.
+    The id is public, so a slow password hash protects the secret.
     """
     digest = hashlib.scrypt(secret.reveal(), salt=b"kraft cluster.id", n=1 << 14, r=8, p=1, dklen=16)
     return _text(digest)
@@ -97,7 +99,7 @@ def _text(id_bytes: bytes) -> str:
 
 
 def _uuid(text: str) -> uuid.UUID:
-    """The inverse of `_text`. An id that somebody wrote by hand stands for a UUID as well."""
+    """The inverse of `_text`. Also maps a hand-written id to a UUID."""
     try:
         return uuid.UUID(bytes=base64.urlsafe_b64decode(text + "=="))
     except ValueError:
@@ -125,10 +127,10 @@ def _format(storage: Storage, directory: str, cluster_id: str, node_id: int) -> 
 
 @contextmanager
 def locked_directories(directories: Sequence[str]) -> Iterator[None]:
-    """Hold every directory for this process alone; creates those that are not there.
+    """Lock every directory exclusively, creating missing directories.
 
-    Raises FormatError if another process has one, or none may write there. The system lets go of the locks
-    when the process ends, however it does.
+    Raises FormatError if a directory is locked or not writable. The system releases the locks on any process
+    exit.
     """
     descriptors: list[int] = []
     try:

@@ -1,4 +1,4 @@
-"""A whole cluster on loopback: which nodes there are, on which ports, and each as a process of its own."""
+"""Plans the nodes and ports of a loopback cluster, and runs each node as a process."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ MAX_NODES = 100
 
 
 class NodePlan(msgspec.Struct, frozen=True):
-    """One node: its id, roles as Kafka writes them, and ports; `kafka_port` is None on a controller.
+    """A node's id, roles in Kafka's notation, and ports. `kafka_port` is None on a controller.
 
-    Others reach it on `reached_at` (node port, Kafka port) if that is given, where a proxy may stand.
+    `reached_at` optionally gives the advertised (node port, Kafka port), such as a proxy's ports.
     """
 
     node_id: int
@@ -104,10 +104,10 @@ def kraft_program(_: NodePlan) -> Sequence[str]:
 
 
 class LocalCluster:
-    """The running processes of a plan. An async context manager: whatever happens, none is left behind.
+    """Runs a plan's processes. An async context manager that always stops them on exit.
 
-    `program` gives the command that runs a node, if it is not to be this Python's `kraft`. `secret` is the
-    cluster's, if its directories are there already.
+    `program` overrides the node command, by default this Python's `kraft`. `secret` is the cluster secret for
+    existing directories.
     """
 
     def __init__(
@@ -165,7 +165,7 @@ class LocalCluster:
 def _process(
     plan: ClusterPlan, node: NodePlan, program: Sequence[str], secret: str, settings: Mapping[str, str]
 ) -> ManagedProcess:
-    """The process of one node. The secret goes by the environment, since others can read a command line."""
+    """A node's process. The secret is passed in the environment, since command lines are public."""
     arguments = [*program, "run"]
     arguments += ["--role", node.roles, "--node-id", str(node.node_id)]
     arguments += ["--controller-quorum-voters", plan.voters]

@@ -1,5 +1,4 @@
-"""The composition root: one node, put together from its configuration. The only file that knows every
-package."""
+"""The composition root: builds a node from its configuration. Only this file knows every package."""
 
 from __future__ import annotations
 
@@ -41,11 +40,11 @@ from logstore.disk.storage import LocalStorage, Storage, StorageError, StorageFu
 from metadata.controller.decision import ControllerConfig
 
 LEAVE_TIMEOUT = 10.0
-"""Seconds that a controlled shutdown may take before the node stops all the same."""
+"""Seconds for a controlled shutdown, after which the node stops anyway."""
 
 
 MAX_METADATA_BATCH = 3 * 1024 * 1024
-"""Bytes of one proposal to the quorum: the 10,000 partitions that one request may create fit in."""
+"""Byte limit of a proposal. Fits the 10,000 partitions that one request may create."""
 
 
 class NodeFailureError(Exception):
@@ -79,19 +78,18 @@ class Node:
         self._stopping.set()
 
     def _fail(self, failure: BaseException) -> None:
-        """Something is wrong that only a restart mends: stop without ceremony."""
+        """Stop without a controlled shutdown, after a failure that requires a restart."""
         if self._failure is None:
             self._failure = failure
         self._stopping.set()
 
     async def run(self) -> None:
-        """Run until `stop` is called. Raises NodeFailureError, FormatError, and whatever mistake of ours
-        broke it."""
+        """Run until `stop` is called. Raises NodeFailureError, FormatError, or the exception of a bug."""
         self._identity = claim_directories(self._storage, self._config)
         try:
             if controllers := await self._find_controllers():
                 await self._run(controllers)
-        except (StorageError, KafkaError) as failure:  # of parts that were not running yet, or no more
+        except (StorageError, KafkaError) as failure:  # from components during startup or shutdown
             raise _explained(failure) from failure
 
     async def _run(self, controllers: dict[int, Address]) -> None:
@@ -246,7 +244,7 @@ class Node:
 
 
 def quorum_config(config: NodeConfig) -> QuorumConfig:
-    """What the node's configuration says to its quorum."""
+    """The quorum settings from the node's configuration."""
 
     def number(name: str) -> int:
         value = config.settings[name]
@@ -270,7 +268,7 @@ async def _cancel(task: asyncio.Task[object]) -> None:
 
 
 def _explained(failure: BaseException) -> BaseException:
-    """The world's failures become one line; a mistake of ours keeps its traceback."""
+    """Reduce an external failure to one line. A bug keeps its traceback."""
     while isinstance(failure, BaseExceptionGroup):
         failure = failure.exceptions[0]
     if isinstance(failure, StorageError | BrokerSupersededError):
@@ -291,7 +289,7 @@ async def run_node(config: NodeConfig, *, ready: Callable[[NodeAddresses], None]
 
     for number in stop_signals():
         loop.add_signal_handler(number, stop, number)
-    # What exists by now lives as long as the node: the collector need not look at it again and again.
+    # Objects from startup live as long as the node, so later collections can skip them.
     gc.collect()
     gc.freeze()
     LongLived().spare()
@@ -314,7 +312,7 @@ def main(config: NodeConfig) -> int:
         events.info("node.ready", node=f"{node[0]}:{node[1]}", kafka=f"{kafka[0]}:{kafka[1]}".rstrip(":"))
         if config.process.ready_fd is not None:
             announce_ready(config.process.ready_fd, addresses)
-        # In a thread: clients may come now, and it takes a while.
+        # Run in a thread, because it is slow and clients may already connect.
         asyncio.get_running_loop().run_in_executor(None, gather_heap)
 
     try:
@@ -341,7 +339,7 @@ def _advice(failure: NodeFailureError | FormatError) -> str:
 
 
 def _run(work: Coroutine[Any, Any, None]) -> None:
-    """On uvloop where it is installed, else on asyncio's own loop."""
+    """Run on uvloop if installed, else on asyncio's own loop."""
     try:
         import uvloop
     except ImportError:

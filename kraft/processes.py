@@ -30,14 +30,15 @@ class StartError(Exception):
 
 
 class PortInUseError(StartError):
-    """It did not start because another process listens where it wanted to."""
+    """A process failed to start because its port is in use."""
 
 
 def reserve_port(host: str = "127.0.0.1") -> int:
-    """A free TCP port that the system gives to nobody else for a minute.
+    """Reserve a free TCP port for a minute.
 
-    A connection to the port that its listener closes first leaves it in TIME_WAIT: a listener may then still
-    bind it (servers set SO_REUSEADDR), but neither `bind` to port 0 nor an outgoing connection is given it.
+    The port is left in TIME_WAIT, by closing a connection from the listener's side first. A server with
+    SO_REUSEADDR can still bind the port. The system assigns it to neither `bind` on port 0 nor outgoing
+    connections.
     """
     with socket.socket() as listener, socket.socket() as client:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -81,14 +82,14 @@ class ManagedProcess:
 
     @property
     def running(self) -> bool:
-        """True from `start` until the process has ended; a paused one is running."""
+        """True from `start` until the process exits, even while it is paused."""
         return self._ended is not None and not self._ended.done()
 
     async def start(self, timeout: float = 30.0) -> NodeAddresses:
-        """Start it and return what it announces when it is ready.
+        """Start the process, and return its readiness announcement.
 
-        A port that is taken is tried again a few times, since someone's outgoing connection may have it for a
-        moment. Raises StartError, and leaves nothing running then.
+        Retries a few times if a port is in use, since an outgoing connection may hold it briefly. Raises
+        StartError, leaving no process running.
         """
         attempt = 1
         while True:
@@ -165,7 +166,7 @@ class ManagedProcess:
         return await asyncio.shield(self._ended)
 
     def ask_to_end(self) -> None:
-        """SIGTERM, without waiting; nothing happens if it has ended."""
+        """Send SIGTERM without waiting. Does nothing if the process has exited."""
         with contextlib.suppress(ValueError):
             self.send_signal(signal.SIGTERM)
 
@@ -181,20 +182,20 @@ class ManagedProcess:
             return await self.kill()
 
     async def kill(self) -> int:
-        """SIGKILL; returns when the process is gone. A paused one dies as well."""
+        """Send SIGKILL and wait for the exit. Also works on a paused process."""
         with contextlib.suppress(ValueError):
             self.send_signal(signal.SIGKILL)
         return await self.wait()
 
     def kill_now(self) -> None:
-        """SIGKILL and reap without an event loop: for the way out."""
+        """Send SIGKILL and reap the process without an event loop, for cleanup at exit."""
         if self._process is not None and self._process.returncode is None:
             self._process.kill()
             self._process.wait()
 
 
 async def _read_line(descriptor: int) -> str:
-    """The first line from a pipe, or what came before its end; closes it."""
+    """Read a pipe up to the first newline or EOF, then close it."""
     loop = asyncio.get_running_loop()
     line: asyncio.Future[str] = loop.create_future()
     received = bytearray()

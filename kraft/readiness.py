@@ -1,7 +1,7 @@
-"""How a node tells the process that started it where it listens: one line on a descriptor.
+"""Reports a node's addresses to its supervisor, as one line on a descriptor.
 
-The line is `KRAFT READY {json}`, written once, when the node can serve. A supervisor hands the write end
-of a pipe over with `--ready-fd`; if the pipe closes without the line, the node failed and its log says why.
+The node writes `KRAFT READY {json}` once, when it can serve. The supervisor passes a pipe's write end with
+`--ready-fd`. If the pipe closes without the line, the node failed and its log says why.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ _PREFIX = "KRAFT READY "
 
 
 class NodeAddresses(msgspec.Struct, frozen=True):
-    """Where a node really listens, after port 0 has become a port.
+    """A node's actual addresses, with port 0 resolved.
 
-    `kafka` is (host, port) as clients connect to it, None on a node without the broker role; `node` is the
-    same for the node-to-node HTTP port.
+    `kafka` is (host, port) for clients, or None without the broker role. `node` is (host, port) for
+    node-to-node HTTP.
     """
 
     node_id: int
@@ -51,7 +51,7 @@ def parse_ready_line(line: str) -> NodeAddresses:
 
 
 def announce_ready(descriptor: int, addresses: NodeAddresses) -> None:
-    """Write the line to `descriptor` and close it. A supervisor that is gone is no failure of the node."""
+    """Write the line to `descriptor` and close it. An exited supervisor is not an error."""
     try:
         os.write(descriptor, ready_line(addresses).encode())
     except BrokenPipeError:

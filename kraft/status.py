@@ -1,4 +1,4 @@
-"""What a node shows people on its HTTP port: `/health` for probes, `/status` as JSON."""
+"""A node's HTTP routes for operators: `/health` for probes, `/status` as JSON."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 SHOWN_AT_ONCE: Final = 500
-"""Partitions that are looked at before others get their turn: a few milliseconds."""
+"""Partitions to process before yielding to the event loop: a few milliseconds."""
 
 _ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
 
@@ -41,7 +41,7 @@ def add_status_routes(
             shown["controller"] = _controller(member)
         if broker is not None:
             shown["broker"] = await _broker(broker)
-        # In a sixth of the time that the standard library holds the event loop.
+        # msgspec blocks the event loop for a sixth of the standard library's time.
         return web.Response(text=msgspec.json.encode(shown).decode(), content_type="application/json")
 
     app.router.add_get("/health", health)

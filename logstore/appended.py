@@ -1,4 +1,4 @@
-"""What an append did."""
+"""The result of an append."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class LogAppendInfo(NamedTuple):
-    """What an append did. An empty one has `last_offset` before `first_offset`."""
+    """The offsets of an append. An empty append has `last_offset` below `first_offset`."""
 
     first_offset: int
     last_offset: int

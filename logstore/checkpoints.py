@@ -1,9 +1,8 @@
-"""The small text files of a log directory and of a log, in Kafka's formats.
+"""The small text files of log directories and logs, in Kafka's formats.
 
-An offset checkpoint has a line for its version (0), one for the number of entries, and one for each entry:
-`topic partition offset`; `leader-epoch-checkpoint` has `epoch start-offset` instead. All are replaced
-atomically. A checkpoint that cannot be read is treated as if it were not there: each says something that the
-logs say as well, at the price of reading them.
+An offset checkpoint has a version line (0), a count line, and a line `topic partition offset` per entry.
+`leader-epoch-checkpoint` has `epoch start-offset` instead. All files are replaced atomically. An unreadable
+checkpoint counts as missing, since its content can be rebuilt from the logs.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _VERSION = "0"
 
 
 class CorruptCheckpointError(Exception):
-    """The text is no checkpoint."""
+    """The text is not a valid checkpoint."""
 
 
 def encode_entries(entries: Iterable[tuple[object, ...]]) -> str:
@@ -119,7 +118,7 @@ def write_epochs(storage: Storage, directory: str, entries: Iterable[EpochStart]
 
 
 class MetaProperties(msgspec.Struct, frozen=True):
-    """Whose log directory it is: `meta.properties`, version 1 (KIP-631, KIP-858)."""
+    """The owner of a log directory: `meta.properties`, version 1 (KIP-631, KIP-858)."""
 
     node_id: int
     cluster_id: str
@@ -127,7 +126,7 @@ class MetaProperties(msgspec.Struct, frozen=True):
 
 
 class MetaPropertiesError(Exception):
-    """`meta.properties` cannot be read: nobody knows whose directory it is."""
+    """`meta.properties` is unreadable, so the directory's owner is unknown."""
 
 
 def read_meta_properties(storage: Storage, log_directory: str) -> MetaProperties | None:
@@ -160,9 +159,9 @@ def write_meta_properties(storage: Storage, log_directory: str, meta: MetaProper
 
 
 def mark_clean_shutdown(storage: Storage, log_directory: str, broker_epoch: int) -> None:
-    """Say that every log was synced and closed; raises StorageError.
+    """Record that every log was synced and closed; raises StorageError.
 
-    The broker epoch lets the controller tell a clean restart from another one's (KIP-966).
+    The broker epoch lets the controller check that the last incarnation stopped cleanly (KIP-966).
     """
     text = f'{{"version":0,"brokerEpoch":{broker_epoch}}}'
     storage.write_text_atomically(f"{log_directory}/{CLEAN_SHUTDOWN}", text)
@@ -179,7 +178,7 @@ def clean_shutdown_epoch(storage: Storage, log_directory: str) -> int | None:
 
 
 def clear_clean_shutdown(storage: Storage, log_directory: str) -> None:
-    """Take the mark back, durably, before anything is appended; raises StorageError."""
+    """Remove the marker durably, before the first append; raises StorageError."""
     storage.remove(f"{log_directory}/{CLEAN_SHUTDOWN}")
     storage.sync_directory(log_directory)
 

@@ -1,4 +1,4 @@
-"""What a topic's configuration says to one log, under Kafka's names and with Kafka's defaults."""
+"""The configuration of one log, with Kafka's names and defaults."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a log consists of, and the few changes that are ever made to it: each keeps all parts in step.
+"""The parts of a log, and the operations that change them together.
 
-Segments, leader epochs, producers and snapshots say the same thing in different ways. Whoever changes one of
-them here changes the others too, in an order that a crash at any point leaves recoverable.
+Segments, leader epochs, producer state and snapshots must agree. Each operation changes them in an order that
+is recoverable after a crash at any point.
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ from logstore.validation import StampedBatch
 
 
 class LogContent:
-    """The parts of one log. `start_offset` and `end_offset` bound what may be read; `failure` says why no
-    more changes are taken, None while they are.
+    """The parts of one log.
+
+    `start_offset` and `end_offset` bound the readable range. `failure` is the reason why the log rejects
+    changes, or None.
     """
 
     __slots__ = (
@@ -68,32 +70,31 @@ class LogContent:
         self._directory = directory
         self._snapshots = SnapshotFiles(storage, directory)
         self._noted = 0
-        """Producers' batches since their last snapshot."""
+        """Producer batches since the last snapshot."""
         self.config = config
         self.segments = Segments(storage, directory, loaded.segments)
         self.end_offset = self.segments.active.next_offset
         self.start_offset = self.segments.first_offset
         self.epochs = loaded.epochs
         self.epochs_unsaved = False
-        """Whether their checkpoint lacks the latest."""
+        """Whether the epoch checkpoint lacks the latest epoch."""
         self.producers = loaded.producers
         self.durability = LogSyncState(storage, directory, min(recovery_point, self.end_offset))
         self.durability.unsynced.extend(loaded.unsynced)
         self.failure: str | None = None
         self.now_ms = now_ms
-        """The wall clock when it was last told."""
+        """The last wall-clock time that was passed in."""
         self.cleaned_to = 0
-        """Up to where compaction has removed what was replaced."""
+        """The offset up to which the log is compacted."""
         self.cuts = 0
-        """How often the end of the log was cut off since it was opened. Retention, which deletes whole
-        segments from the start, does not count."""
+        """The number of truncations since the log was opened. Retention does not count."""
         self.replacements = 0
-        """How often segments were replaced since then."""
+        """The number of segment replacements since the log was opened."""
         self.rewriting = False
-        """Whether a segment is in the making that is to take the place of others: one at a time."""
+        """Whether a replacement segment is being written. Only one may be at a time."""
 
     def fail(self, reason: str) -> None:
-        """Take no more changes; the first reason stays."""
+        """Reject all further changes. The first reason is kept."""
         if self.failure is None:
             self.failure = reason
 
@@ -104,8 +105,7 @@ class LogContent:
 
     @contextlib.contextmanager
     def all_or_failed(self) -> Iterator[None]:
-        """A change of several files, which cannot be taken back when it stops half way: the disk failed, or a
-        batch is damaged that has to be read for it."""
+        """Guard a change of several files: a disk failure or a corrupt batch midway fails the log."""
         self.check_usable()
         try:
             yield
@@ -116,9 +116,9 @@ class LogContent:
     # Growing.
 
     def write(self, data: Buffer) -> Segment:
-        """Write behind the last batch without counting it in; returns the segment, whose `note` does that.
+        """Write after the last batch, and return the segment. The batch counts after `Segment.note`.
 
-        After a StorageError nothing of it is there, or the log has failed.
+        After a StorageError the write is undone, or the log has failed.
         """
         segment = self.segments.active
         try:
@@ -133,7 +133,7 @@ class LogContent:
         return segment
 
     def must_roll(self, size: int, last: BatchHeader) -> bool:
-        """Whether `size` more bytes, the batch `last` at their end, want a new segment."""
+        """Whether `size` more bytes, ending with the batch `last`, need a new segment."""
         return self.segments.must_roll(
             self.config, size, last.next_offset, last.largest_timestamp, self.now_ms
         )
@@ -144,8 +144,8 @@ class LogContent:
         end = self.end_offset
         for _, header, _ in run:
             if header.partition_leader_epoch > self.epochs.latest:
-                # At the earliest offset where it may have begun: compaction may have removed its first
-                # records, and of a replica that parted from this log there nothing more may stay.
+                # Use the epoch's earliest possible start. Compaction may have removed its first records, and
+                # a replica that diverged there must truncate all of them.
                 self.assign_epoch(header.partition_leader_epoch, end)
             end = header.next_offset
         if self.must_roll(first.header.size, first.header):
@@ -158,15 +158,17 @@ class LogContent:
         self.end_offset = segment.next_offset
 
     def begin_inside_batch(self, base_offset: int) -> None:
-        """Let the files of an empty log start before its start: the leader's log starts inside a batch, of
-        which only the whole can be copied. Raises StorageError.
+        """Let an empty log's first segment start below the log start.
+
+        This is needed when the leader's log starts inside a batch, which must be copied whole. Raises
+        StorageError.
         """
         start = self.start_offset
         self.reset(base_offset)
         self.start_offset = start
 
     def note_producer(self, header: BatchHeader, control: ControlRecord | None, first_offset: int) -> None:
-        """Count in a producer's batch that was written at `first_offset`."""
+        """Update the producer state for a batch written at `first_offset`."""
         aborted = note_batch(self.producers, header, control, first_offset, self.now_ms)
         if aborted is not None:
             self.segments.active.aborted.append(aborted)
@@ -175,7 +177,7 @@ class LogContent:
             self._save_snapshot(first_offset + header.last_offset_delta + 1)
 
     def _save_snapshot(self, offset: int) -> None:
-        """Let a truncation start from here, instead of reading all of the segment again."""
+        """Write a producer snapshot, so that a truncation need not replay the whole segment."""
         if self._noted >= len(self.producers):  # a large snapshot takes longer
             self._noted = 0
             with contextlib.suppress(StorageError):  # then a truncation takes longer
@@ -183,27 +185,26 @@ class LogContent:
                 self._snapshots.remove_strays(each.base_offset for each in self.segments.all)
 
     def roll(self) -> None:
-        """Begin a new segment; after a StorageError the old one goes on."""
+        """Start a new segment. After a StorageError the old segment stays active."""
         snapshot = self._snapshots.save(self.end_offset, self.producers)
         indexes = self.segments.roll(self.end_offset, self.config, self.now_ms)
         self.durability.unsynced.extend((snapshot, *indexes))
         self.durability.names_changed = True
 
     def assign_epoch(self, epoch: int, start_offset: int) -> None:
-        """A leader epoch begins."""
+        """Start a leader epoch."""
         if self.epochs.assign(epoch, start_offset):
-            # Written with the next sync. Until the recovery point has passed `start_offset`, the batches
-            # tell.
+            # Written with the next sync. Until then, recovery rebuilds the epoch from the batches.
             self.epochs_unsaved = self.durability.epochs_changed = True
 
     def assign_newer_epoch(self, epoch: int, start_offset: int) -> None:
-        """The same for the epoch of a batch: a leader never writes in an older one than before."""
+        """Start a batch's leader epoch if it is newer than the latest epoch."""
         if epoch < self.epochs.latest:
             raise ValueError(f"a batch of epoch {epoch} behind one of epoch {self.epochs.latest}")
         self.assign_epoch(epoch, start_offset)
 
     def replace_epochs(self, epochs: EpochCache) -> None:
-        """The batches have shown that the epochs were wrong."""
+        """Replace leader epochs that the batches have refuted."""
         self.epochs = epochs
         epochs.truncate_start(self.start_offset)
         self.epochs_unsaved = self.durability.epochs_changed = True
@@ -221,14 +222,14 @@ class LogContent:
         self.epochs_unsaved = False
         self.durability.epochs_changed = not durable
         if not durable:
-            self.durability.names_changed = True  # the file was replaced: to sync it is not enough
+            self.durability.names_changed = True  # the file was replaced, so its directory needs a sync too
 
     # Shrinking.
 
     def truncate(self, offset: int) -> None:
-        """Remove the batch that contains `offset`, everything behind it, and what came of it.
+        """Remove the batch that contains `offset`, all later batches, and the state derived from them.
 
-        `offset` lies in or behind the first segment. Raises StorageError, KafkaError.
+        `offset` must not precede the first segment. Raises StorageError, KafkaError.
         """
         with self.all_or_failed():
             if offset < self.end_offset:
@@ -244,8 +245,8 @@ class LogContent:
                     self.producers = restore_producers(
                         self._snapshots, self.segments.all, self.end_offset, self.now_ms
                     )
-                # Snapshots and epochs can wait for the next sync. Were the old ones back after a power cut,
-                # recovery would find out from the batches that they are wrong.
+                # Snapshots and epochs can wait for the next sync. After a power cut, recovery detects stale
+                # files.
                 self.durability.names_changed = True
             if self.epochs.truncate_end(self.end_offset):
                 self.save_epochs(durable=False)
@@ -264,7 +265,7 @@ class LogContent:
             self.save_epochs(durable=True)
 
     def advance_start(self, offset: int) -> None:
-        """Let what is readable begin at `offset`, not before; raises StorageError."""
+        """Advance the log start offset; raises StorageError."""
         if offset > self.start_offset:
             with self.all_or_failed():
                 self.start_offset = offset
@@ -272,7 +273,7 @@ class LogContent:
                     self.save_epochs(durable=False)
 
     def remove_segments(self, count: int) -> None:
-        """Delete the oldest segments; if that is all, offsets go on in a new one. Raises StorageError."""
+        """Delete the oldest segments, and start a new segment if none is left. Raises StorageError."""
         if count == len(self.segments.all):
             self.roll()
         self.segments.remove_first(count)
@@ -282,8 +283,10 @@ class LogContent:
 
     @contextlib.contextmanager
     def cleaned_segment(self, base_offset: int, chunk: int) -> Iterator[CleanedSegment]:
-        """A segment to write, which is gone at the end if it was not swapped in. Raises StorageError,
-        FileNotFoundError."""
+        """Provide a segment to write, and discard it unless it was swapped in.
+
+        Raises StorageError, FileNotFoundError.
+        """
         assert not self.rewriting, "two would have the same names"
         cleaned = CleanedSegment(
             self._storage,
@@ -301,9 +304,9 @@ class LogContent:
             swap.discard(self._storage, self._directory, base_offset)
 
     def swap(self, old: Sequence[Segment]) -> None:
-        """Let the cleaned segment take the place of the closed ones that it replaces; raises StorageError.
+        """Replace closed segments by the cleaned segment; raises StorageError.
 
-        The producers' snapshot at its start is as good as before; those between its batches go.
+        The producer snapshot at the segment's start stays valid. Snapshots within the segment are removed.
         """
         with self.all_or_failed():
             base_offset = old[0].base_offset
@@ -325,21 +328,18 @@ class LogContent:
             self.durability.names_changed = True
 
     def recall_producers(self, base_offset: int) -> None:
-        """The segment at `base_offset` was mended: find out what its damage has hidden of the producers."""
+        """Rebuild the producer state that was unreadable before the segment at `base_offset` was repaired."""
         if self.producers.incomplete:
             verifications = self.producers.verifications
             self.producers = rebuild_producers(self._snapshots, self.segments.all, base_offset, self.now_ms)
             self.producers.verifications = verifications
 
     def sync_names(self) -> None:
-        """Make durable which files there are; raises StorageError."""
+        """Sync the log's directory; raises StorageError."""
         self._storage.sync_directory(self._directory)
 
     def close(self, *, clean: bool) -> None:
-        """Close every file and, if `clean`, save what spares the next start a recovery.
-
-        Raises StorageError.
-        """
+        """Close all files. If `clean`, first save the state that avoids a recovery. Raises StorageError."""
         try:
             # An empty log that never had records has nothing to save, and a broker may have thousands.
             if clean and self.failure is None and (self.end_offset or self.cuts):

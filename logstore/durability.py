@@ -1,4 +1,4 @@
-"""How far a log is synced, and what has to be synced to get further."""
+"""Tracks a log's recovery point, and the files that need a sync."""
 
 from __future__ import annotations
 
@@ -42,16 +42,16 @@ class LogSyncState:
         self.unsynced: list[str] = []
         """Paths of further files that were written and not synced: indexes, snapshots."""
         self._syncs: list[_Sync] = []
-        self._bounds: list[int] = []  # how much each of them can at most prove
+        self._bounds: list[int] = []  # the highest offset that each running sync can confirm
 
     def behind(self, segments: Segments) -> bool:
         """Whether anything of a closed segment is not synced."""
         return bool(self.unsynced) or segments.active.base_offset > self.recovery_point
 
     def files(self, segments: Segments, end_offset: int) -> list[Syncable]:
-        """What to sync so that everything before `end_offset` is durable; raises StorageError.
+        """The files to sync so that all records below `end_offset` are durable; raises StorageError.
 
-        `synced_to` has to follow, unless the sync fails, which is the end of the log.
+        Call `synced_to` afterwards. A failed sync fails the log.
         """
         opened: list[File] = []
         files: list[Syncable] = [segments.active.file]
@@ -79,7 +79,7 @@ class LogSyncState:
             opened.append(self._storage.open(path))
 
     def synced_to(self, offset: int) -> None:
-        """The files were synced that were asked for when the log ended at `offset`."""
+        """Record the completed sync that was requested at log end `offset`."""
         for number, sync in enumerate(self._syncs):
             if sync.end == offset:
                 self.recovery_point = max(self.recovery_point, self._bounds[number])
@@ -90,7 +90,7 @@ class LogSyncState:
         raise ValueError(f"no sync to {offset} is under way")
 
     def close(self) -> None:
-        """Close what was opened for syncs whose end nobody has told: the replica left meanwhile."""
+        """Close the files of unfinished syncs, after the replica was removed."""
         for sync in self._syncs:
             for file in sync.opened:
                 file.close()
@@ -98,6 +98,6 @@ class LogSyncState:
         self._bounds.clear()
 
     def lower(self, offset: int) -> None:
-        """Nothing past `offset` counts any more, nor what a sync under way may prove of it."""
+        """Lower the recovery point, and the reach of running syncs, to `offset`."""
         self.recovery_point = min(self.recovery_point, offset)
         self._bounds = [min(bound, offset) for bound in self._bounds]

@@ -1,8 +1,8 @@
-"""Which leader epoch began at which offset: what replicas compare instead of high watermarks.
+"""The start offset of each leader epoch, by which replicas detect divergence.
 
-A follower asks the leader where the follower's epoch ended and cuts its log there (KIP-101); asked for an
-epoch it does not know, the leader answers the largest known one before it, and the follower asks again
-(KIP-279). Source: `org.apache.kafka.storage.internals.epoch.LeaderEpochFileCache`.
+A follower truncates to the leader's end of the follower's last epoch (KIP-101). For an unknown epoch the
+leader returns the largest earlier epoch, and the follower asks again (KIP-279). Source:
+`org.apache.kafka.storage.internals.epoch.LeaderEpochFileCache`.
 """
 
 from __future__ import annotations
@@ -66,10 +66,10 @@ class EpochCache:
         return True
 
     def end_offset_for(self, epoch: int, log_end: int) -> EpochEnd:
-        """Where `epoch` ended, for a log that ends at `log_end`.
+        """The end of `epoch` in a log that ends at `log_end`.
 
-        The latest epoch ends there; an unknown one is answered by the largest before it; one older than all
-        ends where the log begins; one younger than all is undefined, (-1, -1): this log cannot know.
+        The latest epoch ends at `log_end`. An unknown epoch resolves to the largest earlier epoch. An epoch
+        older than all ends at the log start. An epoch newer than all gives (-1, -1).
         """
         if epoch == NO_EPOCH or epoch > self.latest:
             return UNDEFINED_EPOCH_END
@@ -95,7 +95,7 @@ class EpochCache:
         return True
 
     def truncate_start(self, offset: int) -> bool:
-        """Forget what lies before `offset`: the epoch in which it was written now begins there."""
+        """Drop the epochs before `offset`, and let the epoch that contains `offset` start there."""
         number = bisect_right(self._starts, offset) - 1
         if number < 0 or (number == 0 and self._starts[0] == offset):
             return False

@@ -1,8 +1,8 @@
-"""One replica's log of one partition: batches appended at the end, read as file ranges, cut at either end.
+"""One replica's log: appends batches, reads file ranges, and truncates at either end.
 
-A log is a synchronous object. It checks and stamps what it is given, writes each batch once, and keeps
-segments, indexes, leader epochs and producers in step; when to sync, to retain or to truncate is for others
-to say. Source: `org.apache.kafka.storage.internals.log.UnifiedLog`.
+A log is synchronous. It validates and stamps batches, writes each once, and keeps segments, indexes, leader
+epochs and producer state consistent. Callers decide when to sync, retain or truncate. Source:
+`org.apache.kafka.storage.internals.log.UnifiedLog`.
 """
 
 from __future__ import annotations
@@ -56,21 +56,20 @@ _FROM_CLIENTS = (Origin.CLIENT, Origin.SAMPLED, Origin.PREPARED)
 
 
 class Log:
-    """See the module; made by `Log.open`. Offsets count records, sizes are bytes, times are wall-clock ms.
+    """A log, created by `Log.open`. Offsets count records, sizes are bytes, times are wall-clock ms.
 
-    A StorageError of an append leaves the log as it was before, or failed if that could not be restored. Any
-    other StorageError of a change, and damage that it meets, leaves it failed: every later change raises
-    StorageError.
+    A StorageError in an append leaves the log unchanged, or failed if the undo fails. In any other change, a
+    StorageError or corruption fails the log. A failed log raises StorageError on every change.
     """
 
     def __init__(self, directory: str, content: LogContent, loaded: LoadedLog) -> None:
         self.directory = directory
         self.recovered = loaded.recovered
-        """What recovery had to drop when the log was opened, None if nothing."""
+        """The data that recovery dropped when the log was opened, or None."""
         self.compaction = Compaction(content)
-        """What removes records that a later one of the same key has replaced."""
+        """The log's compaction."""
         self.integrity = Integrity(content, loaded.inherited)
-        """What knows whether the files still say what was written, and mends them."""
+        """The log's verification and corruption state."""
         self._content = content
 
     @classmethod
@@ -86,11 +85,10 @@ class Log:
         log_start: int = 0,
         new: bool = False,
     ) -> Log:
-        """Open the log in `directory`, or begin one at `log_start`. `new` says that the directory is empty.
+        """Open the log in `directory`, or create it at `log_start`. `new` means that the directory is empty.
 
-        Unless it was closed cleanly, everything from the segment of `recovery_point` on is verified. The log
-        is cut before the first batch behind that point that is not right: `recovered` says what was lost.
-        Damage before that point is for `integrity`. Raises StorageError.
+        After an unclean stop, segments from `recovery_point` on are verified and truncated at the first bad
+        batch (see `recovered`). Earlier corruption is left to `integrity`. Raises StorageError.
         """
         loader = LogLoader(storage, directory, config, now_ms)
         loaded = loader.begin() if new else loader.load(recovery_point, clean=clean, log_start=log_start)
@@ -100,7 +98,7 @@ class Log:
         content.start_offset = max(log_start, content.start_offset)
         return cls(directory, content, loaded)
 
-    # What it is.
+    # Properties.
 
     @property
     def start_offset(self) -> int:
@@ -119,7 +117,7 @@ class Log:
 
     @property
     def segment_count(self) -> int:
-        """How many segment files there are, one at least."""
+        """The number of segments, at least one."""
         return len(self._content.segments.all)
 
     @property
@@ -129,7 +127,7 @@ class Log:
 
     @property
     def producers(self) -> ProducerStates:
-        """What is remembered of each producer."""
+        """The state of each producer."""
         return self._content.producers
 
     @property
@@ -143,11 +141,11 @@ class Log:
 
     @property
     def failed(self) -> str | None:
-        """Why the log takes no more changes, None while it does."""
+        """The reason why the log rejects changes, or None."""
         return self._content.failure
 
     def fail(self, reason: str) -> None:
-        """Refuse every further change: what the disk holds is not known any more (a sync failed)."""
+        """Reject all further changes, because a failed sync has left the disk's content unknown."""
         self._content.fail(reason)
 
     # Appending.
@@ -292,15 +290,15 @@ class Log:
         return self._content.epochs.epoch_at(offset)
 
     def end_offset_for_epoch(self, epoch: int) -> EpochEnd:
-        """Where the largest epoch up to `epoch` ended; (-1, -1) if that cannot be known (KIP-279)."""
+        """The end of the largest epoch up to `epoch`; (-1, -1) if unknown (KIP-279)."""
         return self._content.epochs.end_offset_for(epoch, self._content.end_offset)
 
     def offset_for_time(self, timestamp_ms: int, *, up_to: int) -> TimeSearch:
-        """The first record before `up_to` that is not older; raises StorageError, KafkaError."""
+        """The first record below `up_to` with at least this timestamp; raises StorageError, KafkaError."""
         return find_by_time(self._content, timestamp_ms, up_to)
 
     def max_timestamp(self, up_to: int) -> TimeSearch:
-        """The first of the youngest records before `up_to`; raises StorageError, KafkaError."""
+        """The first record with the largest timestamp below `up_to`; raises StorageError, KafkaError."""
         return find_max_timestamp(self._content, up_to)
 
     # Transactions.
@@ -310,7 +308,7 @@ class Log:
         return self.producers.first_undecided()
 
     def last_stable_offset(self, high_watermark: int) -> int:
-        """Up to where every transaction is decided, and its decision replicated."""
+        """The offset below which every transaction has a replicated marker."""
         unstable = self.producers.first_unstable(high_watermark)
         if unstable is None or unstable >= high_watermark:
             return high_watermark
@@ -321,10 +319,10 @@ class Log:
         return self._content.segments.aborted_transactions(start, end)
 
     def expire_producers(self, now_ms: int) -> int:
-        """Forget producers that have long been silent (`producer.id.expiration.ms`); returns how many."""
+        """Expire idle producers (`producer.id.expiration.ms`); return their number."""
         return self.producers.expire(now_ms, self.config.producer_id_expiration_ms)
 
-    # Cutting.
+    # Truncation and retention.
 
     def truncate_to(self, offset: int) -> None:
         """Remove everything from `offset` on; `end_offset` is then the start of the batch it was in, or less.
@@ -350,8 +348,7 @@ class Log:
         self._content.advance_start(offset)
 
     def apply_retention(self, now_ms: int, high_watermark: int, *, at_most: int = 2**31) -> int:
-        """Delete segments that have had their time, `at_most` so many; returns how many. Raises
-        StorageError."""
+        """Delete up to `at_most` expired segments, and return their number. Raises StorageError."""
         return delete_expired_segments(self._content, now_ms, high_watermark, at_most)
 
     def take_expired_files(self, now_ms: int) -> list[ExpiredFile]:
@@ -366,16 +363,16 @@ class Log:
 
     @property
     def recovery_point(self) -> int:
-        """Everything before it survives a power cut."""
+        """The offset below which all records survive a power cut."""
         return self._content.durability.recovery_point
 
     @property
     def has_unsynced_closed_segments(self) -> bool:
-        """Whether something of a segment is not synced that is not written to any more."""
+        """Whether a closed segment has unsynced data."""
         return self._content.durability.behind(self._content.segments)
 
     def files_to_sync(self) -> list[Syncable]:
-        """What to sync so that everything before the present end is durable; raises StorageError."""
+        """The files to sync so that all current records are durable; raises StorageError."""
         return self._content.files_to_sync()
 
     def synced_to(self, offset: int) -> None:

@@ -48,7 +48,7 @@ _KINDS = {
 
 
 class MoreRoomNeededError(Exception):
-    """The records unpack to more than was allowed for now."""
+    """The records decompress to more than the current limit."""
 
 
 class LongPreparation(Exception):  # noqa: N818 - nothing is wrong

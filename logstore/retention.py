@@ -1,7 +1,7 @@
-"""Which segments have had their time: by age, by size, and because the log was said to start later.
+"""Deletes segments by age, by size, and below the log start offset.
 
-Only whole segments go, the oldest first and without a gap, and none that is not wholly below the high
-watermark. Source: `org.apache.kafka.storage.internals.log.UnifiedLog.deleteOldSegments`.
+Only whole segments below the high watermark are deleted, oldest first and without gaps. Source:
+`org.apache.kafka.storage.internals.log.UnifiedLog.deleteOldSegments`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _IsExpired = Callable[[Segment], bool]
 
 
 def delete_expired_segments(content: LogContent, now_ms: int, high_watermark: int, at_most: int) -> int:
-    """Delete segments that have had their time, `at_most` so many; returns how many. Raises StorageError."""
+    """Delete up to `at_most` expired segments, and return their number. Raises StorageError."""
     content.check_usable()
     content.now_ms = now_ms
     count = _expired_segments(
@@ -45,7 +45,7 @@ def _expired_segments(
     log_start: int,
     at_most: int,
 ) -> int:
-    """How many segments, from the first on, may be deleted; raises StorageError."""
+    """The number of leading segments that may be deleted; raises StorageError."""
     reasons = [lambda segment: _ends_before(segment, segments, log_start)]
     if config.deletes:
         reasons += [_by_age(config, now_ms), _by_size(segments, config)]
@@ -73,7 +73,7 @@ def _by_age(config: LogConfig, now_ms: int) -> _IsExpired:
         if config.retention_ms < 0:
             return False
         youngest = NO_TIMESTAMP
-        with contextlib.suppress(KafkaError):  # what is damaged must not fill the disk for that
+        with contextlib.suppress(KafkaError):  # a corrupt segment must still expire
             youngest = _largest_timestamp(segment)
         if youngest == NO_TIMESTAMP:
             return now_ms - segment.written_ms > config.retention_ms
@@ -88,8 +88,10 @@ def _by_age(config: LogConfig, now_ms: int) -> _IsExpired:
 
 
 def _largest_timestamp(segment: Segment) -> int:
-    """-1 if there is none. The index of a segment has none where producers left the largest timestamp out of
-    their headers; then the last batches tell. Raises StorageError, KafkaError."""
+    """A segment's largest timestamp, or -1.
+
+    If producers omitted it from their headers, the last batches are decoded. Raises StorageError, KafkaError.
+    """
     timestamp, _ = segment.largest_timestamp
     if timestamp == NO_TIMESTAMP and segment.size:
         was_loaded = segment.loaded

@@ -1,8 +1,7 @@
-"""Long work cut into short steps, which whoever drives it may spread over time.
+"""Long work as a generator of short steps, which a shell spreads over time.
 
-A `LogSteps` generator yields None after each step, and an `Aside` where something has to be done before
-it goes on that takes long and touches nothing that anybody else writes: a shell runs it in a thread. Between
-two steps the world may change; the generator may be closed at any of them.
+`LogSteps` yields None after each step, or an `Aside` for slow work that touches no shared state. The shell
+runs an `Aside` in a thread. The log may change between steps, and the generator may be closed at any step.
 """
 
 from __future__ import annotations
@@ -21,8 +20,10 @@ RECORDS_PER_STEP = 64
 
 
 class Aside(Generic[T]):
-    """A piece of work to call once, and then to ask for its `result`. `size` is how many bytes it moves to or
-    from a disk. `is_short` says that it takes a moment, unless the disk does not answer."""
+    """Work to call once, before reading `result`.
+
+    `size` is its disk traffic in bytes. `is_short` means that it is quick on a healthy disk.
+    """
 
     __slots__ = ("_error", "_result", "_work", "is_short", "size")
 
@@ -34,7 +35,7 @@ class Aside(Generic[T]):
         self._error: Exception | None = None
 
     def __call__(self) -> None:
-        """Do it. Raises nothing that the world or the data did: that comes with the result."""
+        """Run the work. Disk and data errors are raised by `result`."""
         try:
             self._result.append(self._work())
         except (KafkaError, StorageError, FileNotFoundError) as error:
@@ -42,12 +43,12 @@ class Aside(Generic[T]):
 
     @property
     def is_done(self) -> bool:
-        """Whether it was called, and has ended."""
+        """Whether the work has ended."""
         return bool(self._result) or self._error is not None
 
     @property
     def result(self) -> T:
-        """What came out. Raises StorageError, KafkaError, FileNotFoundError."""
+        """The work's result. Raises StorageError, KafkaError, FileNotFoundError."""
         if self._error is not None:
             raise self._error
         return self._result[0]
@@ -58,7 +59,7 @@ LogSteps = Generator[LogStep, None, T]
 
 
 def run(steps: LogSteps[T]) -> T:
-    """Do all of it at once."""
+    """Take all steps at once."""
     while True:
         try:
             step = next(steps)
@@ -90,9 +91,9 @@ def guarded(steps: LogSteps[T], check: Callable[[], object]) -> LogSteps[T]:
 
 
 def together(works: Sequence[LogSteps[T]]) -> LogSteps[list[T]]:
-    """Do several works at once, and in one piece what each of them has done aside; returns their results.
+    """Run several generators in lockstep, merging their `Aside` work; return their results.
 
-    If this is closed, the works are closed too.
+    Closing this generator closes all of them.
     """
     results: dict[int, T] = {}
     under_way = dict(enumerate(works))

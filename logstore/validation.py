@@ -33,14 +33,14 @@ _REFUSED = LOG_APPEND_TIME | CONTROL
 
 
 class Origin(Enum):
-    """Who wrote the batch that a leader appends (`AppendOrigin`)."""
+    """The source of a batch that a leader appends (`AppendOrigin`)."""
 
     CLIENT = auto()
-    """A producer: nothing in the batch is believed, and it has to be exactly one."""
+    """A producer: exactly one batch, which is fully validated."""
     SAMPLED = auto()
     """A producer whose batch was picked to have its records decoded and checked."""
     PREPARED = auto()
-    """The same, once its records were prepared for the topic's present configuration."""
+    """A producer's batch that was prepared for the topic's current configuration."""
     COORDINATOR = auto()
     """A coordinator of this cluster: may write transaction markers."""
     RAFT_LEADER = auto()
@@ -48,9 +48,11 @@ class Origin(Enum):
 
 
 def no_batch(records: Buffer, error: KafkaError) -> KafkaError:
-    """What a producer is told whose batch has no header, as `error` says. It is INVALID_RECORD where Kafka's
-    `ProduceRequest.validateRecords` finds no batch, or one of an older format: producers repeat what they are
-    told is CORRUPT_MESSAGE, and it would be refused again."""
+    """The error for a batch with an unreadable header.
+
+    A missing batch or an old format is INVALID_RECORD, as in Kafka, because producers would retry
+    CORRUPT_MESSAGE in vain.
+    """
     if len(records) < BATCH_OVERHEAD or error.code is ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT:
         return KafkaError(ErrorCode.INVALID_RECORD, error.message)
     return error
@@ -133,12 +135,11 @@ class StampedBatch(NamedTuple):
 def check_leader_batches(
     records: Buffer, expected: int, *, gaps: bool, inside_first: bool, newest_epoch: int
 ) -> list[StampedBatch]:
-    """The whole batches that a follower fetched for offset `expected`; a partial one at the end is left out.
+    """The whole batches that a follower fetched for offset `expected`, without a partial last batch.
 
-    With `gaps` offsets may be missing, as compaction leaves it; with `inside_first` the first batch may
-    begin before `expected`. Batches from the first one past `newest_epoch` on are left out as well: a leader
-    that lost its place while its answer was on the way may have sent a part of its log of then, and a part of
-    now. Raises OffsetsOutOfOrder, KafkaError(CORRUPT_MESSAGE, INVALID_RECORD).
+    `gaps` allows compacted offsets, and `inside_first` lets the first batch start before `expected`. Batches
+    after `newest_epoch` are dropped: a leader deposed while sending may have mixed its old and new log.
+    Raises OffsetsOutOfOrder, KafkaError(CORRUPT_MESSAGE, INVALID_RECORD).
     """
     batches: list[StampedBatch] = []
     for position, header in headers(records):

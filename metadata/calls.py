@@ -1,4 +1,4 @@
-"""Names and values of the calls between nodes that concern metadata: one place for both sides."""
+"""Names and values of the metadata calls between nodes, shared by both sides."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 
 COMMAND_PREFIX = "controller."
-"""A command's method is this and the name of its class; see `metadata.controller.commands.all_commands`."""
+"""Precedes a command's class name in its method. See `metadata.controller.commands.all_commands`."""
 
 METADATA_FEED = "metadata.feed"
-"""Stream; the argument is the offset to begin at. Items, each a map: `snapshot` and `next_offset`;
-`first_offset`, `term` and `records`; `leader` (None while nobody is) and `term`."""
+"""A stream from the offset given as argument. Each item is a map with one of these sets of keys:
+
+- `snapshot`, `next_offset`
+- `first_offset`, `term`, `records`
+- `leader` (None without a leader), `term`
+"""
 
 QUORUM_VOTERS = "quorum.voters"
 """Call without an argument; every controller responds with a list of [node id, host, port]."""
@@ -21,7 +25,7 @@ DESCRIBE_QUORUM = "quorum.describe"
 
 
 class QuorumReplica(msgspec.Struct, frozen=True):
-    """One node's place in the metadata log. Times are wall-clock milliseconds, -1 where unknown."""
+    """A node's position in the metadata log. Times are wall-clock milliseconds, -1 if unknown."""
 
     node_id: int
     log_end_offset: int
@@ -42,12 +46,12 @@ class QuorumDescription(msgspec.Struct, frozen=True):
 
 
 def not_controller(leader_id: int | None) -> KafkaError:
-    """What a controller that is not active answers; the message names the one that is, if it is known."""
+    """The error of an inactive controller. The message names the active controller, if known."""
     return KafkaError(ErrorCode.NOT_CONTROLLER, "" if leader_id is None else str(leader_id))
 
 
 def other_metadata(broker_id: int) -> KafkaError:
-    """The refusal where a broker's logs belong to another metadata log than the controllers have."""
+    """The error for a broker whose logs belong to another metadata log than the controllers'."""
     return KafkaError(
         ErrorCode.INCONSISTENT_CLUSTER_ID,
         f"broker {broker_id} holds logs of another cluster: these controllers have begun a new one (were all "

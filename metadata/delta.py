@@ -1,7 +1,6 @@
-"""What changed between two images, and what that asks of one broker.
+"""The difference between two images, and the resulting work for one broker.
 
-Brokers react to these values, never to raw records, so that a batch, many batches at once and a snapshot
-look the same to them.
+Brokers react to deltas, never to raw records. So they handle one batch, many batches and a snapshot alike.
 """
 
 from __future__ import annotations
@@ -43,10 +42,9 @@ class LocalReplica(NamedTuple):
 
 
 class LocalChanges(msgspec.Struct, frozen=True):
-    """What a delta asks of one broker, to be done in the order of the fields.
+    """One broker's work for a delta, to be done in field order.
 
-    A topic that was deleted and created anew under its name appears both in `delete` (the old id) and in
-    `lead` or `follow` (the new one).
+    A recreated topic appears in `delete` with its old id, and in `lead` or `follow` with its new id.
     """
 
     delete: tuple[LocalReplica, ...] = ()
@@ -56,7 +54,7 @@ class LocalChanges(msgspec.Struct, frozen=True):
     lead: tuple[PartitionDelta, ...] = ()
     """New or changed partitions that this broker leads."""
     follow: tuple[PartitionDelta, ...] = ()
-    """New or changed partitions with a replica here that another broker leads, or nobody (leader -1)."""
+    """New or changed local partitions with another leader, or no leader (-1)."""
     topic_configs: tuple[str, ...] = ()
     """Topics with a replica here whose configs changed, new topics excepted."""
     broker_configs: bool = False
@@ -69,8 +67,10 @@ class LocalChanges(msgspec.Struct, frozen=True):
 
 
 class MetadataDelta:
-    """The difference of two images. Each part is worked out when it is first asked for, at a cost that grows
-    with what changed, apart from one identity check per topic."""
+    """The difference between two images, computed lazily.
+
+    The cost is proportional to the changes, plus one identity check per topic.
+    """
 
     def __init__(self, old: MetadataImage, new: MetadataImage) -> None:
         self.old = old
@@ -78,7 +78,7 @@ class MetadataDelta:
 
     @cached_property
     def brokers(self) -> Mapping[int, tuple[BrokerImage | None, BrokerImage | None]]:
-        """Brokers that came, went or changed: id -> (old, new)."""
+        """Added, removed or changed brokers: id -> (old, new)."""
         old, new = self.old.brokers, self.new.brokers
         if old is new:
             return {}
@@ -90,7 +90,7 @@ class MetadataDelta:
 
     @cached_property
     def deleted_topics(self) -> tuple[TopicImage, ...]:
-        """Topics that are gone, by id: one that was created anew under its name counts."""
+        """Deleted topics by id, including topics that were recreated under the same name."""
         gone = _others(self.old.topics, self.new.topics)
         return tuple(topic for topic in gone if topic.topic_id not in self.new.topics.by_id)
 
@@ -100,7 +100,7 @@ class MetadataDelta:
 
     @cached_property
     def _new_topics(self) -> tuple[TopicImage, ...]:
-        """Topics that came or changed, as they are now."""
+        """The new images of added or changed topics."""
         return _others(self.new.topics, self.old.topics)
 
     @cached_property
@@ -120,7 +120,7 @@ class MetadataDelta:
         for topic in self._new_topics:
             was = self.old.topics.by_id.get(topic.topic_id)
             old = () if was is None else was.partitions
-            # One of ten thousand may have changed: the others must cost next to nothing.
+            # Often one of ten thousand partitions has changed, so unchanged partitions must be cheap.
             differs = map(is_not, topic.partitions, chain(old, repeat(None)))
             for index in compress(count(), differs):
                 previous, new = old[index] if index < len(old) else None, topic.partitions[index]
@@ -129,8 +129,11 @@ class MetadataDelta:
 
 
 def _others(these: TopicsImage, those: TopicsImage) -> tuple[TopicImage, ...]:
-    """The topics of `these` that are not the very same among `those`. By name, whose hash is at hand: to work
-    out those of ids takes longer than all the rest, at each change of a cluster of thousands of topics."""
+    """The topics in `these` that are not the identical object in `those`.
+
+    Looks up by name, since names cache their hash. Hashing thousands of ids would dominate the cost of every
+    change.
+    """
     if these is those:
         return ()
     known = those.by_name
@@ -138,12 +141,12 @@ def _others(these: TopicsImage, those: TopicsImage) -> tuple[TopicImage, ...]:
 
 
 def local_changes(old: MetadataImage, new: MetadataImage, broker_id: int) -> LocalChanges:
-    """What the step from `old` to `new` asks of the broker `broker_id`."""
+    """The work for broker `broker_id` when the image changes from `old` to `new`."""
     return changes_for(MetadataDelta(old, new), broker_id)
 
 
 def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
-    """As `local_changes`, of a delta that is at hand."""
+    """Like `local_changes`, for an existing delta."""
     broker_resources = {
         ConfigResource(ConfigResourceType.BROKER, name) for name in (CLUSTER_DEFAULT, str(broker_id))
     }
@@ -166,7 +169,7 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
 
 
 def assigned_replicas(image: MetadataImage, broker_id: int) -> tuple[LocalReplica, ...]:
-    """Every replica that belongs on a broker. A log on its disk that is not among them is stray."""
+    """All replicas assigned to a broker. Any other log on its disk is stray."""
     return tuple(_replicas_of(image.topics, broker_id))
 
 
@@ -178,7 +181,7 @@ def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[Local
 
 
 def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:
-    """Topics with a replica on the broker, known before, whose configs changed."""
+    """Existing topics with changed configs and a replica on the broker."""
     names = []
     for kind, name in sorted(delta.configs):
         topic = delta.new.topics.get(name) if kind is ConfigResourceType.TOPIC else None

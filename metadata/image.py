@@ -1,8 +1,7 @@
-"""The cluster's metadata at one offset of the log, immutable.
+"""The immutable cluster metadata at one log offset.
 
-A MetadataImage is replaced, never changed: `metadata.replay.replay` returns the next image, which shares with
-its predecessor everything that a batch of records left alone. So an old image may be kept and compared at no
-cost, and `old is new` tells at once that a part did not change.
+`metadata.replay.replay` returns a new MetadataImage, which shares all unchanged parts with its predecessor.
+So old images are cheap to keep, and `old is new` shows that a part is unchanged.
 """
 
 from __future__ import annotations
@@ -33,16 +32,16 @@ from metadata.records import (
 CONSUMER_OFFSETS: Final = "__consumer_offsets"
 TRANSACTION_STATE: Final = "__transaction_state"
 INTERNAL_TOPICS: Final = frozenset({CONSUMER_OFFSETS, TRANSACTION_STATE})
-"""Topics that the cluster keeps for itself (Kafka's `Topic.INTERNAL_TOPICS`)."""
+"""Kafka's `Topic.INTERNAL_TOPICS`."""
 
 NO_METADATA_ID: Final = UUID(int=0)
-"""The id of every metadata log that was begun before they had ids."""
+"""The id of metadata logs that predate metadata ids."""
 
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class BrokerState(Enum):
-    """What a registered broker may be used for."""
+    """The state of a registered broker."""
 
     FENCED = "fenced"
     """Takes no leadership, is in no ISR, and clients do not see it."""
@@ -138,7 +137,7 @@ class TopicImage(msgspec.Struct, frozen=True):
 
 
 class PartitionEntry(NamedTuple):
-    """A partition together with where it belongs."""
+    """A partition with its topic and index."""
 
     topic: TopicImage
     number: int
@@ -180,7 +179,7 @@ class TopicsImage(msgspec.Struct, frozen=True):
 
 
 class ConfigResource(NamedTuple):
-    """What a set of config values belongs to."""
+    """The resource that owns a set of config values."""
 
     type: ConfigResourceType
     name: str
@@ -199,7 +198,7 @@ class ConfigsImage(msgspec.Struct, frozen=True):
         return self.of(ConfigResource(ConfigResourceType.TOPIC, name))
 
     def group(self, group_id: str) -> Mapping[str, str]:
-        """What a group was given."""
+        """The overrides of a group."""
         return self.of(ConfigResource(ConfigResourceType.GROUP, group_id))
 
     def broker(self, broker_id: int) -> Mapping[str, str]:
@@ -213,23 +212,23 @@ class ConfigsImage(msgspec.Struct, frozen=True):
 
 
 QuotaEntity = tuple[QuotaEntityPart, ...]
-"""What quotas belong to, its parts in the order of their kinds."""
+"""The entity that quotas apply to, with its parts sorted by type."""
 
 
 def quota_entity(parts: Iterable[QuotaEntityPart]) -> QuotaEntity:
-    """The entity that these parts make, in whatever order they come."""
+    """Build an entity from parts in any order."""
     return tuple(sorted(parts, key=lambda part: (part.entity_type, part.entity_name or "")))
 
 
 class ScramKey(NamedTuple):
-    """Whose SCRAM credential, and for which mechanism."""
+    """The user and mechanism of a SCRAM credential."""
 
     user: str
     mechanism: ScramMechanism
 
 
 class MetadataImage(msgspec.Struct, frozen=True):
-    """Everything the metadata log says, up to and including the record at `offset` (-1: an empty log)."""
+    """The metadata up to and including the record at `offset`, which is -1 for an empty log."""
 
     offset: int = -1
     brokers: Mapping[int, BrokerImage] = msgspec.field(default_factory=dict)
@@ -246,7 +245,7 @@ class MetadataImage(msgspec.Struct, frozen=True):
 
     @property
     def leader_epochs_end(self) -> int:
-        """Above every leader epoch up to now: each record raises one by one, or to the floor."""
+        """A bound above all leader epochs so far. A record raises an epoch by one, or to the floor."""
         return self.leader_epoch_floor + self.next_offset + 1
 
     @property
@@ -260,8 +259,11 @@ class MetadataImage(msgspec.Struct, frozen=True):
         ]
 
     def brokers_for_clients(self) -> list[BrokerImage]:
-        """Those that clients are told of, by ascending id: the active ones, or all that are registered while
-        there are none. A client that was told of nobody may never ask again (librdkafka 2.16)."""
+        """The brokers listed for clients, by ascending id.
+
+        These are the active brokers, or all registered brokers if none is active. After an empty list, a
+        client may never refresh its metadata (librdkafka 2.16).
+        """
         return self.active_brokers() or [self.brokers[broker_id] for broker_id in sorted(self.brokers)]
 
     def is_active(self, broker_id: int) -> bool:

@@ -1,8 +1,8 @@
-"""What is true of every image, and of every step from one image to the next.
+"""The invariants of every image, and of every transition between images.
 
-The simulation and the tests of the controller hold each image against these; a controller that breaks one of
-them can lose data or stop a partition for good. Between two steps of a decision on thousands of partitions
-some may wait for their election, though: whoever leads the quorum finishes that.
+The simulation and the controller tests check each image. A violation can lose data or leave a partition
+offline permanently. Between the steps of a large decision, partitions may still await their election. The
+quorum leader completes those elections.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from metadata.image import MetadataImage, PartitionImage
 
 
 def image_violations(image: MetadataImage) -> list[str]:
-    """What is wrong with an image; empty if nothing is."""
+    """The invariants that an image violates."""
     return [
         f"{entry.topic.name}-{entry.number}: {problem} ({entry.partition})"
         for entry in image.topics.partitions()
@@ -23,7 +23,7 @@ def image_violations(image: MetadataImage) -> list[str]:
 
 
 def step_violations(old: MetadataImage, new: MetadataImage) -> list[str]:
-    """What is wrong with going from `old` to `new`; empty if nothing is."""
+    """The invariants that the transition from `old` to `new` violates."""
     return list(_step_problems(old, new))
 
 

@@ -1,4 +1,4 @@
-"""Committed records and snapshots in, images out, to everyone who wants to know."""
+"""Builds images from committed records and snapshots, and passes them to publishers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from metadata.snapshot import decode_snapshot, encode_snapshot
 
 
 class MetadataPublisher(Protocol):
-    """Someone who acts on changes of the metadata."""
+    """A listener for metadata changes."""
 
     def on_metadata(self, delta: MetadataDelta) -> None:
         """The metadata went from `delta.old` to `delta.new`. Called in order and never concurrently."""
@@ -24,8 +24,8 @@ class MetadataPublisher(Protocol):
 class MetadataLoader:
     """The committed image of one node.
 
-    Publishers are called in the order in which they are listed: what must be open goes before what tells
-    clients about it.
+    Publishers are called in list order. Publishers that open resources must precede publishers that expose
+    them to clients.
     """
 
     def __init__(self, publishers: Sequence[MetadataPublisher] = ()) -> None:
@@ -38,27 +38,28 @@ class MetadataLoader:
         return self._image
 
     def add_publisher(self, publisher: MetadataPublisher) -> None:
-        """Add a publisher at the end. It is told at once what there is, if there is anything."""
+        """Append a publisher. It receives the current image at once, unless the image is empty."""
         self._publishers.append(publisher)
         if self._image is not EMPTY_IMAGE:
             publisher.on_metadata(MetadataDelta(EMPTY_IMAGE, self._image))
 
     def on_committed(self, batch: CommittedBatch) -> None:
-        """Apply a batch. Raises MalformedError or UnknownRecordError for records that are none, and
-        ValueError for a batch that does not follow: neither can be survived, the node's log is not the
-        cluster's."""
+        """Apply a batch. Raises MalformedError or UnknownRecordError for invalid records, and ValueError for
+        a batch out of sequence. These errors are fatal: the node's log differs from the cluster's log."""
         self.on_batches([batch])
 
     def on_batches(self, batches: Sequence[CommittedBatch]) -> None:
-        """Apply batches that are at hand together and publish once. Raises like `on_committed`."""
+        """Apply several batches and publish once. Raises like `on_committed`."""
         image = self._image
         for batch in batches:
             image = replay(image, [decode_record(record) for record in batch.records], batch.first_offset)
         self._publish(image)
 
     def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
-        """Replace the image. Raises MalformedError when the snapshot is not one that ends before
-        `next_offset`."""
+        """Replace the image.
+
+        Raises MalformedError unless the snapshot is valid and ends just before `next_offset`.
+        """
         image = decode_snapshot(snapshot)
         if image.next_offset != next_offset:
             raise MalformedError(
@@ -67,7 +68,7 @@ class MetadataLoader:
         self._publish(image)
 
     def take_snapshot(self) -> Callable[[], bytes]:
-        """Encodes the present image, whenever it is called."""
+        """Capture the current image, and return a function that encodes it."""
         return partial(encode_snapshot, self._image)
 
     def _publish(self, image: MetadataImage) -> None:

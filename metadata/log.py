@@ -1,8 +1,7 @@
-"""The port to the replicated metadata log: what a controller needs of a quorum.
+"""The controller's interface to the replicated metadata log.
 
-`kraft.quorum` implements it with Raft. Offsets count metadata records, densely from 0, apart from Raft's
-own indexes: a record's offset is known when it is decided, and a proposal says at which offset it expects
-to land.
+`kraft.quorum` implements it with Raft. Offsets count metadata records from 0 without gaps, independently of
+Raft indexes. A record's offset is known when it is decided, and each proposal states its expected offset.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ import msgspec
 
 
 class Outcome(Enum):
-    """What became of a proposal, as its proposer learns it."""
+    """The outcome of a proposal, as reported to the proposer."""
 
     COMMITTED = auto()
     REJECTED = auto()
-    """It reached the log out of its term or offset and was skipped, the same way on every node."""
+    """The proposal was appended in the wrong term or at the wrong offset. Every node skips it."""
     UNKNOWN = auto()
-    """Leadership was lost first: it may or may not be committed."""
+    """Leadership was lost first, so the proposal may or may not be committed."""
 
 
 class Leadership(msgspec.Struct, frozen=True):
-    """Who leads the quorum as this node knows it. `leader_id` is None while nobody does."""
+    """The quorum leader as known to this node. `leader_id` is None without a leader."""
 
     term: int
     leader_id: int | None
@@ -40,12 +39,12 @@ class CommittedBatch(msgspec.Struct, frozen=True):
 
 
 def batch_bytes(records: Sequence[bytes]) -> int:
-    """What encoded records take of a proposal: their bytes, and four for the size of each."""
+    """The size of encoded records in a proposal, including a four-byte length for each."""
     return sum(map(len, records)) + 4 * len(records)
 
 
 class MetadataLogListener(Protocol):
-    """What the log tells its state machine, in order, never concurrently and never from inside `propose`."""
+    """The state machine's callbacks. Called in order, never concurrently, never from inside `propose`."""
 
     def on_committed(self, batch: CommittedBatch) -> None: ...
 
@@ -57,8 +56,10 @@ class MetadataLogListener(Protocol):
         in earlier terms has been delivered by `on_committed` before."""
 
     def take_snapshot(self) -> Callable[[], bytes]:
-        """The state after the last committed record that was delivered. What this returns encodes the
-        state, on another thread and while the listener goes on."""
+        """Capture the state after the last delivered record.
+
+        The returned function encodes that state on another thread, while the listener continues.
+        """
 
 
 class MetadataLog(Protocol):
@@ -76,7 +77,7 @@ class MetadataLog(Protocol):
 
     @property
     def max_batch_bytes(self) -> int:
-        """The most that one proposal can carry, as `batch_bytes` counts."""
+        """The size limit of a proposal, as measured by `batch_bytes`."""
 
     def propose(
         self, term: int, expected_offset: int, records: Sequence[bytes], done: Callable[[Outcome], None]

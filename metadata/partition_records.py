@@ -1,7 +1,7 @@
-"""Many partitions in one record: those that are alike are written once.
+"""Packs many partitions into one record, writing equal states only once.
 
-Partitions come and change by the thousand: when a large topic is created, and when a broker dies. Most of
-them are alike then, so a record for each would say the same over and over, on every node.
+Creating a large topic or losing a broker affects thousands of partitions, most in the same way. A record per
+partition would repeat the same data on every node.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ NO_TOPIC = UUID(int=0)
 
 
 class AddedPartitions(NamedTuple):
-    """Partitions that a topic gets, the first of them with this number."""
+    """Partitions added to a topic, and the number of the first partition."""
 
     topic_id: UUID
     first: int
@@ -70,15 +70,15 @@ def _state(partition: PartitionImage) -> PartitionState:
 
 
 class SameChange:
-    """Partitions to which the same happens. `change` is the record of any of them."""
+    """Partitions with the same change. `change` is the record of any of these partitions."""
 
     def __init__(self, change: PartitionChangeRecord) -> None:
         self._change = change
         self._topics: dict[int, tuple[UUID, list[int]]] = {}
 
     def add(self, topic_id: UUID, number: int) -> None:
-        """Another partition."""
-        key = topic_id.int  # whose hash costs less
+        """Add a partition."""
+        key = topic_id.int  # an int is cheaper to hash
         known = self._topics.get(key)
         if known is None:
             self._topics[key] = topic_id, [number]
@@ -86,7 +86,7 @@ class SameChange:
             known[1].append(number)
 
     def record(self) -> PartitionChangeRecord | PartitionsChangeRecord:
-        """What makes the change."""
+        """The record that applies the change."""
         topics = [topic_id for topic_id, _ in self._topics.values()]
         partitions = [number for _, numbers in self._topics.values() for number in numbers]
         if len(partitions) == 1:
@@ -98,13 +98,13 @@ class SameChange:
 
 
 class SharedChanges:
-    """Changes of partitions, gathered by what they change. No partition may be added twice."""
+    """Groups partitions by their change. No partition may be added twice."""
 
     def __init__(self) -> None:
         self._alike: dict[PartitionChangeRecord, SameChange] = {}
 
     def of(self, change: PartitionChangeRecord) -> SameChange:
-        """Where to add the partitions to which this happens."""
+        """The group of partitions with this change."""
         change = replace(change, topic_id=NO_TOPIC, partition_id=0)
         known = self._alike.get(change)
         if known is None:
@@ -112,12 +112,12 @@ class SharedChanges:
         return known
 
     def records(self) -> list[MetadataRecord]:
-        """Few records that make all the changes."""
+        """The merged records of all changes."""
         return [change.record() for change in self._alike.values()]
 
 
 def gathered(changes: Iterable[PartitionChangeRecord]) -> list[MetadataRecord]:
-    """Few records that do what `changes` do. Several changes of one partition keep their order."""
+    """Merge `changes` into few records. Changes of the same partition keep their order."""
     records: list[MetadataRecord] = []
     shared, seen = SharedChanges(), set[tuple[UUID, int]]()
     for change in changes:

@@ -15,7 +15,7 @@ from uuid import UUID
 import msgspec
 
 NO_LEADER = -1
-"""The leader of a partition that nobody leads."""
+"""The leader id of a leaderless partition."""
 
 CLUSTER_DEFAULT = ""
 """The resource name of a BROKER config that holds for every broker."""
@@ -29,7 +29,7 @@ class LeaderRecoveryState(IntEnum):
 
 
 class ConfigResourceType(IntEnum):
-    """What a config belongs to, by Kafka's numbers (`ConfigResource.Type`)."""
+    """The type of a config resource, numbered as in Kafka's `ConfigResource.Type`."""
 
     UNKNOWN = 0
     TOPIC = 2
@@ -40,7 +40,7 @@ class ConfigResourceType(IntEnum):
 
 
 class Endpoint(NamedTuple):
-    """Where clients reach a broker: one listener of its `advertised.listeners`."""
+    """A broker's address for clients: one entry of `advertised.listeners`."""
 
     listener: str
     host: str
@@ -48,7 +48,7 @@ class Endpoint(NamedTuple):
 
 
 class PeerEndpoint(NamedTuple):
-    """Where other nodes reach a node: its HTTP port."""
+    """A node's HTTP address for other nodes."""
 
     host: str
     port: int
@@ -71,9 +71,11 @@ class FormerMember(NamedTuple):
 
 
 class RegisterBrokerRecord(msgspec.Struct, frozen=True):
-    """A broker came (or came back). `broker_epoch` is the offset of this record when it was first written;
-    a broker that registers the same incarnation again keeps its epoch and state. `log_dirs` are the ids of
-    its log directories (KIP-858)."""
+    """A broker registered.
+
+    `broker_epoch` is the original offset of this record. Registering the same incarnation again keeps epoch
+    and state. `log_dirs` are the log directory ids (KIP-858).
+    """
 
     broker_id: int
     incarnation_id: UUID
@@ -88,21 +90,21 @@ class RegisterBrokerRecord(msgspec.Struct, frozen=True):
 
 
 class UnregisterBrokerRecord(msgspec.Struct, frozen=True):
-    """A broker is gone for good."""
+    """A broker was removed permanently."""
 
     broker_id: int
     broker_epoch: int
 
 
 class TopicRecord(msgspec.Struct, frozen=True):
-    """A topic exists. Its partitions follow in PartitionRecords."""
+    """Creates a topic. Its partitions follow in PartitionRecords."""
 
     name: str
     topic_id: UUID
 
 
 class PartitionRecord(msgspec.Struct, frozen=True):
-    """A partition exists, in this state."""
+    """Creates a partition in this state."""
 
     partition_id: int
     topic_id: UUID
@@ -129,8 +131,10 @@ class ConfigRecord(msgspec.Struct, frozen=True):
 
 
 class PartitionChangeRecord(msgspec.Struct, frozen=True):
-    """A partition changed. Its partition epoch grows by one; a `leader` that is given, even the same one,
-    bumps the leader epoch."""
+    """Changes a partition, and bumps its partition epoch.
+
+    Setting `leader` also bumps the leader epoch, even if the leader stays the same.
+    """
 
     partition_id: int
     topic_id: UUID
@@ -146,7 +150,7 @@ class PartitionChangeRecord(msgspec.Struct, frozen=True):
 
 
 class PartitionState(NamedTuple):
-    """What a PartitionRecord says of a partition. `isr` is None where all replicas are in sync."""
+    """The state fields of a PartitionRecord. `isr` is None if all replicas are in sync."""
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...] | None
@@ -162,8 +166,11 @@ class PartitionState(NamedTuple):
 
 
 class PartitionsRecord(msgspec.Struct, frozen=True):
-    """Thousands of partitions exist. `topics[i]` gets `counts[i]` of them, numbered from `firsts[i]` on.
-    `partitions` lists them topic by topic, each as the place of its state in `states`."""
+    """Creates many partitions.
+
+    `topics[i]` gets `counts[i]` partitions, numbered from `firsts[i]`. `partitions` lists them topic by
+    topic, as indexes into `states`.
+    """
 
     topics: tuple[UUID, ...]
     firsts: tuple[int, ...]
@@ -173,8 +180,10 @@ class PartitionsRecord(msgspec.Struct, frozen=True):
 
 
 class PartitionsChangeRecord(msgspec.Struct, frozen=True):
-    """Thousands of partitions changed, each as a PartitionChangeRecord with the same fields says.
-    `partitions` are their numbers: the first `counts[0]` are of `topics[0]`, and so on."""
+    """Applies the fields of one PartitionChangeRecord to many partitions.
+
+    `partitions` holds their numbers: the first `counts[0]` belong to `topics[0]`, and so on.
+    """
 
     topics: tuple[UUID, ...]
     counts: tuple[int, ...]
@@ -191,7 +200,7 @@ class PartitionsChangeRecord(msgspec.Struct, frozen=True):
 
 
 class RemoveTopicRecord(msgspec.Struct, frozen=True):
-    """A topic is gone, with its partitions and its configs."""
+    """Deletes a topic with its partitions and configs."""
 
     topic_id: UUID
 
@@ -221,8 +230,7 @@ class BrokerRegistrationChangeRecord(msgspec.Struct, frozen=True):
 
 
 class QuotaEntityPart(NamedTuple):
-    """One part of what a quota belongs to: "user", "client-id" or "ip", and which; None is the default of its
-    kind."""
+    """A quota entity's type ("user", "client-id" or "ip") and name. None names the default entity."""
 
     entity_type: str
     entity_name: str | None
@@ -245,7 +253,7 @@ class ScramMechanism(IntEnum):
 
 
 class UserScramCredentialRecord(msgspec.Struct, frozen=True):
-    """A user has a credential (KIP-554). The password cannot be had from it."""
+    """A user's credential (KIP-554). The password cannot be recovered from it."""
 
     name: str
     mechanism: ScramMechanism
@@ -256,22 +264,23 @@ class UserScramCredentialRecord(msgspec.Struct, frozen=True):
 
 
 class RemoveUserScramCredentialRecord(msgspec.Struct, frozen=True):
-    """A user's credential is gone."""
+    """Deletes a user's credential."""
 
     name: str
     mechanism: ScramMechanism
 
 
 class MetadataIdRecord(msgspec.Struct, frozen=True):
-    """The id of this metadata log: the first record of a new one. Logs that the first release began have
-    none."""
+    """The id of a metadata log, written as its first record. Logs from the first release have no id."""
 
     metadata_id: UUID
 
 
 class LeaderEpochFloorRecord(msgspec.Struct, frozen=True):
-    """The metadata were restored from a copy that is older than the brokers' logs. All leader epochs in those
-    are below `leader_epoch`, and every new one is not."""
+    """Written after metadata was restored from a backup that is older than the brokers' logs.
+
+    All leader epochs in those logs are below `leader_epoch`. New epochs are at least `leader_epoch`.
+    """
 
     leader_epoch: int
 

@@ -1,4 +1,4 @@
-"""How records change an image: copy-on-write, once per batch and only the parts that a batch touches."""
+"""Applies records to an image. Each batch copies only the parts that it changes, once."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ V = TypeVar("V")
 
 
 def replay(image: MetadataImage, records: Sequence[MetadataRecord], first_offset: int) -> MetadataImage:
-    """The image after `records`, of which the first has offset `first_offset`.
+    """Apply `records`, which start at `first_offset`, and return the new image.
 
-    Raises ValueError when the offset is not the next one, or a record contradicts the image (it names a
-    topic, partition or broker that does not exist): the log is not the one this image came from.
+    Raises ValueError for an offset out of sequence, or a record that names an unknown topic, partition or
+    broker. Both mean that the image came from a different log.
     """
     if first_offset != image.next_offset:
         raise ValueError(f"records start at offset {first_offset}, the image expects {image.next_offset}")
@@ -60,7 +60,7 @@ def replay(image: MetadataImage, records: Sequence[MetadataRecord], first_offset
 
 
 def rebuild(image: MetadataImage, records: Sequence[MetadataRecord], offset: int) -> MetadataImage:
-    """`image` after `records`, said to stand at `offset`. Raises ValueError when a record contradicts it."""
+    """Apply `records` to `image`, and set its `offset`. Raises ValueError for an inconsistent record."""
     draft = _Draft(image)
     for record in records:
         draft.replay(record)
@@ -203,7 +203,7 @@ class _Draft:
                 assert_never(record)
 
     def finish(self, offset: int) -> MetadataImage:
-        """The image, at `offset`. Parts that no record touched are those of the old image."""
+        """The image at `offset`. Unchanged parts are shared with the old image."""
         for topic_id, partitions in self._partitions.items():
             topic = replace(self._topic(topic_id), partitions=tuple(partitions))
             self._by_id.set(topic_id, topic)
@@ -314,7 +314,7 @@ class _Draft:
                     raise ValueError(f"topic {topic_id} has no partition {number}")
                 old = partitions[number]
                 known = changed.get(id(old))
-                if known is None:  # which also keeps `old`, so that no other image gets its id
+                if known is None:  # the entry keeps `old` alive, so its id is not reused
                     known = changed[id(old)] = old, changed_partition(old, record, self._epoch_floor)
                 partitions[number] = known[1]
             begin += count

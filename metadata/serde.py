@@ -29,12 +29,14 @@ MAX_RECORD_BYTES: Final = 1 << 20
 """The longest encoded record that is accepted."""
 
 RECORD_VERSION: Final = 0
-"""The version that every record is written with. A higher one is only for changes that older nodes must not
-misread, so it is refused."""
+"""The version of all written records.
+
+Higher versions are rejected: they are reserved for changes that older nodes must not misread.
+"""
 
 
 class MalformedError(KafkaError):
-    """Bytes or a value that are not what they claim to be. The message says where."""
+    """Malformed bytes or a malformed value. The message gives the location."""
 
     def __init__(self, message: str, code: ErrorCode = ErrorCode.INVALID_REQUEST) -> None:
         super().__init__(code, message)
@@ -48,7 +50,7 @@ class UnknownRecordError(MalformedError):
 
 
 class _Codec(NamedTuple):
-    """How one type is written to and read from plain CBOR values. `load` raises MalformedError."""
+    """Converts one type to and from plain CBOR values. `load` raises MalformedError."""
 
     dump: Callable[[Any], Any]
     load: Callable[[Any], Any]
@@ -60,9 +62,9 @@ def to_wire(value: Any) -> Any:
 
 
 def from_wire(cls: type[T], value: Any) -> T:
-    """The `cls` (a struct) that `value`, decoded CBOR, stands for.
+    """Convert the decoded CBOR `value` to the struct `cls`.
 
-    Raises MalformedError when a field is missing or has another type than declared.
+    Raises MalformedError for a missing field or a wrong type.
     """
     return cast(T, _codec_of(cls).load(value))
 
@@ -101,7 +103,7 @@ def record_from_wire(value: Any) -> MetadataRecord:
 
 
 def load_cbor(data: bytes) -> Any:
-    """Decode CBOR that is not trusted; raises MalformedError, whatever the bytes are."""
+    """Decode untrusted CBOR. Raises only MalformedError."""
     try:
         return cbor2.loads(data)
     except Exception as error:
@@ -270,7 +272,7 @@ def _struct_codec(cls: type[msgspec.Struct]) -> _Codec:
 
     def load(value: Any) -> Any:
         try:
-            return msgspec.convert(value, cls)  # which is many times faster, and knows fewer defaults
+            return msgspec.convert(value, cls)  # many times faster, but knows fewer defaults
         except (msgspec.ValidationError, ValueError, TypeError, RecursionError, OverflowError):
             return load_by_field(value)
 

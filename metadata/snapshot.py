@@ -1,7 +1,7 @@
-"""An image as bytes, and back.
+"""Encodes and decodes metadata snapshots.
 
-A snapshot is the shortest log that leads to the image: the offset that it stands for and the records that
-rebuild it, in CBOR: `{"version": 1, "offset": n, "records": [[type, version, {field: value}], ...]}`.
+A snapshot holds an offset and the fewest records that rebuild the image, in CBOR: `{"version": 1, "offset":
+n, "records": [[type, version, {field: value}], ...]}`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from metadata.serde import MalformedError, UnknownRecordError, encode_record, lo
 SNAPSHOT_VERSION: Final = 1
 
 PARTITIONS_PER_RECORD: Final = 10_000
-"""A record has no more than one topic beyond these."""
+"""A record exceeds this number by at most one topic's partitions."""
 
 _ARRAY: Final = Struct(">BI")
 """The head of a CBOR array, with its length in four bytes."""
@@ -41,7 +41,7 @@ _ARRAY: Final = Struct(">BI")
 def encode_snapshot(image: MetadataImage) -> bytes:
     """The whole image as bytes. It may be called on another thread: an image never changes."""
     records = [encode_record(record) for record in snapshot_records(image)]
-    # Put together by hand: `dumps` of the whole would keep all other threads waiting.
+    # Assembled in pieces, because one large `dumps` would block all other threads.
     head = b"\xa3" + b"".join(
         map(cbor2.dumps, ("version", SNAPSHOT_VERSION, "offset", image.offset, "records"))
     )
@@ -49,8 +49,7 @@ def encode_snapshot(image: MetadataImage) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> MetadataImage:
-    """The image in `data`. Raises MalformedError when it is not a snapshot, UnknownRecordError when it is
-    one of a later release."""
+    """Decode an image. Raises MalformedError, or UnknownRecordError for a later release's snapshot."""
     body = load_cbor(data)
     if not isinstance(body, dict) or not isinstance(body.get("records"), list):
         raise MalformedError("a metadata snapshot is a map with a list of records")

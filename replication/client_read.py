@@ -1,4 +1,4 @@
-"""What a leader shows to a consumer."""
+"""The result of a consumer's read at the leader."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from logstore.log import LogSlice
 
 
 class ClientRead(NamedTuple):
-    """What a consumer may see: `records` ends below the high watermark or the last stable offset."""
+    """Records and offsets for a consumer. `records` ends below the high watermark or last stable offset."""
 
     records: LogSlice
     high_watermark: int

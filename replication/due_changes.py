@@ -1,7 +1,7 @@
-"""What the metadata ask of this broker's replicas and was not done yet, the most urgent first.
+"""Pending changes of this broker's replicas, the most urgent first.
 
-An image may change thousands of partitions. Clients wait for a few of them: those that were written to a
-moment ago. A later image replaces what an earlier one asked of the same partition.
+An image may change thousands of partitions. Recently written partitions go first, because clients wait for
+them. A later image replaces a partition's pending change.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from metadata.image import PartitionImage
 
 
 class Urgency(IntEnum):
-    """What goes first."""
+    """The priority of a pending change."""
 
     IN_USE = 0
     IDLE = 1
@@ -24,25 +24,25 @@ class Urgency(IntEnum):
 
 
 class DueChange(msgspec.Struct):
-    """What one replica that is open has to become."""
+    """The pending change of an open replica."""
 
     image: PartitionImage | None = None
-    """The partition as it is now, None if that has not changed."""
+    """The partition's new metadata, or None if unchanged."""
     configs: bool = False
-    """Whether configs changed that concern it."""
+    """Whether the replica's configuration has changed."""
     gone: bool = False
-    """Whether the replica does not belong here any more."""
+    """Whether the replica was removed from this broker."""
 
 
 class DueChanges:
-    """`by_key` has every change that is due; to be read only."""
+    """The queue of pending changes. `by_key` has all changes and is read-only."""
 
     def __init__(self) -> None:
         self.by_key: dict[TopicIdPartition, DueChange] = {}
         self._order: tuple[deque[TopicIdPartition], ...] = tuple(deque() for _ in Urgency)
 
     def want(self, key: TopicIdPartition, urgency: Urgency) -> DueChange:
-        """The change that is due for a replica, to be amended."""
+        """The replica's pending change, for the caller to amend."""
         change = self.by_key.get(key)
         if change is None:
             change = self.by_key[key] = DueChange()
@@ -50,11 +50,11 @@ class DueChanges:
         return change
 
     def take(self, key: TopicIdPartition) -> DueChange | None:
-        """The change of this replica, which is to be made now; None if nothing is due."""
+        """Remove and return the replica's pending change, or None."""
         return self.by_key.pop(key, None)
 
     def next(self) -> TopicIdPartition | None:
-        """The replica whose turn it is."""
+        """The replica with the most urgent change."""
         for keys in self._order:
             while keys:
                 key = keys.popleft()

@@ -1,4 +1,4 @@
-"""The two roles of a replica that does not lead, and where its log parts from the leader's."""
+"""The follower and offline roles of a replica, and the truncation point of a diverged log."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ class FollowerRole(msgspec.Struct, frozen=True):
 
 
 class OfflineRole(msgspec.Struct, frozen=True):
-    """Nobody leads at `epoch`; the replica waits for an election."""
+    """The partition has no leader at `epoch`; the replica waits for an election."""
 
     epoch: int
 
 
 def agreed_end(log: Log, diverging: EpochEnd) -> int:
-    """Up to where `log` can agree with that of a leader that has epoch `diverging.epoch` up to
-    `diverging.end_offset`.
+    """The offset to truncate `log` to, if the leader's `diverging.epoch` ends at `diverging.end_offset`.
 
-    Where our own log knows only an older epoch, that is the older epoch's end, to ask again from (KIP-279).
+    If the local log only has an older epoch, the result is that epoch's end, and the follower fetches again
+    from there (KIP-279).
     """
     ours = log.end_offset_for_epoch(diverging.epoch)
     if ours.epoch < 0:

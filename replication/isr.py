@@ -26,10 +26,10 @@ class CommittedIsr(msgspec.Struct, frozen=True):
 
 
 class PendingExpand(msgspec.Struct, frozen=True):
-    """`adding` has caught up under `broker_epoch` and the controller has been asked to add it.
+    """`adding` has caught up under `broker_epoch`, and the controller has been asked to add it.
 
-    The epoch is that of the process which caught up. One that comes after it may have lost records, and must
-    not join by a change that is still on its way (KIP-903).
+    The epoch identifies the incarnation that caught up. A later incarnation may have lost records, and must
+    not join through a change in flight (KIP-903).
     """
 
     committed: CommittedIsr
@@ -46,8 +46,7 @@ class PendingExpand(msgspec.Struct, frozen=True):
 
 
 class PendingShrink(msgspec.Struct, frozen=True):
-    """`removing` have fallen behind; until the controller has agreed they still hold the high watermark
-    back."""
+    """`removing` have fallen behind. They limit the high watermark until the controller agrees."""
 
     committed: CommittedIsr
     removing: frozenset[int]
@@ -65,10 +64,10 @@ IsrState = CommittedIsr | PendingExpand | PendingShrink
 
 
 class IsrChange(msgspec.Struct, frozen=True):
-    """What a leader asks of the controller: AlterPartition for one partition.
+    """A leader's AlterPartition request for one partition.
 
-    `members` are (broker id, broker epoch); an epoch of -1 leaves a member that stays unchecked. The
-    controller accepts the change only at exactly `leader_epoch` and `partition_epoch` (compare and set).
+    `members` are (broker id, broker epoch); epoch -1 skips the check of an existing member. The controller
+    accepts the change only at exactly `leader_epoch` and `partition_epoch` (compare and set).
     """
 
     topic: str

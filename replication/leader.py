@@ -1,4 +1,4 @@
-"""The leader's side of one partition: how far each follower is, who is in sync, what is committed."""
+"""The leader's state of one partition: follower progress, the ISR, and the next high watermark."""
 
 from __future__ import annotations
 
@@ -11,19 +11,18 @@ from replication.follower import FollowerRole, OfflineRole
 from replication.isr import CommittedIsr, IsrState, PendingExpand, PendingShrink
 
 RETRY_ISR_AFTER = 0.5
-"""Seconds before a leader asks again for an ISR change that the controller refused or did not make."""
+"""Seconds before a leader retries an ISR change that the controller rejected or did not apply."""
 
 BrokerEpochs = Callable[[int], int | None]
-"""The epoch of a broker that may be in an ISR; None for one that is unknown, fenced or shutting down
-(KIP-841)."""
+"""Returns a broker's epoch, or None if the broker is unknown, fenced or shutting down (KIP-841)."""
 
 
 class FollowerProgress(msgspec.Struct):
-    """What a leader knows of one follower in the leader's own epoch.
+    """The progress of one follower in the current leader epoch.
 
-    `end_offset` is the offset that it fetched last, which acknowledges everything below; -1 until the first
-    fetch. So is `log_start`, where its log starts. Times are monotonic seconds; `caught_up_at` is -inf for
-    one that was not in sync when it began to follow, until it has caught up.
+    `end_offset` is the last fetch offset, which acknowledges all records below it. `log_start` is the
+    follower's log start offset. Both are -1 before the first fetch. Times are monotonic seconds.
+    `caught_up_at` is -inf until a follower outside the ISR first catches up.
     """
 
     caught_up_at: float
@@ -34,9 +33,11 @@ class FollowerProgress(msgspec.Struct):
     log_start: int = -1
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
-        """Take a fetch at `offset` into account. A follower is caught up when it has reached the leader's
-        end, or what was the leader's end at its previous fetch (Kafka's
-        `Replica.updateFetchStateOrThrow`)."""
+        """Record a fetch at `offset`.
+
+        A follower is caught up when it reaches the leader's log end, either the current end or the end at its
+        previous fetch (Kafka's `Replica.updateFetchStateOrThrow`).
+        """
         if offset >= leader_end:
             self.caught_up_at = now
         elif self.leader_end_when_fetched >= 0 and offset >= self.leader_end_when_fetched:
@@ -48,9 +49,12 @@ class FollowerProgress(msgspec.Struct):
 
 
 class LeaderRole:
-    """The role of the replica that clients write to. `start_offset` is the log end when its epoch began,
-    `in_sync` how many members the committed ISR has, and `maximal` who may be elected. `is_isr_settled`:
-    since the ISR changed last, all others were considered that may have caught up meanwhile."""
+    """The role of the replica that clients write to.
+
+    `start_offset` is the log end at the start of the epoch. `in_sync` is the size of the committed ISR, and
+    `maximal` has the replicas that may be elected. `is_isr_settled` means that all other followers were
+    considered for the ISR since its last change.
+    """
 
     __slots__ = (
         "_isr",
@@ -88,7 +92,7 @@ class LeaderRole:
 
     @isr.setter
     def isr(self, isr: IsrState) -> None:
-        # Changes are rare, and every append and fetch asks for these two.
+        # Cached, because the ISR rarely changes and every append and fetch reads these two values.
         self._isr = isr
         self.in_sync = len(isr.committed.members)
         self.is_isr_settled = False
@@ -108,31 +112,35 @@ class LeaderRole:
         self.isr = isr
 
     def assign(self, replicas: tuple[int, ...], now: float) -> None:
-        """Set the replicas; the progress of those that stay is kept."""
+        """Set the replicas. Remaining replicas keep their progress."""
         self.replicas = replicas
         in_sync = self.isr.committed.members
         self.followers = {
-            # Nobody waits for one to join that may have everything to copy yet.
+            # A new replica may have the whole log to copy, so the high watermark does not wait for it.
             broker: self.followers.get(broker) or FollowerProgress(now if broker in in_sync else -inf)
             for broker in replicas
             if broker != self.local_id
         }
 
     def is_replaced(self, broker: int, broker_epoch: int) -> bool:
-        """Whether a later process of a follower has fetched, or may be in the ISR: what an earlier one
-        acknowledges, that one may lack."""
+        """Whether a newer incarnation of the follower has fetched or may be in the ISR.
+
+        Acknowledgements of the old incarnation then do not count: the new incarnation may lack those records.
+        """
         known = self.broker_epochs(broker)
         return broker_epoch < max(self.followers[broker].broker_epoch, -1 if known is None else known)
 
     def appended(self, end_before: int, now: float) -> None:
-        """The local log grew from `end_before`: whoever had reached that was in sync until this moment."""
+        """Record an append at `end_before`. Followers at that offset were caught up until now."""
         for follower in self.followers.values():
             if follower.end_offset >= end_before:
                 follower.caught_up_at = now
 
     def committed_end(self, local_end: int, now: float, lag: float) -> int:
-        """The end offset that every replica which may be elected has, and those about to join: the next high
-        watermark. -1 while an in-sync follower has not yet fetched in this epoch."""
+        """The next high watermark: the smallest log end of all electable and joining replicas.
+
+        Returns -1 while an in-sync follower has not fetched in this epoch.
+        """
         end = local_end
         maximal = self.maximal
         for broker, follower in self.followers.items():
@@ -157,9 +165,11 @@ class LeaderRole:
         return follower.end_offset >= local_end or now - follower.caught_up_at <= lag
 
     def proposes_to_add(self, broker: int, high_watermark: int, now: float) -> bool:
-        """Move to PendingExpand if `broker` may join: it has the whole committed log and has reached the
-        start of this leader's epoch (KIP-320's model: expansion rule), and is alive under the epoch it
-        fetched with (KIP-841, KIP-903)."""
+        """Move to PendingExpand if `broker` may join the ISR.
+
+        The broker must have reached both the high watermark and the start of this leader epoch (KIP-320). It
+        must be alive under the broker epoch of its fetch (KIP-841, KIP-903).
+        """
         isr = self.isr
         if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
             return False
@@ -169,12 +179,12 @@ class LeaderRole:
         if self.broker_epochs(broker) != follower.broker_epoch:
             return False
         self.isr = PendingExpand(isr, broker, follower.broker_epoch)
-        follower.caught_up_at = max(follower.caught_up_at, now)  # it may not have been at the very end yet
+        follower.caught_up_at = max(follower.caught_up_at, now)  # it may not have reached the log end yet
         return True
 
     def is_at_rest(self, high_watermark: int, local_end: int) -> bool:
-        """Whether the time that passes changes nothing: everything is committed, and the in-sync replicas
-        have it. The others join when they fetch, or when the metadata say that their broker is back."""
+        """Whether the partition needs no periodic checks: all records are committed and on all in-sync
+        replicas. Other replicas join when they fetch, or when the metadata show their broker again."""
         if not self.is_isr_settled or not isinstance(self._isr, CommittedIsr):
             return False
         if self.followers and high_watermark < local_end:
@@ -205,8 +215,7 @@ class LeaderRole:
     def members_with_epochs(
         self, pending: PendingExpand | PendingShrink, local_broker_epoch: int
     ) -> tuple[tuple[int, int], ...]:
-        """The proposed members as (broker id, broker epoch), the epoch being that of the incarnation that did
-        the fetching."""
+        """The proposed members as (broker id, epoch of the incarnation that fetched)."""
         epochs = {broker: follower.broker_epoch for broker, follower in self.followers.items()}
         epochs[self.local_id] = local_broker_epoch
         if isinstance(pending, PendingExpand):
@@ -215,4 +224,4 @@ class LeaderRole:
 
 
 ReplicaRole = LeaderRole | FollowerRole | OfflineRole
-"""The part that a replica plays. A leader is the same object for as long as it leads under one epoch."""
+"""A replica's role. A `LeaderRole` object lives for exactly one leader epoch."""

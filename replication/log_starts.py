@@ -1,7 +1,7 @@
-"""Where the replicas of a partition start: a client deletes records on the leader, the followers follow.
+"""Propagates log start offsets after DeleteRecords.
 
-The leader's log start travels to the followers with what they fetch, and each tells where its own log starts
-with its next fetch. The lowest of them is the low watermark: below it no live replica has a record.
+Fetch replies carry the leader's log start, and fetch requests carry the follower's. The smallest log start is
+the low watermark: no live replica has a record below it.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 HIGH_WATERMARK = -1
-"""The offset that asks for everything to go."""
+"""The offset that deletes all committed records."""
 
 
 def delete_records(partition: LocalReplica, offset: int) -> int:
-    """Let the log start at `offset` if it starts earlier, or at the high watermark with HIGH_WATERMARK.
+    """Advance the log start to `offset`, or to the high watermark for HIGH_WATERMARK.
 
-    Returns the offset that is meant. Raises KafkaError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION where records
-    are only ever compacted, OFFSET_OUT_OF_RANGE past the high watermark; StorageError.
+    Returns the resolved offset. Raises KafkaError NOT_LEADER_OR_FOLLOWER, POLICY_VIOLATION for a compact-only
+    topic, OFFSET_OUT_OF_RANGE beyond the high watermark; StorageError.
     """
     partition.leads()
     log = partition.log
@@ -49,7 +49,7 @@ def low_watermark(partition: LocalReplica) -> int:
 
 
 def heard_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:
-    """A follower said where its log starts."""
+    """Record a follower's log start offset."""
     leader = partition.role
     progress = leader.followers.get(follower_id) if isinstance(leader, LeaderRole) else None
     if progress is None or log_start == progress.log_start:

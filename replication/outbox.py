@@ -1,4 +1,4 @@
-"""What partitions want of their shell."""
+"""Work that partitions leave for their shell."""
 
 from __future__ import annotations
 
@@ -9,15 +9,14 @@ P = TypeVar("P")
 
 
 def _nobody(partition: object) -> None:
-    """Where logs are not kept beyond the process nobody has to know that one was cut."""
+    """Ignore a truncation; the default for logs without checkpoints."""
 
 
 class PendingWork(Generic[P]):
-    """What partitions want of their shell: ISR changes to send, logs to sync.
+    """ISR changes to send and logs to sync.
 
-    `awake` has the partitions that time may change, and those that were written to lately. `wake` is called
-    when there is something to send or to sync. `was_cut` is called at once when a log became shorter, before
-    anything is appended in the place of its end.
+    `awake` has the partitions with running deadlines or recent appends. `wake` is called when new work
+    arrives. `was_cut` is called right after a truncation, before the next append.
     """
 
     def __init__(self, wake: Callable[[], None], was_cut: Callable[[P], None] = _nobody) -> None:
@@ -29,7 +28,7 @@ class PendingWork(Generic[P]):
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None
-        self.awake[partition] = None  # to ask again if there is no answer
+        self.awake[partition] = None  # to retry if no reply comes
         self._wake()
 
     def want_sync(self, partition: P) -> None:

@@ -66,8 +66,10 @@ class LocalReplica:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def check_epoch(self, claimed: int) -> None:
-        """Refuse a request from another leader epoch (KIP-320): FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH. -1
-        claims nothing. Asked before who leads: a client that knows a newer epoch may be right to come."""
+        """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH for another epoch than ours or -1 (KIP-320).
+
+        Check this before the role: a client with a newer epoch may have come to the right broker.
+        """
         if claimed in (-1, self.role.epoch):
             return
         if claimed < self.role.epoch:
@@ -91,13 +93,13 @@ class LocalReplica:
         self._sync_if_owed()
 
     def configure(self, settings: ReplicationSettings) -> None:
-        """Obey other settings from now on."""
+        """Apply new settings."""
         self.settings = settings
         self.outbox.awake[self] = None
         self._sync_if_owed()
 
     def _sync_if_owed(self) -> None:
-        # A process that was killed leaves what nobody has synced, and so does one that is told to only now.
+        # Records may be unsynced after a kill, or because syncing has only just been configured.
         if self.held_end() < self.log.end_offset:
             self.outbox.want_sync(self)
 
@@ -127,7 +129,7 @@ class LocalReplica:
         self._notify()
 
     def close(self) -> None:
-        """The replica leaves this broker: whoever waits is told. The log is its owner's to close."""
+        """Remove the replica and notify waiting requests. The log's owner closes the log."""
         self._step_down(OfflineRole(self.role.epoch))
         self._notify()
 
@@ -166,8 +168,11 @@ class LocalReplica:
         return appended
 
     def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[LocalReplica]) -> bool:
-        """True if everything below `next_offset` is committed already; else `waiter` is told once it is, once
-        it cannot be, or when `deadline` (monotonic seconds) has passed and `expire` is called."""
+        """Return True if all records below `next_offset` are committed.
+
+        Otherwise `waiter` is called on commit, on failure, or by `expire` after `deadline` (monotonic
+        seconds).
+        """
         if self.high_watermark >= next_offset:
             return True
         self.acknowledgements.add(next_offset, deadline, waiter)
@@ -221,12 +226,11 @@ class LocalReplica:
         last_epoch: int,
         now: float,
     ) -> EpochEnd | None:
-        """Take a follower's fetch at `offset` as its acknowledgement of all below.
+        """Record a follower's fetch at `offset`, which acknowledges all records below it.
 
-        Returns None, or where the follower's log parted from ours (KIP-595's diverging epoch): then nothing
-        is acknowledged and it has to truncate first. Raises KafkaError NOT_LEADER_OR_FOLLOWER (also for one
-        that is no replica or is an older incarnation), FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH,
-        OFFSET_OUT_OF_RANGE.
+        If the follower's log has diverged, returns the diverging epoch (KIP-595) and acknowledges nothing.
+        Raises KafkaError NOT_LEADER_OR_FOLLOWER (also for a non-replica or an old incarnation),
+        FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, OFFSET_OUT_OF_RANGE.
         """
         leader = self.leads()
         if claimed_epoch != leader.epoch:
@@ -260,7 +264,7 @@ class LocalReplica:
         return self.log.read(offset, max_bytes, up_to=self.log.end_offset, at_least_one=at_least_one)
 
     def isr_change(self, local_broker_epoch: int) -> IsrChange | None:
-        """The change that waits for the controller, or None when it was overtaken."""
+        """The ISR change to send to the controller, or None if it is obsolete."""
         leader = self.role
         if not isinstance(leader, LeaderRole) or isinstance(leader.isr, CommittedIsr):
             return None
@@ -270,10 +274,10 @@ class LocalReplica:
         return IsrChange(self.topic, index, topic_id, leader.epoch, partition_epoch, members)
 
     def isr_changed(self, change: IsrChange, isr: frozenset[int], partition_epoch: int, now: float) -> None:
-        """The controller agreed to `change`; the partition is at `partition_epoch` now.
+        """Record that the controller accepted `change` at `partition_epoch`.
 
-        A smaller ISR, and one after one too small to commit, count once the metadata tells of them and of the
-        min.insync.replicas by which the controller judged who stays eligible (KIP-966): it may be new.
+        A shrink, or growth from below min.insync.replicas, only takes effect through the metadata. The
+        controller may have chosen the eligible replicas by a newer min.insync.replicas (KIP-966).
         """
         leader = self.role
         if not isinstance(leader, LeaderRole) or leader.epoch != change.leader_epoch:
@@ -323,7 +327,7 @@ class LocalReplica:
         self.reconsider_isr(now)
 
     def reconsider_isr(self, now: float) -> None:
-        """A broker came back or the controller refused earlier: whoever has caught up may join now."""
+        """Propose caught-up followers for the ISR, after a broker's return or a rejected change."""
         leader = self.role
         if not isinstance(leader, LeaderRole):
             return
@@ -336,13 +340,13 @@ class LocalReplica:
         self._advance(leader, now)
 
     def synced(self, offset: int, now: float) -> None:
-        """Everything below `offset` survives a power cut."""
+        """Record that all records below `offset` are synced."""
         self.log.synced_to(offset)
         if isinstance(self.role, LeaderRole):
             self._advance(self.role, now)
 
     def held_end(self) -> int:
-        """The end of what this replica may vouch for: its log, or what is synced where that is asked."""
+        """The offset up to which this replica may acknowledge: the log end, or the synced end if required."""
         if self.settings.sync_before_acknowledging:
             return min(self.log.recovery_point, self.log.end_offset)
         return self.log.end_offset
@@ -364,13 +368,13 @@ class LocalReplica:
     # -- the follower -----------------------------------------------------------------------------
 
     def follows(self, leader_id: int, epoch: int) -> bool:
-        """Whether an answer from that leader in that epoch still concerns this replica."""
+        """Whether this replica still follows the given leader in the given epoch."""
         return self.role == FollowerRole(leader_id, epoch)
 
     def replicate(self, records: memoryview | bytes, leader_high_watermark: int, leader_start: int) -> None:
-        """Append what the leader sent, as it is, and follow its high watermark and log start.
+        """Append the leader's batches unchanged, and follow its high watermark and log start.
 
-        Raises KafkaError CORRUPT_MESSAGE when the bytes changed on the way, and StorageError.
+        Raises KafkaError CORRUPT_MESSAGE for corrupt batches, and StorageError.
         """
         if len(records):
             self.log.append_as_follower(records, newest_epoch=self.leader_epoch)
@@ -383,18 +387,17 @@ class LocalReplica:
             self.log.advance_start(min(leader_start, self.high_watermark))
 
     def truncate_to_agreement(self, diverging: EpochEnd) -> None:
-        """The leader has epoch `diverging.epoch` up to `diverging.end_offset`; give up what it cannot
-        have."""
+        """Truncate the records that the leader cannot have, given the end of its `diverging.epoch`."""
         self.log.truncate_to(min(agreed_end(self.log, diverging), self.log.end_offset))
         self._was_cut()
 
     def restart_at(self, offset: int) -> None:
-        """The leader no longer has what we would fetch next: begin anew at its log start."""
+        """Empty the log and restart at the leader's log start, which is beyond the local log end."""
         self.log.reset_to(offset)
         self.high_watermark = offset
         self._was_cut()
 
     def _was_cut(self) -> None:
-        # The cut may lie below what was asked for: batches are not divided.
+        # Truncation removes whole batches, so the log may end below the requested offset.
         self.high_watermark = min(self.high_watermark, self.log.end_offset)
         self.outbox.was_cut(self)

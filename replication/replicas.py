@@ -1,8 +1,8 @@
-"""Every partition that this broker hosts, kept as the metadata says.
+"""Keeps this broker's replicas in line with the metadata.
 
-An image is taken in at once, and what it asks is done in steps, so that thousands of partitions hold up
-nobody. A client that asks for a partition whose turn has not come finds it as the image says: its change is
-made first. Where a log has to be opened for that, the partition is not here yet.
+An image is accepted at once and applied in steps, so thousands of partitions do not block the event loop. A
+request for a partition with a pending change applies that change first. A partition whose log is not open yet
+counts as absent.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
 
 OPENED_TOGETHER: Final = 16
-"""Logs that are opened in one piece of work, which runs in a thread."""
+"""Logs that are opened in one task of a thread."""
 CHANGED_TOGETHER: Final = 64
-"""Changes of roles after which the leaders that are followed since are asked for records."""
+"""Role changes after which fetches from the new leaders start."""
 
 
 class LogHost(Protocol):
-    """Where the logs live: the port to this broker's log directories."""
+    """The port to this broker's log directories."""
 
     def open_steps(
         self, topic: str, topic_id: UUID, index: int, config: LogConfig
@@ -44,11 +44,11 @@ class LogHost(Protocol):
         """Open or create a replica's log; returns it with its checkpointed high watermark."""
 
     def delete(self, log: Log) -> None:
-        """The replica no longer belongs here: its files go."""
+        """Delete the files of a replica that was removed from this broker."""
 
 
 class TopicSettings(Protocol):
-    """The port to configuration: what a topic's keys say, in the parts' own terms."""
+    """The port to the configuration: resolves a topic's keys into log and replication settings."""
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig: ...
 
@@ -94,11 +94,11 @@ class Replicas:
         return self._image.topics
 
     def by_key(self, key: TopicIdPartition) -> LocalReplica | None:
-        """The replica as it is."""
+        """The replica, without applying its pending change."""
         return self._by_key.get(key)
 
     def up_to_date(self, key: TopicIdPartition) -> LocalReplica | None:
-        """The replica as the metadata say."""
+        """The replica, after applying its pending change."""
         if self._late and key in self._late:
             self._catch_up(key)
         return self._by_key.get(key)
@@ -111,14 +111,17 @@ class Replicas:
         return partition
 
     def of_topic(self, topic: str) -> list[LocalReplica]:
-        """The partitions of a topic that are here."""
+        """The local replicas of a topic."""
         known = self._image.topics.get(topic)
         every = range(len(known.partitions)) if known is not None else ()
         return [self._by_ref[topic, index] for index in every if (topic, index) in self._by_ref]
 
     def find(self, topic: TopicRef, index: int) -> LocalReplica:
-        """The replica that a client asks for. Raises KafkaError NOT_LEADER_OR_FOLLOWER if it is elsewhere,
-        UNKNOWN_TOPIC_OR_PARTITION if it is nowhere, UNKNOWN_TOPIC_ID if no topic has the id."""
+        """The replica for a client's request.
+
+        Raises KafkaError: NOT_LEADER_OR_FOLLOWER if only other brokers have the partition,
+        UNKNOWN_TOPIC_OR_PARTITION or UNKNOWN_TOPIC_ID if it does not exist.
+        """
         partition = self._by_ref.get((topic, index))
         if self._late:
             partition = self.get(topic, index)
@@ -139,15 +142,18 @@ class Replicas:
     # -- metadata ---------------------------------------------------------------------------------
 
     def apply(self, image: MetadataImage, now: float) -> dict[str, int]:
-        """Become what `image` says, all at once. See `begin`. Raises StorageError."""
+        """Apply `image` without steps (see `begin`). Raises StorageError."""
         counts = self.begin(image, now)
         run(self.change_roles())
         run(self.open_logs())
         return counts
 
     def begin(self, image: MetadataImage, now: float) -> dict[str, int]:
-        """Take in what `image` asks; `change_roles` and `open_logs` do it. Returns how many partitions this
-        broker leads or follows anew, and how many left it, by those words; nothing where nothing changed."""
+        """Queue the changes of `image` for `change_roles` and `open_logs`.
+
+        Returns the counts of newly led, newly followed and removed partitions by name; empty if nothing
+        changed.
+        """
         self._now = now
         old, self._image = self._image, image
         delta = MetadataDelta(old, image)
@@ -183,8 +189,10 @@ class Replicas:
         return {topic_id for topic_id, _ in self._unopened}
 
     def change_roles(self) -> LogSteps[None]:
-        """Let the replicas whose logs are open become what the metadata say. The leaders that they follow are
-        asked for records when this is closed, if not before. Raises StorageError."""
+        """Apply the pending changes of open replicas.
+
+        Fetches from new leaders start at the latest when the generator is closed. Raises StorageError.
+        """
         changed = 0
         try:
             while (key := self._due.next()) is not None:
@@ -200,8 +208,7 @@ class Replicas:
             yield None
 
     def open_logs(self) -> LogSteps[None]:
-        """Open the logs that are missing, a few at a time, and let their replicas begin. Raises
-        StorageError."""
+        """Open missing logs, a few at a time, and start their replicas. Raises StorageError."""
         while self._unopened:
             begun = tuple(islice(self._unopened.values(), OPENED_TOGETHER))
             logs = yield from together([self._open(change) for change in begun])
@@ -212,13 +219,13 @@ class Replicas:
 
     def _open(self, change: PartitionDelta) -> LogSteps[tuple[Log, int]]:
         earlier = self._by_ref.get((change.topic, change.partition))
-        if earlier is not None:  # of a topic that was deleted, and has the name no more
+        if earlier is not None:  # a replica of a deleted topic with the same name
             self._catch_up(earlier.key)
         config = self._settings.log_config(self._image, change.topic)
         return self._host.open_steps(change.topic, change.topic_id, change.partition, config)
 
     def _add(self, opened: PartitionDelta, log: Log, high_watermark: int) -> None:
-        """A log is open. What is wanted of it may have changed meanwhile."""
+        """Start the replica of an opened log. Its metadata may have changed meanwhile."""
         key = (opened.topic_id.bytes, opened.partition)
         partition = LocalReplica(
             opened.topic,
@@ -251,7 +258,7 @@ class Replicas:
         self._tell_fetchers()
 
     def _change(self, key: TopicIdPartition) -> None:
-        """Let a replica become what it should be by now."""
+        """Apply a replica's pending change."""
         due, partition = self._due.take(key), self._by_key.get(key)
         if due is None or partition is None:
             return
@@ -259,7 +266,7 @@ class Replicas:
             self._remove(partition)
             return
         if due.configs:
-            # First, because an ISR is to be read with the min.insync.replicas under which it was made.
+            # Configuration first: an ISR must be read with the min.insync.replicas under which it was made.
             partition.log.config = self._settings.log_config(self._image, partition.topic)
             partition.configure(self._settings.replication_settings(self._image, partition.topic))
         if due.image is not None:
@@ -304,11 +311,11 @@ class Replicas:
     # -- time and durability ----------------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Let the partitions look at their deadlines."""
+        """Check the partitions' deadlines."""
         run(self.tick_steps(now))
 
     def tick_steps(self, now: float) -> LogSteps[None]:
-        """As `tick`, in steps. Only partitions that time may change are looked at."""
+        """Check deadlines in steps. Idle partitions are skipped."""
         self._now = now
         for partition in tuple(self.outbox.awake):
             partition.tick(now)

@@ -1,4 +1,4 @@
-"""What the configuration says to a replica, in its own terms."""
+"""The configuration of a replica."""
 
 from __future__ import annotations
 
@@ -11,5 +11,4 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     min_insync_replicas: int = 1
     replica_lag_time_max: float = 30.0
     sync_before_acknowledging: bool = False
-    """flush.messages=1: nothing counts as held before it is synced, so that acknowledged records survive a
-    power cut of every replica."""
+    """With flush.messages=1 only synced records are acknowledged, so they survive a total power cut."""

@@ -1,7 +1,7 @@
-"""When a log is synced whose acknowledgements do not wait for that: `flush.messages` above 1, and `flush.ms`.
+"""Schedules the syncs that acknowledgements do not wait for: `flush.messages` above 1, and `flush.ms`.
 
-Source: `UnifiedLog.maybeFlush…` and `LogManager.flushDirtyLogs`. Kafka looks at `flush.ms` only where
-`log.flush.scheduler.interval.ms` says how often; here it is looked at a few times a second.
+Source: `UnifiedLog.maybeFlush…` and `LogManager.flushDirtyLogs`. Kafka checks `flush.ms` only if
+`log.flush.scheduler.interval.ms` is set; this broker checks several times a second.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from typing import Final
 from logstore.log import Log
 
 NEVER: Final = 2**63 - 1
-"""The default of both keys: it is left to the operating system, and to closed segments."""
+"""The default of both keys: only closed segments are synced, and the operating system does the rest."""
 
 
 class SyncSchedule:
-    """Of one log, by the log's own configuration."""
+    """The sync schedule of one log."""
 
     __slots__ = ("_asked_for", "_due", "_log")
 
@@ -25,13 +25,16 @@ class SyncSchedule:
         self._due: float | None = None
 
     def is_full(self) -> bool:
-        """Whether `flush.messages` records were appended since a sync was asked for; the caller does so."""
+        """Whether `flush.messages` records were appended since the last sync.
+
+        The caller requests the sync.
+        """
         log = self._log
         most = log.config.flush_messages
         if most == NEVER:
             return False
         end = log.end_offset
-        if end < self._asked_for:  # the log was cut since
+        if end < self._asked_for:  # the log was truncated
             self._asked_for = 0
         if end - max(self._asked_for, log.recovery_point) < most:
             return False
@@ -40,12 +43,14 @@ class SyncSchedule:
 
     @property
     def has_something_due(self) -> bool:
-        """Whether `flush.ms` is running."""
+        """Whether the `flush.ms` timer is running."""
         return self._due is not None
 
     def is_due(self, now: float) -> bool:
-        """Whether something has not been synced for `flush.ms`; the caller asks for it. `now` is monotonic
-        seconds. To be called a few times a second."""
+        """Whether records have been unsynced for `flush.ms`.
+
+        The caller requests the sync. Call several times a second; `now` is monotonic seconds.
+        """
         log = self._log
         interval_ms = log.config.flush_ms
         if interval_ms == NEVER or log.recovery_point >= log.end_offset:

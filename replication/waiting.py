@@ -1,4 +1,4 @@
-"""Who waits for a partition: produce requests for the high watermark, fetches for something to read."""
+"""Requests that wait on a partition: produce requests for the high watermark, fetches for records."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ P_contra = TypeVar("P_contra", contravariant=True)
 
 
 class Acknowledgement(Protocol[P_contra]):
-    """One produce request's stake in one partition. Called exactly once, with NONE or the reason."""
+    """A produce request that waits on one partition. It is called exactly once, with NONE or an error."""
 
     def acknowledged(self, partition: P_contra, error: ErrorCode) -> None: ...
 
 
 class Watcher(Protocol[P_contra]):
-    """Told when there may be more to read, or when the partition's role changed; it looks for itself."""
+    """Gets notified when a partition may have new records or a new role."""
 
     def notify(self, partition: P_contra) -> None: ...
 
@@ -30,8 +30,7 @@ class _Wait(NamedTuple, Generic[P]):
 
 
 class Acknowledgements(Generic[P]):
-    """Produce requests in the order of their appends, so that the high watermark releases them from the
-    front."""
+    """Waiting produce requests in append order. The high watermark releases them from the front."""
 
     __slots__ = ("_waits",)
 
@@ -46,19 +45,19 @@ class Acknowledgements(Generic[P]):
         self._waits.append(_Wait(offset, deadline, waiter))
 
     def release(self, partition: P, high_watermark: int, error: ErrorCode) -> None:
-        """Answer all that `high_watermark` covers."""
+        """Complete the requests that `high_watermark` covers."""
         waits = self._waits
         while waits and waits[0].offset <= high_watermark:
             waits.popleft().waiter.acknowledged(partition, error)
 
     def fail(self, partition: P, error: ErrorCode) -> None:
-        """Answer all with `error`."""
+        """Fail all requests with `error`."""
         waits, self._waits = self._waits, deque()
         for wait in waits:
             wait.waiter.acknowledged(partition, error)
 
     def expire(self, partition: P, now: float) -> None:
-        """Answer those whose time is over with REQUEST_TIMED_OUT; their records stay and may still commit."""
+        """Fail expired requests with REQUEST_TIMED_OUT. Their records stay and may still commit."""
         if not self._waits:
             return
         expired = [wait for wait in self._waits if wait.deadline <= now]

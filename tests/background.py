@@ -10,7 +10,7 @@ from typing import Any
 
 @contextlib.asynccontextmanager
 async def running(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Cancels it in the end; an error that it ended with before is raised then."""
+    """Run work in the background and cancel it on exit. Re-raises any earlier error."""
     task = asyncio.ensure_future(work)
     try:
         yield

@@ -1,4 +1,4 @@
-"""How much work something is, in calls: what a timing would say, without the time."""
+"""Measures work in function calls instead of time."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from typing import Any
 
 
 def calls_of(work: Callable[[], object], *, builtin: str | None = None) -> int:
-    """How many functions are called, and generators resumed, while this is done; with `builtin`, how often
-    the built-in function or method of that name is."""
+    """Count the function calls and generator resumptions of some work.
+
+    With `builtin`, count only calls of the built-in function or method of that name.
+    """
     count = 0
 
     def note(_frame: FrameType, event: str, called: Any) -> None:

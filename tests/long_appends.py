@@ -1,4 +1,4 @@
-"""Appends to a log whatever is to be done to the records before, as a broker does it over some time."""
+"""Log appends that include the preparation steps that a broker spreads over time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def append_prepared(log: Log, records: Buffer, leader_epoch: int, now_ms: int) -
 
 
 def outcome(steps: LogSteps[Buffer]) -> Buffer:
-    """Do all of the steps at once; raises what they raise."""
+    """Run all steps at once, propagating their errors."""
     while True:
         try:
             step = next(steps)

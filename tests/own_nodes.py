@@ -18,7 +18,7 @@ from logstore.disk.storage import LocalFile, LocalStorage
 
 
 class ShiftedClock(SystemClock):
-    """The machine's clock, some seconds ahead; `wall_ahead_ms` shifts the time of day alone."""
+    """The machine's clock, some seconds ahead; `wall_ahead_ms` shifts only the wall clock."""
 
     def __init__(self, wall_ahead_ms: int = 0) -> None:
         self.ahead = 0.0

@@ -48,7 +48,7 @@ class Answer:
         return self
 
     def stop_reading(self) -> None:
-        """Nothing more comes."""
+        """No more requests follow."""
 
     keep_frame = read_again = release = stop_reading
 
@@ -56,7 +56,7 @@ class Answer:
         self._frame.set_result(b"".join(segments))
 
     async def results(self) -> list[ProduceResult]:
-        """What the client hears."""
+        """The results that the client receives."""
         return decode_produce_response(VERSION, memoryview(await self._frame)[4:]).results
 
 
@@ -117,6 +117,6 @@ def led_partition(topic: str, isr: tuple[int, ...] = (1, 2), **config: Any) -> L
 
 
 def give_to(partition: LocalReplica, broker: int, epoch: int, isr: tuple[int, ...] = (1, 2)) -> None:
-    """The broker leads from now on."""
+    """Make the given broker the leader."""
     image = PartitionImage((1, 2), isr, broker, epoch, epoch)
     partition.update(image, lambda _: 1, CLOCK.monotonic())

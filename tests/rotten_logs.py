@@ -1,4 +1,4 @@
-"""Replicas of one log whose disks change what they were given, and what a broker does about it."""
+"""Replicas of one log with bit rot, and the broker's repair procedure."""
 
 from __future__ import annotations
 
@@ -74,8 +74,10 @@ def append(log: Log, number: int, epoch: int) -> None:
 
 
 def filled(*configs: LogConfig, storage: MemoryStorage | None = None) -> list[Replica]:
-    """Replicas that all have the same batches of three leader epochs, an aborted transaction among them. The
-    `storage` is that of the first."""
+    """Replicas with identical batches from three leader epochs, including an aborted transaction.
+
+    The first replica uses `storage`.
+    """
     leader, *others = [Replica(config, None if number else storage) for number, config in enumerate(configs)]
     for number in range(COUNT):
         append(leader.log, number, number // 8)
@@ -94,7 +96,7 @@ def filled(*configs: LogConfig, storage: MemoryStorage | None = None) -> list[Re
 
 
 def repair(damaged: Log, healthy: Log, do_all: DoAll, high_watermark: int | None = None) -> None:
-    """What a broker does, without the way between the two."""
+    """Repair one replica from another as a broker does, without the network."""
     whole = damaged.end_offset if high_watermark is None else high_watermark
     with repairing(damaged.integrity, whole, 1000) as work:
         do_all(work.copy())
@@ -112,14 +114,14 @@ def look_at_all(log: Log, do_all: DoAll) -> None:
 
 
 def rot(replica: Replica, path: str, byte: int) -> None:
-    """Let a byte of a log that is not in use be another one, and open it."""
+    """Corrupt one byte of a closed log, then open the log."""
     replica.close_cleanly()
     replica.storage.flip_bit(path, 8 * byte)
     replica.reopen()
 
 
 def clean_all(replica: Replica, do_all: DoAll) -> None:
-    """Twice, and late: what was aborted goes first, then its marker, and tombstones."""
+    """Compact twice, much later: first aborted records go, then their marker and tombstones."""
     for turn in range(3):
         replica.close_cleanly()
         replica.reopen()

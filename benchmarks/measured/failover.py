@@ -1,10 +1,9 @@
-"""How long a producer waits when a node is killed, with default settings of brokers and client.
+"""Producer wait when a node is killed, with default broker and client settings.
 
-Three controllers, three brokers, one partition with three replicas and min.insync.replicas=2. Leaders are
-killed with SIGKILL, then active controllers; after each trial the node comes back and the in-sync replicas
-are complete again before the next. A wait is the longest time without an acknowledgement around the blow,
-seen by an idempotent producer that sends every 2 ms. For the controller it is also the time from the kill
-until the creation of a topic is acknowledged.
+Three controllers, three brokers, one partition with three replicas and min.insync.replicas=2. Leaders get
+SIGKILL, then active controllers. Between trials the node restarts and the ISR recovers. The wait is the
+longest gap in acknowledgements around the kill, for an idempotent producer that sends every 2 ms. Controller
+trials also measure the time from the kill until a topic creation is acknowledged.
 """
 
 from __future__ import annotations

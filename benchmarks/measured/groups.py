@@ -1,10 +1,12 @@
-"""What consumer groups cost their coordinator, and how long their members wait.
+"""The coordinator's cost of consumer groups, and their members' waits.
 
-Commits: ready-made OffsetCommit requests of one partition each, on eight connections with twenty under way on
-each; `__consumer_offsets` has three replicas. Idle groups: a thousand groups of one member each on one node,
-first silent, then with a heartbeat every three seconds. Members: confluent-kafka's consumer, on one node that
-runs as `kraft-node dev` does (no initial rebalance delay). The members beat every 100 ms, since who stays
-hears of a rebalance with a heartbeat: that is the client's part of the wait.
+- Commits: prebuilt single-partition OffsetCommit requests on eight connections, twenty in flight on each.
+  `__consumer_offsets` has three replicas.
+- Idle groups: a thousand single-member groups on one node, first silent, then with a heartbeat every three
+  seconds.
+- Members: confluent-kafka consumers on one node configured like `kraft-node dev` (no initial rebalance
+  delay). Remaining members learn of a rebalance by heartbeat, so their 100 ms interval is the client's part
+  of the wait.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ UNDER_WAY = 20
 GROUPS = 1000
 BEAT_EVERY = 3.0
 WARM_UP = 3
-"""Heartbeats of each member before those that count: the broker has to know them for quiet."""
+"""Unmeasured heartbeats per member, so that the broker classifies the connections as quiet."""
 PATIENCE = 30.0
 
 
@@ -163,7 +165,7 @@ def _join_all(bootstrap: str, stack: contextlib.ExitStack) -> list[tuple[Wire, b
 
 
 def _join(wire: Wire, group_id: str) -> tuple[Wire, bytes]:
-    """The member's connection, and its heartbeat."""
+    """Join a group; return the member's connection and heartbeat request."""
     join, sync = JoinGroupRequest, SyncGroupRequest
     beat = HeartbeatRequest
     asks: dict[str, Any] = {
@@ -185,8 +187,7 @@ def _join(wire: Wire, group_id: str) -> tuple[Wire, bytes]:
 
 
 def _beat(members: list[tuple[Wire, bytes]], seconds: float, rate: float) -> None:
-    """Each member in its turn, so many a second. None waits for another's answer: each takes its own before
-    it beats again."""
+    """Send heartbeats round-robin at the given rate. Each member waits only for its own previous response."""
     started = time.monotonic()
     beats = round(seconds * rate)
     for number in range(beats):
@@ -234,7 +235,7 @@ def _first_record(bootstrap: str, number: int) -> float:
     settings = member_settings(bootstrap) | {"group.id": f"starting-{number}"}
     consumer = Consumer(settings)
     try:
-        # The connection is there before, as in a program that has done something else first.
+        # Connect beforehand, like an application that is already running.
         consumer.list_topics(TOPIC, timeout=PATIENCE)
         started = time.perf_counter()
         consumer.subscribe([TOPIC])

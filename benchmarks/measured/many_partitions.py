@@ -1,8 +1,8 @@
-"""A topic with 1,000 partitions and three replicas: how long until it is there, and what it costs at rest.
+"""Creation time and idle cost of a topic with 1,000 partitions and three replicas.
 
-Three controllers, three brokers. It is there when every broker, asked for its metadata, shows a leader and
-three in-sync replicas for every partition. The CPU at rest is each broker's over ten seconds, after ten
-seconds to settle.
+Three controllers, three brokers. Creation is complete when every broker's metadata shows a leader and three
+in-sync replicas for every partition. Each broker's idle CPU is measured over ten seconds, after ten seconds
+to settle.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ METADATA_VERSION = 9
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Create, settle, rest."""
+    """Create the topic, let it settle, and measure idle CPU."""
     async with bench.cluster(3, 3) as cluster:
         with bench.directory() as directory:
             sync = floor.synced_write(directory)
@@ -71,7 +71,10 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 def create(cluster: LocalCluster) -> tuple[float, float]:
-    """Create the topic; the seconds until that was acknowledged, and until all brokers show it complete."""
+    """Create the topic.
+
+    Returns the seconds until the acknowledgement and until all brokers show it complete.
+    """
     ports = [node.kafka_port for node in cluster.plan.nodes if node.kafka_port is not None]
     create_topics = CreateTopicsRequest
     topic = create_topics.CreatableTopic(

@@ -1,9 +1,9 @@
-"""How long the commit of one metadata record takes with three controllers.
+"""Commit latency of one metadata record with three controllers.
 
-A peer calls the active controller directly and changes a topic's config (one ConfigRecord), one change at a
-time. The answer comes when a majority has the record on disk. The time includes the call's own way, which a
-call that commits nothing shows, and two syncs, which overlap; a bare write with fdatasync shows one. The same
-for the creation of a topic with one partition (two records and more to decide) is shown for information.
+A peer calls the active controller directly and changes a topic config (one ConfigRecord), one change at a
+time. The response comes once a majority has the record on disk. The latency includes the round trip and two
+overlapping syncs. A call that commits nothing measures the round trip; a bare write with fdatasync measures
+one sync. Creating a single-partition topic (two records, more controller work) is shown for information.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ Call = tuple[str, Any]
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Commits one after the other, calls without one, syncs without a cluster."""
+    """Measure sequential commits, calls without a commit, and bare syncs."""
     with bench.directory() as directory:
         sync = floor.synced_write(directory)
     # A broker has to be there to take the partitions.
@@ -86,7 +86,7 @@ def _create(name: str) -> Call:
 
 
 def _change(number: int) -> Call:
-    """Another value each time, since a change to the value that is there commits nothing."""
+    """Use a new value each time, since an unchanged value commits nothing."""
     change = ConfigAlteration("retention.ms", AlterConfigOp.SET, str(1_000_000 + number))
     command = IncrementalAlterConfigs((AlterConfigsResource(ConfigResourceType.TOPIC, "warm-0", (change,)),))
     return COMMAND_PREFIX + IncrementalAlterConfigs.__name__, to_wire(command)

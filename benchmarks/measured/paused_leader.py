@@ -1,8 +1,8 @@
-"""How long writes wait when a leader is paused with SIGSTOP: its connections stay open, nothing answers.
+"""Write outage when a leader is paused with SIGSTOP: its connections stay open but unresponsive.
 
-The cluster's part is the time until another broker has the leadership and accepts a record with acks=all; it
-is seen by a plain connection to a broker that runs. A producer may wait longer, since it has requests under
-way to the paused broker: librdkafka gives them up after socket.timeout.ms, a minute by default, 1 s here.
+The cluster's part lasts until another broker leads and accepts a record with acks=all. A plain connection to
+a running broker measures it. A producer may wait longer for its in-flight requests to the paused broker.
+librdkafka abandons them after socket.timeout.ms: a minute by default, 1 s here.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ async def _pause(hurt: Scene, accepted: list[float]) -> float:
 
 
 def accepted_again(ports: dict[int, int], paused: int) -> float:
-    """When a leader other than `paused` has accepted a record for all in-sync replicas."""
+    """The time at which a leader other than `paused` accepts a record with acks=all."""
     deadline = time.monotonic() + PATIENCE
     witness = next(port for node_id, port in ports.items() if node_id != paused)
     with Wire(HOST, witness) as wire:

@@ -1,9 +1,9 @@
-"""How long a producer waits while thousands of other partitions are created, and while their broker dies.
+"""Producer wait while thousands of other partitions are created, and when their broker dies.
 
-Three controllers, three brokers, and a producer to a topic of its own. 10,000 partitions with three replicas
-are created, as one topic and then, in another cluster, as 1,000 topics of ten. Each time the broker that
-leads the producer's partition is killed afterwards. A wait is the producer's longest time without an
-acknowledgement. No controller may lose its seat meanwhile: the quorum's term stays.
+Three controllers, three brokers, and a producer with its own topic. 10,000 partitions with three replicas are
+created: as one topic, then in another cluster as 1,000 topics of ten. Each time, the leader of the producer's
+partition is then killed. The wait is the longest gap in acknowledgements. The active controller and the
+quorum's term must not change.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ METADATA_VERSION = 9
 
 
 class Crowd(NamedTuple):
-    """The partitions that are created: so many topics with so many partitions each."""
+    """The number of topics to create, and of partitions per topic."""
 
     topics: int
     partitions: int
@@ -101,7 +101,7 @@ async def _until(holds: Callable[[], bool]) -> None:
 
 
 async def _controllers(cluster: LocalCluster) -> tuple[int, float]:
-    """The latest term that a controller knows of, and the longest time that work held one of their loops."""
+    """The highest term and the longest event loop stall among the controllers."""
     terms, holds = [], []
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=30)) as http:
         for node in cluster.plan.nodes:
@@ -114,7 +114,7 @@ async def _controllers(cluster: LocalCluster) -> tuple[int, float]:
 
 
 def create(cluster: LocalCluster, crowd: Crowd) -> float:
-    """Create the partitions by one request; the seconds until that was acknowledged."""
+    """Create the partitions in one request; return the seconds until its acknowledgement."""
     create_topics = CreateTopicsRequest
     topics = [
         create_topics.CreatableTopic(
@@ -137,7 +137,7 @@ def create(cluster: LocalCluster, crowd: Crowd) -> float:
 
 
 def shown(cluster: LocalCluster, crowd: Crowd, in_sync: int) -> bool:
-    """Whether the brokers that run show a leader and so many in-sync replicas for every partition."""
+    """Whether the running brokers show a leader and the given ISR size for every partition."""
     for port in _ports(cluster):
         with Wire(HOST, port) as wire:
             if sum(_complete(wire, crowd, in_sync)) < crowd.topics * crowd.partitions:

@@ -1,7 +1,7 @@
-"""What three replicas with acks=all cost: throughput, CPU of each node, latency at 1,000 records a second.
+"""Cost of three replicas with acks=all: throughput, CPU per node, latency at 1,000 records a second.
 
-Three controllers and three brokers, one partition. The same paced producer (linger 0) also writes to a topic
-with one replica in the same cluster: what replication adds to the latency is the difference.
+Three controllers, three brokers, one partition. The same paced producer (linger 0) also writes to a
+single-replica topic in the same cluster. The difference is the latency that replication adds.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What one broker pays for a small produce request: one record of 100 bytes each, many in flight.
+"""One broker's cost per small produce request: one 100-byte record each, many in flight.
 
-The client writes ready-made requests to a socket, 64 at a time, and only counts the bytes that come back, so
-that it is never what is waited for. The same requests go to a bare server (frame, checksum, write, fixed
-answer; same event loop) in the same run: that is the floor in Python.
+The client writes prebuilt requests 64 at a time and only counts response bytes, so it is never the
+bottleneck. In the same run, a bare server (frame, checksum, write, fixed response; same event loop) gets the
+same requests. Its cost is the lower bound for Python.
 """
 
 from __future__ import annotations

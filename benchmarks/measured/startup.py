@@ -1,8 +1,7 @@
-"""From nothing to the first acknowledged record, and the memory of nodes that have nothing to do.
+"""Time from a cold start to the first acknowledged record, and the memory of idle nodes.
 
-The clock runs from the start of the processes, in an empty directory, until confluent-kafka has created a
-topic with as many replicas as there are brokers and one record is acknowledged by all of them. Memory is read
-from /proc ten seconds later.
+Timing starts when the processes start in an empty directory. It ends when confluent-kafka has created a topic
+replicated on all brokers and all have acknowledged one record. Memory is read from /proc ten seconds later.
 """
 
 from __future__ import annotations
@@ -44,9 +43,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 def _imports(rounds: int) -> float:
-    """The median seconds that a process lives which does nothing but import a node's modules.
+    """Median run time in seconds of a process that only imports a node's modules.
 
-    The first one is not counted: it may have to compile them.
+    The first run is discarded, since it may compile the modules.
     """
     taken = []
     for _ in range(rounds + 1):
@@ -104,7 +103,7 @@ def _first_record(bootstrap: str, replicas: int) -> None:
             admin.create_topics([NewTopic("first", 1, replicas)])["first"].result(timeout=PATIENCE)
             break
         except KafkaException:
-            # A broker that is ready may know others that are not yet.
+            # One broker may be ready before the other brokers that it lists.
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.02)

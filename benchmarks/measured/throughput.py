@@ -1,10 +1,10 @@
-"""What one broker pays for a gigabyte, one partition, one replica, with confluent-kafka as the client.
+"""One broker's CPU cost per gigabyte: one partition, one replica, confluent-kafka as the client.
 
-A node with both roles is one process. A producer with acks=all, linger 5 ms and the default batch size fills
-a topic; a consumer reads it back from the page cache. The figure is the node's CPU time (user and system,
-/proc) per 10⁹ bytes of values: unlike records per second it does not depend on how fast the client is. Right
-before each produce the same amount is checked and written without a broker, which shows how the machine is;
-both write to warm pages (`warm_pages`).
+One process runs both roles. A producer with acks=all, linger 5 ms and the default batch size fills a topic; a
+consumer reads it from the page cache. The figure is the node's CPU time (user and system, /proc) per 10⁹
+bytes of values. Unlike records per second, it does not depend on the client's speed. As a baseline, the same
+amount is checksummed and written without a broker right before each produce run. Both write to warm pages
+(`warm_pages`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""How long a transaction takes: confluent-kafka begins one, sends 100 records to three partitions, commits.
+"""Transaction latency: confluent-kafka begins, sends 100 records to three partitions, and commits.
 
-One controller and three brokers, three replicas of everything, the coordinator's topic included. The time is
-from `begin_transaction` until `commit_transaction` returns; a transaction that is not the first begins after
-the markers of the one before.
+One controller and three brokers; all topics, including the coordinator's, have three replicas. Timing runs
+from `begin_transaction` until `commit_transaction` returns. Each transaction begins after the previous
+transaction's markers.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ PATIENCE = 30.0
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """One after the other."""
+    """Run transactions sequentially."""
     count = bench.rounds(200, 40)
     bench.say(f"{count} transactions")
     async with bench.cluster(1, 3) as cluster:

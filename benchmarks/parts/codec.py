@@ -1,6 +1,6 @@
-"""What the wire codec costs, in microseconds per operation: `python -m benchmarks.parts.codec`.
+"""Cost of the wire codec in microseconds per operation: `python -m benchmarks.parts.codec`.
 
-Each figure is the best of several rounds, so that a busy machine does not show in it.
+Each figure is the best of several rounds, to filter out machine load.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ BATCH = build_batch([(1_700_000_000_000 + index, b"key", b"v" * 100) for index i
 
 
 def cost(operation: Callable[[], Any]) -> float:
-    """Microseconds of one call, at best."""
+    """Best time of one call, in microseconds."""
     timer = timeit.Timer(operation)
     count, _ = timer.autorange()
     count = max(1, int(count * SECONDS_PER_ROUND / 0.2))

@@ -1,4 +1,4 @@
-"""What the log costs: µs of CPU per append and per read, with and without the checksum and the write.
+"""Cost of the log: µs of CPU per append and per read, with and without the checksum and the write.
 
 python -m benchmarks.parts.log [--directory DIR]
 """

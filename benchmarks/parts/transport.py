@@ -1,10 +1,9 @@
-"""What calls between two nodes cost: two processes on loopback, the asyncio and the uvloop event loop.
+"""Cost of inter-node calls: two processes on loopback, with the asyncio and uvloop event loops.
 
     python -m benchmarks.parts.transport [--seconds 2]
 
-For each loop: calls over the WebSocket with a 1 KiB answer, one at a time and 16 at a time, answered by a
-handler that does not wait; then 1 MB from a file in the page cache, over the WebSocket and as bulk calls. CPU
-is user and system time of each process.
+Each loop first runs WebSocket calls with an immediate 1 KiB response, 1 and 16 at a time. It then sends 1 MB
+from a cached file, over the WebSocket and as bulk calls. CPU is each process's user and system time.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ class Slice(NamedTuple):
     size: int
 
     def bytes(self) -> bytes:
-        """Read it."""
+        """Read the range."""
         return self.file.read_at(self.position, self.size)
 
 
@@ -78,7 +77,7 @@ def run(loop: str, main: Coroutine[Any, Any, None]) -> None:
 
 
 async def serve(directory: str) -> None:
-    """The server process: says its port, then answers until its input ends."""
+    """The server process: prints its port, then serves until its input closes."""
     file = LocalStorage().open(f"{directory}/segment", create=True)
     file.write_at(0, os.urandom(8 * BULK_SIZE))
     server = NodeServer(2, "bench", SECRET)
@@ -93,7 +92,7 @@ async def serve(directory: str) -> None:
 async def measure(
     peer: Peer, name: str, seconds: float, at_once: int, call: Callable[[int], Coroutine[Any, Any, object]]
 ) -> Measured:
-    """Call for so many seconds, so many at a time, after a tenth of that to warm up."""
+    """Make calls for the given time and concurrency, after a warm-up of a tenth of that time."""
     calls = 0
 
     async def worker(until: float) -> None:

@@ -1,4 +1,4 @@
-"""A blocking connection that speaks Kafka's protocol as plainly as can be."""
+"""A minimal blocking connection for the Kafka protocol."""
 
 from __future__ import annotations
 

@@ -1,11 +1,10 @@
-"""A sampling profiler that sleeps in a node until it is asked: Python imports `sitecustomize` from the path
-at start, so the node itself knows nothing of it.
+"""An on-demand sampling profiler. Python imports `sitecustomize` at startup, so nodes need no support for it.
 
-SIGUSR1 starts it; SIGUSR2 stops it and writes what it saw to `$BENCHMARK_PROFILES/<pid>`: a line for each
-stack, `outermost;…;innermost microseconds`, as flame graph tools read it. A sample weighs what the clock has
-gained since the one before, since timers come late. `$BENCHMARK_CLOCK` is that clock: `cpu` (sleep does not
-count) or `wall` (it does, and so do waits for a disk). What C code uses is charged to the Python line that
-called it, and what the event loop's own C code uses to the next line of Python that it calls.
+SIGUSR1 starts sampling. SIGUSR2 stops it and writes `$BENCHMARK_PROFILES/<pid>` in flame graph format: one
+`outermost;…;innermost microseconds` line per stack. Timers fire late, so each sample is weighted by the time
+since the previous sample. `$BENCHMARK_CLOCK` selects the clock: `cpu`, or `wall`, which includes sleep and
+disk waits. Time in C code is charged to the calling Python line. Time in the event loop's C code is charged
+to the next Python line that it calls.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the cluster of a history is like, and how rough its life is: all drawn from the seed."""
+"""Cluster shape and fault rates of a history, all drawn from the seed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 CALM = 0.25
-"""The part of the histories in which nothing fails."""
+"""Fraction of histories without faults."""
 
 FAULTS: Mapping[str, tuple[float, float, float]] = {
     "kill": (1.0, 8.0, 0.25),
@@ -34,8 +34,7 @@ FAULTS: Mapping[str, tuple[float, float, float]] = {
     "reassign": (3.0, 10.0, 0.6),
     "pause-client": (1.0, 6.0, 0.5),
 }
-"""Of each kind: seconds between two, on average, from … to …, and in which part of the histories it is
-missing."""
+"""Per fault kind: lowest and highest mean interval in seconds, and the fraction of histories without it."""
 
 HARDSHIPS: Mapping[str, tuple[float, float, float]] = {
     "late-metadata": (3.0, 10.0, 0.8),
@@ -43,7 +42,7 @@ HARDSHIPS: Mapping[str, tuple[float, float, float]] = {
     "kill-coordinators": (4.0, 12.0, 0.85),
     "starve": (6.0, 12.0, 0.9),
 }
-"""As `FAULTS`. Each kind has a source of randomness of its own, so that a new kind changes few histories."""
+"""Like `FAULTS`. Each kind has its own random generator, so adding a kind changes few histories."""
 
 RARE_CLIENTS: Mapping[str, float] = {
     "renewers": 0.25,
@@ -71,7 +70,7 @@ class Shape:
     flush: bool
     """Every batch is synced before it is acknowledged, so that it survives any power cut."""
     roll: float | None
-    """Segments are closed after so long."""
+    """Seconds after which a segment is rolled."""
     lag: float
     latency: float
     producers: int
@@ -108,7 +107,7 @@ class Shape:
 
     @staticmethod
     def quorum() -> dict[str, float]:
-        """How the quorum is tuned: slower than on real machines, where a heartbeat costs nothing."""
+        """Quorum timings, slower than on real machines, where heartbeats are cheap."""
         return {
             "election_timeout_min": 1.2,
             "election_timeout_max": 2.4,
@@ -119,18 +118,18 @@ class Shape:
 
 @dataclass(frozen=True, slots=True)
 class Climate:
-    """How rough a history is. Times are seconds."""
+    """Fault rates and durations of a history, in seconds."""
 
     every: Mapping[str, float]
     """Mean time between two faults of a kind; kinds that are missing do not happen."""
     down: float
-    """How long a dead process stays away, on average."""
+    """Mean downtime of a dead process."""
     lasting: float
-    """How long cuts, pauses and the like last, on average."""
+    """Mean duration of cuts, pauses and similar faults."""
 
 
 def draw_shape(rng: random.Random) -> Shape:
-    """What the cluster is like."""
+    """Draw a random cluster shape."""
     return Shape(
         controllers=rng.choice((1, 1, 3)),
         brokers=rng.choice((3, 3, 3, 4)),
@@ -157,7 +156,7 @@ def with_rare_clients(shape: Shape, chance: Callable[[str], random.Random]) -> S
 
 
 def draw_climate(rng: random.Random) -> Climate:
-    """No two histories are alike: some faults are missing, others come in swarms."""
+    """Draw random fault rates: some kinds are disabled, others are very frequent."""
     every = {}
     calm = rng.random() < CALM
     for kind, (low, high, missing) in FAULTS.items():
@@ -168,7 +167,7 @@ def draw_climate(rng: random.Random) -> Climate:
 
 
 def with_hardships(climate: Climate, chance: Callable[[str], random.Random]) -> Climate:
-    """The climate with the rarer kinds of faults, unless nothing fails in it."""
+    """Add the rarer fault kinds, unless the climate is fault-free."""
     every = dict(climate.every)
     for kind, (low, high, missing) in HARDSHIPS.items():
         rng = chance(f"whether {kind}")

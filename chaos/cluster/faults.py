@@ -1,4 +1,4 @@
-"""What goes wrong in a history, and how it is mended."""
+"""Injects and heals the faults of a history."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from chaos.simulation.trace import Trace
 from metadata.image import MetadataImage
 
 CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)
-"""Seconds: less and more than members' sessions and transactions last."""
+"""Seconds, both below and above the session and transaction timeouts."""
 
 
 class Faults:
-    """Hurts machines and links at random times, until `mend`. `image` is what the controllers committed."""
+    """Injects machine and link faults at random times until `mend`. `image` is the committed metadata."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class Faults:
         self.clients: Sequence[ProcessLoop] = ()
         """The processes of clients that may be paused."""
         self.lossy: set[object] = set()
-        """The incarnations of brokers that may lack what they had."""
+        """Broker incarnations that may have lost data."""
         self._actions: dict[str, Callable[[], str | None]] = {
             "kill": self._kill,
             "kill-controller": self._kill_controller,
@@ -75,7 +75,7 @@ class Faults:
     # -- when -------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """From now on things go wrong."""
+        """Start injecting faults."""
         for kind in self._actions:
             if kind in self._climate.every and self._plan.has(kind):
                 self._schedule(kind)
@@ -94,7 +94,7 @@ class Faults:
         self._act(kind, name, chance)
 
     def happen_now(self, kind: str) -> None:
-        """Let a fault happen at this moment, unless nothing fails in this history."""
+        """Inject a fault now, unless this history is fault-free."""
         if not self._mended and self._climate.every and self._plan.has(kind):
             number = self._counts.get(kind, 0)
             self._counts[kind] = number + 1
@@ -117,7 +117,7 @@ class Faults:
         self._in(self._climate.lasting, undo)
 
     def mend(self) -> None:
-        """Undo everything; nothing goes wrong from now on."""
+        """Heal all faults and stop injecting."""
         self._trace.note("mend")
         self._mended = True
         self._streams.mend_all()
@@ -136,7 +136,7 @@ class Faults:
     # -- processes --------------------------------------------------------------------------------
 
     def failed(self, process: NodeProcess, error: BaseException) -> None:
-        """A process cannot go on: raises ViolationError unless that is the world's fault."""
+        """Handle a fatal process error. Raises ViolationError unless an injected fault explains it."""
         if not is_the_worlds(error):
             raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
         self._trace.note("failed", process.node_id, error)
@@ -186,8 +186,8 @@ class Faults:
         return self._end_all([victim], power_lost=True)
 
     def _power_cut_all(self) -> str | None:
-        """Only what is synced before it is acknowledged survives this, and no rot of the last leader: its
-        recovery cuts the log at the damage."""
+        """Cut all power. Records survive only if they are synced before the acknowledgement and the last
+        leader has no bit rot. Its recovery would truncate the log at the damage."""
         if not self._shape.flush or self._mourning.goes_on():
             return None
         return self._end_all([*self._brokers(), *self._controllers()], power_lost=True)
@@ -205,7 +205,7 @@ class Faults:
                 machine.storage.fail_syncs(0)
 
     def _is_whole(self) -> bool:
-        """Whether no broker has anything damaged, as far as it has looked at everything."""
+        """Whether no broker has corrupt or unverified log data."""
         logs = [
             partition.log
             for machine in self._brokers()
@@ -231,7 +231,7 @@ class Faults:
         return str(machine.node_id)
 
     def _pause_client(self) -> str | None:
-        """What it does afterwards may be what others have taken over meanwhile."""
+        """Pause a client. Other clients may take over its work before it resumes."""
         if not self.clients:
             return None
         client = self._rng.choice(self.clients)
@@ -286,7 +286,7 @@ class Faults:
         return self._cut_for_a_while([(one, other)])
 
     def _partial_cut(self) -> str:
-        """Some links of a node, in any direction."""
+        """Cut some links of a node, in any direction."""
         node = self._rng.choice(list(self._machines))
         others = [each for each in self._everybody() if each != node]
         cut = [each for each in others if self._rng.random() < 0.5]
@@ -295,7 +295,7 @@ class Faults:
         )
 
     def _isolate(self) -> str:
-        """From everybody, or from the other nodes alone: then clients still believe it."""
+        """Isolate a node completely, or only from the other nodes so that clients still trust it."""
         node = self._rng.choice(list(self._machines))
         whole = self._rng.random() < 0.5
         others = [each for each in (self._everybody() if whole else sorted(self._machines)) if each != node]
@@ -345,7 +345,7 @@ class Faults:
         return str(machine.node_id)
 
     def _failed_sync(self) -> str | None:
-        """Where everything is synced, the power may fail soon after: then it shows what was not."""
+        """Fail a sync. If every batch is synced, a power cut may follow to expose unsynced data."""
         machine = self._rng.choice(list(self._machines.values()))
         if not machine.is_controller and self._mourning.goes_on():
             return None
@@ -359,8 +359,10 @@ class Faults:
             self._power_cut_all()
 
     def _bit_flip(self) -> str | None:
-        """Rot on the disk of a broker that is down, killed or after a clean stop; of no more of them than may
-        lose their power, until what it has is mended."""
+        """Corrupt the disk of a killed or cleanly stopped broker.
+
+        Until it is repaired, the broker counts against the same limit as brokers that lost power.
+        """
         up = self._brokers()
         if not up or self._mourning.goes_on():
             return None

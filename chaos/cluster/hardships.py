@@ -1,4 +1,4 @@
-"""Rarer faults than those of `Faults`: each needs a state of the cluster that chance alone seldom brings."""
+"""Faults rarer than those in `Faults`. Each needs a cluster state that seldom arises by chance."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ METADATA_DELAYS = (0.5, 2.0, 6.0)
 SHORT_DELAY = 0.4
 """Seconds."""
 HUNGER = (4.0, 7.0)
-"""Seconds for which too few replicas are in sync: longer than the sessions of groups' members."""
+"""Seconds for which too few replicas are in sync; longer than the group session timeout."""
 
 
 class Hardships(Faults):
-    """`Faults`, and the rarer ones."""
+    """Extends `Faults` with the rarer faults."""
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -39,12 +39,12 @@ class Hardships(Faults):
         super().mend()
 
     def _late_metadata(self) -> str | None:
-        """One broker hears of no change of the cluster for a while."""
+        """Withhold metadata updates from one broker for a while."""
         up = self._brokers()
         return self._hold_back(self._rng.choice(up), self._rng.choice(METADATA_DELAYS)) if up else None
 
     def _late_coordinator(self) -> str | None:
-        """The same of the broker that coordinates the pioneers' transactions, for a moment."""
+        """Briefly withhold metadata updates from the pioneers' transaction coordinator."""
         victim = self._coordinator(TRANSACTION_STATE, PIONEERS)
         if victim is None or self._rng.random() < 0.5:
             return None
@@ -61,7 +61,7 @@ class Hardships(Faults):
         return f"{machine.node_id} {seconds}"
 
     def _replace_disk(self) -> str | None:
-        """A broker comes back with an empty directory. The others have to have everything."""
+        """Restart a broker with an empty directory. The other brokers must have all records."""
         up = self._brokers()
         if not up or self._mourning.goes_on():
             return None
@@ -86,12 +86,12 @@ class Hardships(Faults):
         return [each for each in self._brokers() if each.node_id in leaders]
 
     def _kill_coordinators(self) -> str | None:
-        """The coordinators of all groups die together."""
+        """Kill all group coordinators at once."""
         victims = [] if self._mourning.goes_on() else self._leaders_of(CONSUMER_OFFSETS)
         return self._end_all(victims, power_lost=False) if victims else None
 
     def _starve(self) -> str | None:
-        """The coordinator of a group goes on alone, with fewer replicas than min.insync.replicas wants."""
+        """Leave a group coordinator running alone, below min.insync.replicas."""
         up, survivor = self._brokers(), self._coordinator(CONSUMER_OFFSETS, MODERN_GROUP)
         if len(up) < 2 or survivor is None or self._mourning.goes_on():
             return None

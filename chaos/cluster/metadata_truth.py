@@ -1,4 +1,4 @@
-"""What the controllers committed, as the first of them said it, and whether all others say the same."""
+"""Tracks committed metadata as first reported by any controller, and checks that all controllers agree."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from metadata.snapshot import encode_snapshot
 
 
 class MetadataTruth:
-    """`changed` is told of every image, old and new. Looks, and raises ViolationError, in a check of its own:
-    whoever broke the truth is not to handle that.
+    """Calls `changed` with the old and new image on every change.
+
+    Raises ViolationError from a separate check, so that the offending node cannot catch it.
     """
 
     def __init__(
@@ -33,16 +34,16 @@ class MetadataTruth:
 
     @property
     def image(self) -> MetadataImage:
-        """The image after the last record that anybody called committed."""
+        """The image after the last record that any controller reported as committed."""
         return self._loader.image
 
     @property
     def terms(self) -> int:
-        """In how many terms some controller was active."""
+        """Number of terms that had an active controller."""
         return len(self._leaders)
 
     def follow(self, process: NodeProcess) -> None:
-        """Look at what a controller's process delivers, from its start on."""
+        """Check all records that a controller process delivers, from its start."""
         assert process.member is not None
         self._positions[process] = 0
         process.member.service.observe(partial(self._checks.append, partial(self._look, process)))

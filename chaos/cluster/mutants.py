@@ -1,4 +1,4 @@
-"""Rules of the whole cluster, each taken away from outside: the simulation has to notice."""
+"""Mutants that each disable one cluster-wide rule. The simulation must detect them."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: Lo
 
 
 def _go_by_the_own_file(self: BrokerConfiguration, image: MetadataImage, topic: str) -> ReplicationSettings:
-    """Where that says 1."""
+    """Use min.insync.replicas=1, as if read from the broker's own file."""
     return replace(_replication_settings(self, image, topic), min_insync_replicas=1)
 
 

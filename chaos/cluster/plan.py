@@ -1,4 +1,4 @@
-"""Which history: a seed, less whatever shrinking has taken out of it."""
+"""Identifies a history: a seed, minus the parts that shrinking removed."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from chaos.simulation.scenario import RANDOM, Scenario
 
 LENGTH = 25.0
-"""Seconds, virtual, of work and faults: with coming up before and coming to rest after them some thirty."""
+"""Virtual seconds of workload and faults. With startup and convergence a history takes about thirty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`without` names what is left out: a kind of fault (`pause`), one of its occurrences (`pause#3`), or a
-    client (`writer-1`). `length` is how long work and faults go on, in virtual seconds."""
+    """`without` lists omitted parts: a fault kind (`pause`), one occurrence (`pause#3`), or a client
+    (`writer-1`). `length` is the duration of workload and faults in virtual seconds."""
 
     seed: int
     without: frozenset[str] = frozenset()
@@ -22,19 +22,19 @@ class Plan:
     scenario: Scenario = RANDOM
 
     def chance(self, purpose: str) -> random.Random:
-        """A source of randomness for one purpose alone: leaving one thing out does not change the others."""
+        """A separate random generator per purpose, so that omitting one part does not change the others."""
         return random.Random(f"{self.seed}:{purpose}")
 
     def has(self, name: str) -> bool:
-        """Whether this is to be part of the history."""
+        """Whether the history includes `name`."""
         return name not in self.without
 
     def less(self, name: str) -> Plan:
-        """The same without one more thing."""
+        """A copy of the plan without `name`."""
         return replace(self, without=self.without | {name})
 
     def arguments(self) -> str:
-        """What replays it, on the command line."""
+        """Command-line arguments that replay this plan."""
         parts = [f"--seed {self.seed}"]
         if self.without:
             parts.append(f"--without {','.join(sorted(self.without))}")

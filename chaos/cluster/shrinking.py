@@ -12,9 +12,9 @@ Run = Callable[[Plan], HistoryResult]
 
 
 def shrink(plan: Plan, run: Run, tell: Callable[[Plan], None]) -> tuple[Plan, HistoryResult]:
-    """The smallest history that was found, and what it came to; `tell` hears of every step.
+    """Return the smallest failing plan found and its result. Calls `tell` at every step.
 
-    Raises ValueError if the plan does not fail at all.
+    Raises ValueError if the plan does not fail.
     """
     result = run(plan)
     if result.problem is None:
@@ -43,6 +43,6 @@ def _without_each(plan: Plan, result: HistoryResult) -> list[Plan]:
 
 
 def _kind(result: HistoryResult) -> str:
-    """What kind of failure it is: which error, or which anomaly before all others."""
+    """Classify a failure by its error or its first anomaly."""
     error, _, text = (result.problem or "").partition(":")
     return f"{error}:{text.partition(':')[0]}" if error == "anomalies" else error

@@ -1,8 +1,10 @@
-"""Histories of a whole cluster: one seed is one history, in virtual time, from empty disks to a verdict.
+"""Whole-cluster simulation in virtual time: one seed is one history, from empty disks to a verdict.
 
-Controllers, brokers and clients are those that ship. While the clients work, machines and links are hurt as
-the seed's climate has it; the invariants are looked at after every event. Then everything is mended, the
-cluster has to come to rest, all is read back, and the history is judged.
+Controllers, brokers and clients run the production code.
+
+1. Clients work while machines and links suffer the seed's faults. Invariants are checked after every event.
+2. All faults are healed, and the cluster must converge.
+3. All records are read back and the history is judged.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ from replication.partition import LocalReplica
 
 FIRST_CONTROLLER = 101
 CALM_BOUND = 30.0
-"""Seconds, virtual, in which a mended cluster has to come to rest."""
+"""Virtual seconds within which a healed cluster must converge."""
 LOOK_EVERY = 0.25
 OPERATIONS = (Sent, Polled, Committed, OffsetFetched, Ending)
 MAX_TURNS = 2_000_000
@@ -75,14 +77,14 @@ ZOMBIE = 87
 
 
 class HistoryResult(NamedTuple):
-    """What a history came to."""
+    """The result of a history."""
 
     seed: int
     problem: str | None
     trace: int
     """Checksum of everything that happened."""
     operations: int
-    """What clients did: records sent, polls that returned some, commits, ends of transactions."""
+    """Number of client operations: records sent, non-empty polls, commits and transaction ends."""
     turns: int
     length: float
     """Seconds, virtual."""
@@ -97,7 +99,7 @@ class HistoryResult(NamedTuple):
 
 
 class History:
-    """One plan. Also the `ClusterView` of its invariants."""
+    """Runs one plan, and serves as the `ClusterView` of its invariants."""
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
@@ -186,7 +188,7 @@ class History:
         return incarnation in self._faults.lossy
 
     def _came_from_power_cut(self, partition: LocalReplica) -> bool | None:
-        """For the process that a partition belongs to; None if that is gone."""
+        """Whether the partition's process started after a power cut; None if the process is gone."""
         machine = self._machines[partition.local_id]
         if self.replica(partition.local_id, partition.key) is not partition:
             return None
@@ -195,7 +197,7 @@ class History:
     # -- the course of things ---------------------------------------------------------------------
 
     def run(self) -> Judgement:
-        """Raises ViolationError, or whatever is raised where nobody handles it."""
+        """Run the history. Raises ViolationError or any unhandled exception."""
         watch = Watch(self.world.checks, self.invariants, self._came_from_power_cut)
         with watch.watching(), longer_pauses(), shared_images():
             for machine in self._machines.values():
@@ -304,7 +306,7 @@ class History:
         return clients
 
     def result(self, problem: str | None) -> HistoryResult:
-        """What it came to."""
+        """Build the history's result."""
         return HistoryResult(
             self.plan.seed,
             problem,
@@ -325,7 +327,7 @@ class History:
         ]
 
     def _check_that_nothing_was_refused(self) -> None:
-        """Where nothing fails, writers have no reason to give up a record."""
+        """Check that writers gave up no record in a fault-free history."""
         if self._climate.every:
             return
         writers = {each.name for each in self._clients if isinstance(each, Writer)}
@@ -348,12 +350,12 @@ class History:
 
 
 def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
-    """Run one history; a violated invariant, an anomaly, or an error that nobody handled is its problem."""
+    """Run one history. `problem` reports a violated invariant, an anomaly or an unhandled error."""
     return run_plan(Plan(seed, scenario=scenario))
 
 
 def run_plan(plan: Plan, *, printed: bool = False) -> HistoryResult:
-    """As `run_history`, of a history that something may have been left out of."""
+    """Like `run_history`, for a plan that may omit faults or clients."""
     return outcome_of(History(plan, printed=printed))
 
 

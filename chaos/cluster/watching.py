@@ -1,8 +1,7 @@
-"""Tells the invariants which partitions a process has just done something to.
+"""Reports changed partitions to the invariants.
 
-A history looks at every replica after every event, which would be most of its work if it looked at all of
-them. So what changes a `LocalReplica` notes it, for as long as the history runs; the product knows nothing of
-it.
+Checking every replica after every event would dominate the run time. Instead, the mutating methods of
+`LocalReplica` are wrapped during a history to record changes. The production code is unaware of this.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ WATCHED = (*CHANGING, "_advance", "latest_offset")
 
 
 class Watch:
-    """Looks at partitions as soon as the callback that changed them is over."""
+    """Checks partitions right after the callback that changed them."""
 
     def __init__(
         self,
@@ -48,7 +47,7 @@ class Watch:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """While inside, whatever happens to any partition is looked at."""
+        """Check every partition change inside the block."""
         originals: dict[str, Callable[..., Any]] = {name: LocalReplica.__dict__[name] for name in WATCHED}
         for name in CHANGING:
             setattr(LocalReplica, name, self._noting(originals[name]))
@@ -91,7 +90,7 @@ class Watch:
     def _noting(self, method: Callable[..., Any]) -> Callable[..., Any]:
         def noting(partition: LocalReplica, *args: Any, **options: Any) -> Any:
             if partition in self._changed and isinstance(partition.role, LeaderRole):
-                # It may be none after this, and what it called committed stays so.
+                # The replica may lose leadership here; records that it committed stay committed.
                 self._look_in_between()
             self._note(partition)
             return method(partition, *args, **options)

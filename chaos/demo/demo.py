@@ -1,8 +1,8 @@
-"""The demonstration: a real input through a real cluster, while the processes that matter most are killed.
+"""The demo: streams real input through a real cluster while its key processes are killed.
 
-Three controllers and three brokers as six processes. Every line of the input goes to a topic with three
-replicas, at least two in sync. When half is acknowledged, the leader of partition 0 is killed, later the
-active controller, both with SIGKILL, and both are started again. Then everything is read back and compared.
+Three controllers and three brokers run as six processes. Every input line goes to a topic with three
+replicas, at least two in sync. When half is acknowledged, the leader of partition 0 gets SIGKILL; later the
+active controller does. Both are restarted. Finally all records are read back and compared.
 """
 
 from __future__ import annotations
@@ -43,13 +43,14 @@ LEADER_DIES_AT = 0.5
 CONTROLLER_DIES_AT = 0.75
 LEADER_DEAD_AT = 0.6
 CONTROLLER_DEAD_AT = 0.85
-"""What comes after these shares is held back until the one, then the other has died: it has to go through."""
+"""Input beyond these fractions waits until the leader, then the controller, is dead, and must still
+succeed."""
 READ_TIMEOUT = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class DemoOptions:
-    """How large the demonstration is."""
+    """Size of the demo."""
 
     controllers: int = 3
     brokers: int = 3
@@ -60,7 +61,7 @@ class DemoOptions:
 
 @dataclass(slots=True)
 class Run:
-    """What one demonstration has seen so far."""
+    """Observations of one demo run."""
 
     history: ProducerHistory
     progress: Progress
@@ -73,7 +74,7 @@ class Run:
     controller_dead: asyncio.Event = field(default_factory=asyncio.Event)
 
     def on_acknowledged(self, acknowledged: Acknowledged) -> None:
-        """Take a batch's acknowledgement down; wakes who waits for a share of the whole."""
+        """Record a batch's acknowledgement and wake tasks that wait for a progress threshold."""
         self.history.acknowledged(acknowledged.partition, acknowledged.count, acknowledged.base_offset)
         self.meter.acknowledged(acknowledged.partition, acknowledged.count, time.monotonic())
         self.progress.acknowledged += acknowledged.count
@@ -84,11 +85,11 @@ class Run:
             self.late.set()
 
     def tell(self, event: str) -> None:
-        """Add a line to what the viewer sees."""
+        """Add a line to the display."""
         self.progress.events.append(f"{time.monotonic() - self.started:6.1f} s  {event}")
 
     def waits(self) -> list[Wait]:
-        """How long each fault, up to the next, kept the producer waiting in a partition that it hit."""
+        """The producer's wait after each fault, in the affected partitions and up to the next fault."""
         ends = [fault.at for _, fault, _ in self.suffered[1:]] + [math.inf]
         return [
             Wait(what, 1000 * self.meter.longest(hit, fault.at, end))
@@ -99,9 +100,9 @@ class Run:
 async def run_demo(
     lines: list[Line], directory: Path, console: Console, options: DemoOptions | None = None
 ) -> int:
-    """Run it whole; returns the exit status: 0 if the cluster kept its word."""
+    """Run the demo. Returns the exit status: 0 if the guarantees held."""
     options = options or DemoOptions()
-    gc.freeze()  # the input stays: the collector need not go through it again and again
+    gc.freeze()  # spare the collector from rescanning the long-lived input
     started = time.monotonic()
     run = Run(ProducerHistory(PRODUCER, TOPIC, time.monotonic), Progress(len(lines)), started)
     plan = plan_cluster(options.controllers, options.brokers, directory)
@@ -163,7 +164,7 @@ async def _stream(run: Run, client: Cluster, lines: list[Line], partitions: int)
 
 
 async def _hurt(run: Run, faults: Faults, watcher: Cluster) -> None:
-    """Kill the leader of partition 0 at half, the active controller later; start both again."""
+    """Kill the leader of partition 0 halfway through, later the active controller; restart both."""
     await run.half.wait()
     await watcher.refresh([TOPIC])
     leader = await watcher.leader(TOPIC, 0)
@@ -259,7 +260,7 @@ async def _show(run: Run, console: Console) -> None:
 
 
 async def _watch(run: Run, watcher: Cluster) -> None:
-    """Look at leaders and high watermarks a few times a second; it may well be that nobody answers."""
+    """Poll leaders and high watermarks a few times a second, tolerating failed requests."""
     async with Consumer(watcher) as consumer:
         while True:
             await asyncio.sleep(0.25)

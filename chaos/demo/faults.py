@@ -1,4 +1,4 @@
-"""Faults on real processes: SIGKILL, SIGSTOP, and the way back."""
+"""Faults on real processes: SIGKILL, SIGSTOP, restart and resume."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from kraft.local_cluster import LocalCluster
 
 STOPS_WITHIN = 1.0
-"""Seconds in which a node is expected to stop whose disk takes no more."""
+"""Seconds within which a node with a full disk should stop."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """What was done to which node, and when (`time.monotonic` seconds)."""
+    """A fault, its node and its time (`time.monotonic` seconds)."""
 
     what: str
     node_id: int
@@ -25,15 +25,15 @@ class Fault:
 
 
 def limit_files(pid: int, size: int) -> None:
-    """Let no file of a process grow beyond `size` bytes; it may be lifted again."""
+    """Limit a process's files to `size` bytes each. The limit can be lifted later."""
     _, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
 
 
 class Faults:
-    """Hurts the nodes of a local cluster and keeps a record of it; `tell` hears of everything at once.
+    """Injects faults into a local cluster, records them and reports each to `tell` at once.
 
-    A node that is started again has `start_timeout` seconds to become ready.
+    A restarted node has `start_timeout` seconds to become ready.
     """
 
     def __init__(
@@ -45,24 +45,24 @@ class Faults:
         self.history: list[Fault] = []
 
     async def kill(self, node_id: int) -> Fault:
-        """SIGKILL: the process is gone when this returns, without a chance to say good-bye."""
+        """Send SIGKILL and wait for the process to exit."""
         fault = self._note("killed", node_id)
         await self._cluster.processes[node_id].kill()
         return fault
 
     async def stop(self, node_id: int) -> Fault:
-        """SIGTERM: it hands over what it leads and closes its files; it is gone when this returns."""
+        """Send SIGTERM and wait for the node to hand over leadership, close its files and exit."""
         fault = self._note("stopped", node_id)
         await self._cluster.processes[node_id].terminate()
         return fault
 
     def pause(self, node_id: int) -> Fault:
-        """SIGSTOP: its connections stay, and nothing moves on them."""
+        """Send SIGSTOP. The node's connections stay open but stall."""
         self._cluster.processes[node_id].send_signal(signal.SIGSTOP)
         return self._note("paused", node_id)
 
     def resume(self, node_id: int) -> Fault:
-        """SIGCONT: it goes on as if no time had passed."""
+        """Send SIGCONT. The node continues as if no time had passed."""
         self._cluster.processes[node_id].send_signal(signal.SIGCONT)
         return self._note("resumed", node_id)
 
@@ -72,12 +72,10 @@ class Faults:
         return self._note("restarted", node_id)
 
     def fill_disk(self, node_id: int) -> int:
-        """No file of a running node may be larger than the largest that it writes to is now; returns that
-        size in bytes.
+        """Limit a running node's file size to that of its largest active file; return the limit in bytes.
 
-        The disk is "full" by the system's limit on the size of the files of one process, which another
-        process may set while that one runs. Only a log's last segment counts: one that is closed is as large
-        as any will ever be, and would stop nobody.
+        The per-process file size limit simulates a full disk, and can be set from another process. Only
+        active segments count: closed segments have the maximum size, so their size would block no write.
         """
         plan = self._cluster.plan
         directory = plan.directory / next(each.name for each in plan.nodes if each.node_id == node_id)
@@ -88,7 +86,7 @@ class Faults:
         return size
 
     async def empty_disk(self, node_id: int) -> Fault:
-        """There is room again; the node is started if it has stopped."""
+        """Lift the file size limit, and restart the node if it has stopped."""
         process = self._cluster.processes[node_id]
         if process.running:
             try:

@@ -1,4 +1,4 @@
-"""What a run looks like: a live picture on a terminal, plain lines elsewhere, a report at the end."""
+"""Displays a run: a live view on a terminal, plain lines elsewhere, and a final report."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAX_EVENTS = 8
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """How long one fault kept the producer waiting, in milliseconds."""
+    """The producer's wait caused by one fault, in milliseconds."""
 
     fault: str
     producer_ms: float
@@ -26,7 +26,7 @@ class Wait:
 
 @dataclass(slots=True)
 class Progress:
-    """The state of a run, filled in by those who watch it. Times are seconds since its start."""
+    """The state of a run, updated by its watchers. Times are seconds since its start."""
 
     total: int
     sent: int = 0
@@ -40,7 +40,7 @@ class Progress:
 
 
 def progress_line(progress: Progress) -> str:
-    """One line for where there is no terminal."""
+    """A progress line for non-terminal output."""
     return (
         f"{progress.elapsed:6.1f} s  sent {progress.sent:,}  acknowledged {progress.acknowledged:,} "
         f"of {progress.total:,}  {progress.rate:,.0f} records/s"
@@ -48,7 +48,7 @@ def progress_line(progress: Progress) -> str:
 
 
 def live_view(progress: Progress) -> RenderableType:
-    """The whole picture."""
+    """Render the live view."""
     done = progress.read or progress.acknowledged
     head = Text.assemble(
         ("reading back " if progress.read else "streaming ", "bold"),

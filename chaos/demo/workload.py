@@ -1,4 +1,4 @@
-"""What is sent: the lines of real text."""
+"""The demo's input: lines of real text."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Line:
 
 
 def standard_library() -> Iterator[Line]:
-    """Every line of the running Python's own sources; a file is a key."""
+    """Every line of the running Python's standard library, with one key per file."""
     root = Path(sysconfig.get_paths()["stdlib"])
     for path in sorted(root.rglob("*.py")):
         if _NOT_OURS.isdisjoint(path.parts):
@@ -30,7 +30,7 @@ def standard_library() -> Iterator[Line]:
 
 
 def file_lines(path: Path) -> Iterator[Line]:
-    """Every line of one file; a thousand lines are a key."""
+    """Every line of one file, with one key per thousand lines."""
     with path.open("rb") as file:
         for number, text in enumerate(file):
             yield Line(b"%s:%d" % (path.name.encode(), number // LINES_PER_KEY), text.rstrip(b"\r\n"))

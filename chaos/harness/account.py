@@ -1,4 +1,4 @@
-"""A run as its report wants it: `chaos.report.report.RunRecord`."""
+"""Converts a run to a `chaos.report.report.RunRecord`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SEVERAL = "several"
 
 
 def run_record(run: Run, judgement: Judgement) -> RunRecord:
-    """All of a run, also of one that was cut short."""
+    """Build the record of a complete or interrupted run."""
     options, scene = run.options, run.scene
     told = RunRecord(
         title=f"{options.controllers}+{options.brokers} nodes under {', '.join(options.nemeses)}",
@@ -70,7 +70,7 @@ def version() -> str:
 
 
 def _faults(scene: Scene, names: dict[int, str]) -> Iterator[FaultSpan]:
-    """A span for each, in the lane of the node that was hit, or in one for all that hit several."""
+    """Yield one span per fault, in its node's lane. Faults on several nodes share one lane."""
     for injury in scene.schedule.injuries:
         end = None if injury.healed is None else injury.healed - scene.began
         target = names[injury.hit[0]] if len(injury.hit) == 1 else SEVERAL

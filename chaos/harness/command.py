@@ -52,7 +52,7 @@ def run_trial(
     out: Annotated[Path | None, typer.Option(help="Directory of the report; chaos-SEED if not given")] = None,
     keep: Annotated[bool, typer.Option(help="Leave data, logs and journals beside the report")] = False,
 ) -> None:
-    """Run clients against a cluster of real processes, hurt it, read everything back, and judge."""
+    """Run clients against a cluster of real processes, inject faults, read everything back, and judge."""
     console = Console(emoji=False, markup=False)
     text = RunText(nodes, nemesis, for_, every, seed, workload, clients)
     try:
@@ -63,7 +63,7 @@ def run_trial(
 
 
 class RunText(NamedTuple):
-    """Options as they were written."""
+    """Unparsed options."""
 
     nodes: str
     nemesis: str | None
@@ -75,7 +75,7 @@ class RunText(NamedTuple):
 
 
 def parse_options(text: RunText, records: int | None, out: Path | None, *, keep: bool) -> RunOptions:
-    """Check all; raises OptionError."""
+    """Parse and validate all options. Raises OptionError."""
     controllers, brokers = parse_nodes(text.nodes)
     duration = parse_duration(text.duration)
     seed = parse_seed(text.seed)

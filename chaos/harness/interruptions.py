@@ -1,4 +1,4 @@
-"""What SIGINT (Ctrl-C) and SIGTERM do to a trial."""
+"""Handles SIGINT (Ctrl-C) and SIGTERM during a trial."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _NUMBERS = (signal.SIGINT, signal.SIGTERM)
 
 
 class InterruptedRun(Exception):  # noqa: N818 - somebody's wish, not an error
-    """Whoever started the trial has had enough of it."""
+    """The user interrupted the trial."""
 
 
 class Interruptions:
-    """A context manager for the whole of a trial, on the main thread.
+    """A context manager around a whole trial, on the main thread.
 
-    An interruption calls whoever has asked for that; while nobody has, it does nothing. So a report, once
-    begun, is written, and what was started is cleaned up, however often Ctrl-C is pressed.
+    A signal calls the registered callback, and is ignored if there is none. Repeated Ctrl-C therefore cannot
+    interrupt report writing or cleanup.
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Interruptions:
 
     @contextlib.contextmanager
     def calling(self, call: Callable[[], object]) -> Iterator[None]:
-        """Call this, on the main thread, at any moment of the body; it may raise."""
+        """Run `call` on the main thread if a signal arrives inside the block. `call` may raise."""
         self._call = call
         try:
             yield

@@ -1,4 +1,4 @@
-"""The command line of `python -m chaos run`, checked whole before anything is started."""
+"""The options of `python -m chaos run`, fully validated before anything starts."""
 
 from __future__ import annotations
 
@@ -18,25 +18,28 @@ _NEEDED = {Library.CONFLUENT: "confluent_kafka", Library.AIOKAFKA: "aiokafka", L
 
 
 class Workload(StrEnum):
-    """What clients do."""
+    """The client workloads."""
 
     PRODUCE = "produce"
-    """Idempotent producers, and consumers that read along."""
+    """Idempotent producers and concurrent consumers."""
     GROUP = "group"
     """Consumer groups that commit."""
     COPY = "copy"
     """Consume, produce and commit in transactions."""
     LARGE = "large"
-    """Producers of records of 70 MB, now and then, and consumers that read along."""
+    """Producers of occasional 70 MB records, and concurrent consumers."""
 
 
 class OptionError(Exception):
-    """Something on the command line that cannot be done; one line."""
+    """An unusable command-line option; the message is one line."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunOptions:
-    """A run. Times are seconds; `records` are those of all producers together; `command` runs it again."""
+    """Options of a run.
+
+    Times are seconds; `records` is the total of all producers; `command` repeats the run.
+    """
 
     controllers: int
     brokers: int
@@ -93,12 +96,12 @@ def parse_seed(text: str | None, option: str = "--seed") -> int:
 
 
 def parse_workloads(text: str) -> tuple[Workload, ...]:
-    """Names with commas; raises OptionError."""
+    """Parse comma-separated workload names. Raises OptionError."""
     return tuple(Workload(name) for name in _names(text, "--workload", [*Workload]))
 
 
 def parse_libraries(text: str | None) -> tuple[Library, ...]:
-    """Names with commas, of libraries that are installed; all of those if none is given."""
+    """Parse comma-separated names of installed libraries. The default is all installed libraries."""
     installed = [library for library in Library if importlib.util.find_spec(_NEEDED[library]) is not None]
     if text is None:
         return tuple(installed)
@@ -123,5 +126,5 @@ def _names(text: str, option: str, known: Sequence[str]) -> list[str]:
 
 
 def parse_nemeses(text: str, known: Sequence[str]) -> tuple[str, ...]:
-    """Names with commas; raises OptionError."""
+    """Parse comma-separated nemesis names. Raises OptionError."""
     return tuple(_names(text, "--nemesis", known))

@@ -1,4 +1,4 @@
-"""What a run looks like while it goes on: a live picture on a terminal, plain lines elsewhere."""
+"""Displays a run in progress: a live view on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LAST_ELECTIONS = 3
 
 @dataclass(slots=True)
 class Scene:
-    """Everything that can be seen of a run; times are seconds of the monotonic clock."""
+    """The observable state of a run. Times are seconds of the monotonic clock."""
 
     began: float
     records: int
@@ -37,7 +37,7 @@ def rate(observations: Observations, now: float) -> tuple[int, int]:
 
 
 def describe(injury: Injury, began: float) -> str:
-    """A fault in a line."""
+    """Describe a fault in one line."""
     text = f"{injury.began - began:7.1f} s  {injury.name}: {injury.target or '…'}"
     if injury.healed is not None:
         text += f", undone after {injury.healed - injury.began:.1f} s"
@@ -47,7 +47,7 @@ def describe(injury: Injury, began: float) -> str:
 
 
 def status_line(scene: Scene, now: float) -> str:
-    """One line for where there is no terminal."""
+    """A status line for non-terminal output."""
     observations = scene.observations
     acknowledged, read = rate(observations, now)
     return (
@@ -58,7 +58,7 @@ def status_line(scene: Scene, now: float) -> str:
 
 
 def picture(scene: Scene, now: float) -> RenderableType:
-    """The whole picture."""
+    """Render the live view."""
     observations = scene.observations
     acknowledged, read = rate(observations, now)
     broken = scene.schedule.present

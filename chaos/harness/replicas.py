@@ -1,4 +1,4 @@
-"""Whether the replicas on the disks of a stopped cluster are the same, byte for byte."""
+"""Checks that the replicas of a stopped cluster are byte-identical."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def _compare(name: str, holders: dict[str, Path]) -> Iterator[str]:
 
 
 def _content(directory: Path) -> Iterator[bytes]:
-    """A log's bytes, segment after segment; where one ends is each replica's own affair."""
+    """Yield a log's bytes in order. Segment boundaries may differ between replicas."""
     for path in sorted(directory.glob("*.log")):
         with open(path, "rb") as file:
             while data := file.read(CHUNK):

@@ -43,10 +43,10 @@ SETTINGS = {
     "offsets.topic.num.partitions": "6",
     "transaction.state.log.num.partitions": "6",
 }
-"""Fewer partitions of the internal topics, so that most of them have something to lose."""
+"""Use fewer partitions for internal topics, so that most of them hold data."""
 
 SEGMENT_BYTES = 1024 * 1024
-"""Of our topics: a run shall have closed segments as well."""
+"""Segment size of the workload topics, small enough for segments to roll during a run."""
 
 GRACE = 120.0
 """Seconds that producers have, after the last fault, to send what is left."""
@@ -59,7 +59,7 @@ FAILURES = (ClientError, NodeEndedError, NotRecoveredError, StartError, KafkaErr
 
 @dataclass(slots=True)
 class Run:
-    """One run and what came of it; `failure` says in a line why it did not come to its end."""
+    """One run and its result. `failure` is a one-line reason if the run did not complete."""
 
     options: RunOptions
     directory: Path
@@ -74,7 +74,7 @@ class Run:
     differing: Sequence[str] = ()
 
     async def execute(self) -> None:
-        """All of it but the judgement. Whatever happens, no process is left behind."""
+        """Execute the run without judging it. Never leaves a process behind."""
         try:
             plan = behind_proxies(
                 plan_cluster(self.options.controllers, self.options.brokers, self.directory / "nodes")
@@ -152,7 +152,7 @@ class Run:
         self.differing = await asyncio.to_thread(differing, stage.nodes.plan, people.topics)
 
     def _program(self, plan: ClusterPlan) -> Callable[[NodePlan], Sequence[str]]:
-        """How nodes are run: with clocks that can be set if that is to happen."""
+        """The nodes' command line, with adjustable clocks if the run skews clocks."""
         if ClockSkew.name not in self.options.nemeses:
             return kraft_program
 
@@ -167,7 +167,7 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def _disks(self, plan: ClusterPlan) -> AsyncIterator[Disks | None]:
-        """Disks that forget, if the power is to be cut."""
+        """Provide disks that lose unsynced data, if the run includes power cuts."""
         if PowerCut.name not in self.options.nemeses:
             yield None
             return
@@ -180,7 +180,7 @@ class Run:
         between = {"metadata.log.max.record.bytes.between.snapshots": str(SNAPSHOT_BYTES)}
         return {
             **SETTINGS,
-            **flushed,  # nothing else survives when the power is cut everywhere
+            **flushed,  # only synced records survive a cluster-wide power cut
             **(between if ControllerBehind.name in self.options.nemeses else {}),
             "offsets.topic.replication.factor": factor,
             "transaction.state.log.replication.factor": factor,
@@ -190,7 +190,7 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def _shown(self, scene: Scene, crew: Crew) -> AsyncIterator[None]:
-        """Look and show while the body runs; if looking finds that a client has failed, the body ends."""
+        """Monitor and display the run inside the block. A client failure ends the block."""
         body = asyncio.current_task()
         watching = asyncio.create_task(scene.watcher.watch())
         showing = asyncio.create_task(self._show(scene, crew))
@@ -234,11 +234,11 @@ class Run:
 
 
 def _say_nothing(_: Fault) -> None:
-    """The schedule keeps the record of what was done."""
+    """Do nothing: the schedule records the faults."""
 
 
 def _tracebacks(nodes: LocalCluster) -> list[str]:
-    """Names of nodes whose log shows a mistake of ours."""
+    """Names of nodes whose log contains a traceback."""
     found = []
     for process in nodes.processes.values():
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Which nemesis comes when: drawn from the seed, one after the other. After each the cluster must recover."""
+"""Runs nemeses one at a time, in an order drawn from the seed. The cluster must recover after each."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Injury:
 
 @dataclass(slots=True)
 class Schedule:
-    """Inflicts nemeses until `deadline`; `every` seconds lie between two at least."""
+    """Runs nemeses until `deadline`, at least `every` seconds apart."""
 
     stage: Stage
     names: Sequence[str]
@@ -54,7 +54,7 @@ class Schedule:
             await asyncio.sleep(max(0.5, rest))
 
     def _names(self) -> Iterator[str]:
-        """Each name as often as the others, in an order that is drawn."""
+        """Yield all names equally often, in random order."""
         rng = Random(f"{self.seed}/order")
         while True:
             yield from rng.sample(self.names, len(self.names))
@@ -79,7 +79,7 @@ class Schedule:
 
 
 class NotRecoveredError(Exception):
-    """Something took longer than BOUND: the run has failed, whatever its history says."""
+    """A step took longer than BOUND. The run fails regardless of its history."""
 
 
 @contextlib.asynccontextmanager

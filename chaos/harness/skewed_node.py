@@ -1,8 +1,8 @@
 """A node whose wall clock can be set from outside: `python -m chaos.harness.skewed_node FILE run …`.
 
-The product has no switch for it. This program replaces Python's `time.time` and `time.time_ns` by those plus
-the offset that stands in FILE, a float of eight bytes that is mapped into memory, and then is `kraft`. The
-monotonic clock stays what it is, as it does when somebody sets a machine's clock.
+The product has no such option. This wrapper adds an offset to `time.time` and `time.time_ns`, then runs
+`kraft`. FILE is memory-mapped and holds the offset as an eight-byte float. The monotonic clock is unaffected,
+as when a machine's clock is set.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ OFFSET = struct.Struct("d")
 
 
 def set_offset(path: Path, seconds: float) -> None:
-    """Let the clocks of the node that runs with `path` be that much ahead."""
+    """Set the clock offset of the node that uses `path`; positive is ahead."""
     with open(path, "r+b" if path.exists() else "w+b") as file:
         file.write(OFFSET.pack(seconds))
 
@@ -40,7 +40,7 @@ def skewed(path: Path) -> tuple[Callable[[], float], Callable[[], int]]:
 
 
 def main() -> None:
-    """Skew the clock, and become the node."""
+    """Skew the clock and run the node."""
     path = sys.argv.pop(1)
     time.time, time.time_ns = skewed(Path(path))
     runpy.run_module("kraft", run_name="__main__", alter_sys=True)

@@ -1,4 +1,4 @@
-"""What nemeses act on: the nodes, the links between them, and who plays which part at the moment."""
+"""The targets of nemeses: nodes, their links and their current roles."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ANSWER_TIMEOUT = 2.0
 
 
 class NodeEndedError(Exception):
-    """A node is gone although it was to run: whoever hurts nodes starts them again."""
+    """A node exited unexpectedly. Nemeses restart every node that they stop."""
 
 
 @dataclass(slots=True)
@@ -60,11 +60,11 @@ class Stage:
         return self.nodes.plan.directory / self.node(node_id).name
 
     def clock_file(self, node_id: int) -> Path:
-        """Where the offset of a node's wall clock stands."""
+        """The file that holds a node's wall clock offset."""
         return clock_file(self.nodes.plan.directory, self.node(node_id))
 
     def segments(self, node_id: int) -> list[Path]:
-        """The segments of a node's replicas of our topics that are not empty."""
+        """A node's non-empty segments of the workload topics."""
         directory = self.home(node_id)
         return sorted(
             path
@@ -75,18 +75,18 @@ class Stage:
         )
 
     async def cut_power(self, node_id: int, seed: str) -> int:
-        """What a dead node had not synced may be gone; returns how many changes are."""
+        """Apply a power cut to a dead node's disk; return the number of lost changes."""
         if self.disks is None:
             raise ValueError("these disks do not lose anything")
         return await self.disks.cut_power(node_id, seed)
 
     async def a_leader(self, rng: Random) -> int:
-        """Who leads a drawn partition of a drawn topic."""
+        """The leader of a random partition of a random topic."""
         topic, partitions = rng.choice(self.topics)
         return await self.observer.leader(topic, rng.randrange(partitions))
 
     async def a_coordinator(self, rng: Random) -> int:
-        """Who coordinates a drawn group; any leader if there are no groups."""
+        """The coordinator of a random group; any leader if there are no groups."""
         if not self.groups:
             return await self.a_leader(rng)
         group = rng.choice(self.groups)
@@ -102,7 +102,7 @@ class Stage:
         return await self.observer.until(found)
 
     async def a_victim(self, rng: Random) -> tuple[int, str]:
-        """A node and the part that it plays, drawn so that those whose loss is felt come up often."""
+        """A random node and its role, biased towards nodes whose failure matters."""
         part = rng.choice(["leader", "leader", "controller", "coordinator", "any"])
         match part:
             case "leader":
@@ -115,7 +115,7 @@ class Stage:
                 return rng.choice(self.everybody), "a node"
 
     async def mend(self) -> None:
-        """Whatever was done: everything flows, everybody runs."""
+        """Restore all links and get all nodes running."""
         await self.network.heal()
         processes = self.nodes.processes
         for process in processes.values():
@@ -127,7 +127,8 @@ class Stage:
     async def until_whole(self) -> None:
         """Wait until there is an active controller and every replica is in sync.
 
-        Raises TimeoutError, and NodeEndedError: a controller that has ended by itself is missed by nobody.
+        Raises TimeoutError. Also raises NodeEndedError, since a crashed controller would otherwise go
+        unnoticed.
         """
         self.check_that_all_run()
         await self.observer.active_controller()
@@ -140,7 +141,7 @@ class Stage:
             raise NodeEndedError(f"ended by itself: {', '.join(ended)}")
 
     async def _everybody_says_so(self) -> bool:
-        """Every broker is asked: one that was away may not know yet what has happened meanwhile."""
+        """Ask every broker, since a returning broker may have stale metadata."""
         self.check_that_all_run()
         request = MetadataRequest(None)
         for broker in self.brokers:
@@ -157,12 +158,12 @@ class Stage:
 
 
 def clock_file(directory: Path, node: NodePlan) -> Path:
-    """Where the offset of a node's wall clock stands, of a cluster in `directory`."""
+    """The file that holds a node's wall clock offset, for a cluster in `directory`."""
     return directory / f"{node.name}.clock"
 
 
 def minority(members: Sequence[int]) -> int:
-    """How many of them are the most that a majority survives; at least one where there are three."""
+    """The most members that can fail while a majority remains, for example one of three."""
     return (len(members) - 1) // 2
 
 

@@ -1,4 +1,4 @@
-"""A trial from its options to its exit status: the run, the verdict, and what stays behind."""
+"""A trial from options to exit status: the run, the verdict and the saved files."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HELD, FAILED, INTERRUPTED = 0, 1, 130
 
 
 def run_chaos(options: RunOptions, console: Console) -> int:
-    """Returns the exit status: HELD only if the run came to its end and nothing happened that must not."""
+    """Return the exit status: HELD only if the run completed without a violation."""
     require_drawing()
     options.out.mkdir(parents=True, exist_ok=True)
     if options.keep and (options.out / "data").exists():
@@ -43,7 +43,7 @@ def run_chaos(options: RunOptions, console: Console) -> int:
 
 
 def _tried(run: Run, interruptions: Interruptions) -> int:
-    """Execute it, judge it and write its report, whatever became of it; returns the exit status."""
+    """Execute and judge the run, and write its report even after a failure. Returns the exit status."""
     options = run.options
     run.directory.mkdir(exist_ok=True)
     if PowerCut.name in options.nemeses:
@@ -65,14 +65,14 @@ def _tried(run: Run, interruptions: Interruptions) -> int:
 
 
 async def _interruptible(run: Run, interruptions: Interruptions) -> int:
-    """Execute it; an interruption ends it, and all is cleaned up: that is INTERRUPTED, otherwise 0."""
+    """Execute the run and clean up. Returns INTERRUPTED if a signal ended the run, otherwise 0."""
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(run.execute())
     status = 0
 
     def interrupt() -> None:
         nonlocal status
-        if not status:  # once: whoever is impatient must not get in the way of cleaning up
+        if not status:  # only once: a second signal must not interrupt cleanup
             status = INTERRUPTED
             task.cancel()
 
@@ -82,12 +82,12 @@ async def _interruptible(run: Run, interruptions: Interruptions) -> int:
 
 
 def history(run: Run) -> Iterator[Event]:
-    """What the journals say, as events."""
+    """The events in the run's journals."""
     return events(run.journals, time.monotonic() if run.scene is None else run.scene.began)
 
 
 def judge(run: Run, interruptions: Interruptions) -> Judgement:
-    """Judge the history; of a run that was cut short, as much as there is. Raises InterruptedRun."""
+    """Judge the history, even if it is incomplete. Raises InterruptedRun."""
     with interruptions.calling(_give_up):
         return check(history(run))
 
@@ -97,7 +97,7 @@ def _give_up() -> None:
 
 
 def keep_evidence(run: Run, directory: Path) -> None:
-    """Logs, journals and history of a run that went wrong stay, beside the report."""
+    """Save the logs, journals and history of a failed run next to the report."""
     directory.mkdir(exist_ok=True)
     with HistoryWriter(directory / "history.jsonl") as writer:
         for event in history(run):

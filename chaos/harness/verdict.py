@@ -1,4 +1,4 @@
-"""What is said of a run at its end, in lines for people."""
+"""The human-readable summary of a run."""
 
 from __future__ import annotations
 
@@ -16,12 +16,14 @@ OUTAGE = 1.0
 
 
 NOTICED_WITHIN = 2.0
-"""Seconds after a recovery in which what happened before it may still be noticed: brokers may have asked a
-controller that was silent."""
+"""Seconds after a recovery during which earlier events may still be detected.
+
+Brokers may have been waiting for an unresponsive controller.
+"""
 
 
 def failovers(scene: Scene) -> int:
-    """How many faults took somebody's place away: a leader's or the active controller's."""
+    """Number of faults that caused a leader or controller failover."""
     return sum(_dethroned(injury, scene) for injury in scene.schedule.injuries)
 
 
@@ -31,7 +33,7 @@ def _dethroned(injury: Injury, scene: Scene) -> bool:
 
 
 def percentiles(latencies: Iterable[tuple[float, int]], *shares: float) -> list[float]:
-    """The latency in seconds that each share (0 to 1) of the records stayed under; zeros without records."""
+    """Latency in seconds at each quantile (0 to 1); zeros if there are no records."""
     ordered = sorted(latencies)
     total = sum(count for _, count in ordered)
     found, passed, index = [], 0, 0
@@ -44,7 +46,7 @@ def percentiles(latencies: Iterable[tuple[float, int]], *shares: float) -> list[
 
 
 def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
-    """Figures, then what is wrong, then the last word."""
+    """Yield the figures, the problems and the verdict."""
     scene, totals = run.scene, judgement.totals
     if run.failure is not None and not totals.sent:
         yield _last_word(run, judgement)
@@ -75,7 +77,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
 
 
 def _by_library(run: Run, scene: Scene) -> Iterator[str]:
-    """Names of clients end with their library's, and a number perhaps."""
+    """Summarise by library. A client's name ends with its library and an optional number."""
     for library in run.options.libraries:
         counts = [each for name, each in scene.observations.clients.items() if library in name.split("-")]
         acknowledged, read = sum(each.acknowledged for each in counts), sum(each.read for each in counts)
@@ -102,12 +104,12 @@ def _timing(scene: Scene) -> Iterator[str]:
 
 
 def held(run: Run, judgement: Judgement) -> bool:
-    """True only if the run came to its end, all was looked at, and nothing is wrong."""
+    """Whether the run completed, was fully checked and had no problems."""
     return judgement.held and not complaints(run) and unproven(run, judgement) is None
 
 
 def complaints(run: Run) -> list[str]:
-    """What is wrong beside the history."""
+    """Problems found outside the history."""
     return [*run.differing, *_complaints_of_logs(run)]
 
 
@@ -116,7 +118,7 @@ def _complaints_of_logs(run: Run) -> list[str]:
 
 
 def unproven(run: Run, judgement: Judgement) -> str | None:
-    """Why nobody can say that it held, although nothing may be known to be wrong; None if one can."""
+    """The reason why the run is inconclusive even without a known violation; None if it is conclusive."""
     if run.failure is not None:
         return run.failure
     if not judgement.totals.acknowledged:

@@ -1,4 +1,4 @@
-"""Looks at the cluster from outside while it is hurt: who leads, who is in sync, who has taken over."""
+"""Tracks leaders, ISRs and elections from outside the cluster during faults."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONTROLLER = "controller"
 
 @dataclass(frozen=True, slots=True)
 class Election:
-    """Somebody took over: `what` is `topic-partition` or CONTROLLER; `at` is when that was noticed."""
+    """A leader change. `what` is `topic-partition` or CONTROLLER; `at` is the time of detection."""
 
     at: float
     what: str
@@ -30,7 +30,7 @@ class Election:
 
 @dataclass(slots=True)
 class Watcher:
-    """Run `watch` in a task; the rest is what it has seen."""
+    """Run `watch` in a task; the attributes hold its observations."""
 
     cluster: Cluster
     partitions: dict[tuple[str, int], Partition] = field(default_factory=dict)
@@ -39,7 +39,7 @@ class Watcher:
     _known: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     async def watch(self) -> None:
-        """Look a few times a second; it may well be that nobody answers."""
+        """Poll a few times a second, tolerating failed requests."""
         admin = Admin(self.cluster, timeout=PATIENCE)
         while True:
             with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
@@ -59,7 +59,7 @@ class Watcher:
             self.controller = quorum.leader_id
 
     def _led(self, what: str, leader: int, epoch: int) -> None:
-        """A broker that lags behind may tell of an earlier epoch: that is no election."""
+        """Record a leader. An older epoch from a lagging broker does not count as an election."""
         if leader < 0:
             return
         before, known_epoch = self._known.get(what, (leader, -1))

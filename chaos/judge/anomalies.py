@@ -1,10 +1,9 @@
-"""The judge of histories: of simulated clusters and of real processes alike.
+"""Checks histories of simulated and real clusters for anomalies.
 
-Pure and incremental: `Checker` is told of one event after the other, keeps what it needs in columns of
-numbers, and judges when it is asked. It does not guess: what may have happened without a fault of the
-cluster (a commit that nobody answered, an offset that nobody looked at) is no anomaly. Allowed are also
-what Kafka does not promise: records of others between those of a transaction (G0), and after a rebalance
-polls that go back or skip.
+`Checker` is pure and incremental: it takes events one at a time, stores numeric columns, and judges on
+demand. Uncertain cases, such as an unanswered commit or an unread offset, are not anomalies. Behaviour that
+Kafka permits is also allowed: foreign records interleaved with a transaction's records (G0), and polls that
+rewind or skip after a rebalance.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ __all__ = ["Anomaly", "Checker", "Judgement", "Totals", "check"]
 
 
 class Checker:
-    """Told of the events of a history in their order."""
+    """Consumes the events of a history in order."""
 
     def __init__(self) -> None:
         self._findings = Findings()
@@ -66,11 +65,14 @@ class Checker:
         }
 
     def observe(self, event: Event) -> None:
-        """The next event. Raises ValueError if it contradicts those before: it was written down wrong."""
+        """Process an event.
+
+        Raises ValueError if it contradicts earlier events, which means a recording bug.
+        """
         self._observers[type(event)](event)
 
     def judgement(self) -> Judgement:
-        """What is wrong with the history as far as it goes; it may go on afterwards."""
+        """Judge the history so far. More events may follow."""
         findings = self._findings.copy()
         promises = Promises(self._ledger, self._transactions, self._polls)
         self._ledger.judge_strangers(findings)
@@ -127,7 +129,7 @@ class Checker:
 
 
 def check(events: Iterable[Event]) -> Judgement:
-    """Judge a whole history. Raises ValueError if it contradicts itself: it was written down wrong."""
+    """Judge a whole history. Raises ValueError if it contradicts itself, which means a recording bug."""
     checker = Checker()
     for event in events:
         checker.observe(event)

@@ -1,7 +1,7 @@
-"""Committed offsets: whoever asks is told of the last acknowledged commit, or of one that came later.
+"""Checks that an offset fetch returns the last acknowledged commit or a later commit.
 
-A group's offset of a partition is a register. Commits and fetches take time; two that overlap may have
-happened in either order. A commit without an answer may come true at any time after it was asked for.
+A group's offset for a partition is a register. Overlapping commits and fetches may take effect in either
+order. An unanswered commit may take effect at any time after its request.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ _Register: TypeAlias = tuple[str, str, int]
 
 
 class _Commits:
-    """All that may be in one register."""
+    """The possible values of one register."""
 
     __slots__ = ("done", "fetched", "possible")
 
     def __init__(self) -> None:
         self.done: list[Committed] = []
-        """Acknowledged ones, as they were answered."""
+        """Acknowledged commits, in response order."""
         self.possible: dict[int, float] = {}
-        """Offsets of those without an answer, and when each was first asked for."""
+        """Offsets of unanswered commits, with the time of the first request for each."""
         self.fetched: list[tuple[OffsetFetched, Committed]] = []
-        """What was told, and the later commit that it contradicts: so far."""
+        """Fetches not yet explained, each with the later commit that it contradicts."""
 
 
 class OffsetCommits:
-    """Told of commits and fetches of offsets in the order of their answers."""
+    """Consumes offset commits and fetches in response order."""
 
     def __init__(self) -> None:
         self._registers: dict[_Register, _Commits] = {}
@@ -51,7 +51,7 @@ class OffsetCommits:
             register.possible[event.offset] = min(began, register.possible.get(event.offset, began))
 
     def ended(self, event: Ended, transaction: Transaction) -> None:
-        """A transaction's commits hold, or may hold, from when its end was asked for."""
+        """Apply a transaction's offset commits, which can take effect once its end is requested."""
         outcomes = {Fate.COMMITTED: Outcome.ACKNOWLEDGED, Fate.UNDECIDED: Outcome.UNKNOWN}
         outcome = outcomes.get(transaction.fate, Outcome.REFUSED)
         for commit in transaction.commits:
@@ -59,14 +59,14 @@ class OffsetCommits:
             self.committed(commit._replace(at=event.at, began=began, outcome=outcome))
 
     def fetched(self, event: OffsetFetched) -> None:
-        """What a group was told; kept if no commit known by now explains it."""
+        """Check a fetched offset; keep it for later if no known commit explains it."""
         register = self._of(event)
         last = self._last_before(register, event.began)
         if last is not None and event.offset != last.offset:
             register.fetched.append((event, last))
 
     def judge(self, findings: Findings, transactions: Iterable[Transaction]) -> None:
-        """Add what no commit explains, nor one of those of `transactions` whose end nobody was told."""
+        """Report fetches that no commit explains, counting commits of `transactions` with unknown outcome."""
         unheard = self._unheard(transactions)
         for (group, topic, partition), register in self._registers.items():
             for event, last in register.fetched:
@@ -84,7 +84,7 @@ class OffsetCommits:
 
     @staticmethod
     def _unheard(transactions: Iterable[Transaction]) -> dict[tuple[str, str, int, int | None], float]:
-        """When commits were asked for, by place and offset, of which the client died before the answer."""
+        """Request times of commits whose client died before the response, by place and offset."""
         asked: dict[tuple[str, str, int, int | None], float] = {}
         for transaction in transactions:
             if transaction.told is Fate.OPEN and transaction.fate is Fate.UNDECIDED:
@@ -103,12 +103,13 @@ class OffsetCommits:
 
     @staticmethod
     def _possible(register: _Commits, event: OffsetFetched) -> bool:
-        """Did a commit of that offset begin before this was answered, and have no answer itself?"""
+        """Whether an unanswered commit of the fetched offset began before the fetch returned."""
         return event.offset is not None and register.possible.get(event.offset, inf) <= event.at
 
     @staticmethod
     def _explained(register: _Commits, event: OffsetFetched, last: Committed) -> bool:
-        """Did another commit of that offset end after `last` began, and begin before this was answered?"""
+        """Whether another commit of the offset ended after `last` began, and began before the fetch
+        returned."""
         since = last.at if last.began is None else last.began
         return any(
             commit.offset == event.offset

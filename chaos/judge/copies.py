@@ -9,7 +9,7 @@ from chaos.judge.transactions import NO_TRANSACTION, Fate, Transactions
 
 
 class Copies:
-    """The copies of a history. Who copies, copies every record from the start of a partition on."""
+    """The copies in a history. Copiers copy every record from the start of a partition."""
 
     def __init__(self, ledger: Ledger, transactions: Transactions, promises: Promises) -> None:
         self._ledger = ledger
@@ -17,7 +17,7 @@ class Copies:
         self._promises = promises
 
     def judge(self, findings: Findings, places: Places) -> None:
-        """Add records of which there are two committed copies in one topic, or none where one is due."""
+        """Report records that have two committed copies in one topic, or lack a required copy."""
         ledger = self._ledger
         self._judge_twice(findings)
         copied = {original for slot, original in ledger.copies.items() if self._may_be_there(slot)}
@@ -42,7 +42,7 @@ class Copies:
                     findings.note(Anomaly.COPIED_TWICE, text, original, topic, *numbers)
 
     def _ends(self) -> dict[tuple[str, int], int]:
-        """How far transactions that made copies have committed, by partition of the originals."""
+        """Offsets committed by copying transactions, by source partition."""
         ends: dict[tuple[str, int], int] = {}
         copying = {self._ledger.transaction[slot] for slot in self._ledger.copies}
         for number in copying - {NO_TRANSACTION}:
@@ -59,14 +59,14 @@ class Copies:
         return aborted or self._ledger.outcomes[slot] == REFUSED
 
     def _was_shown(self, slot: int) -> bool:
-        """A consumer got the copy for good, whatever its producer was told."""
+        """Whether a consumer read the copy as committed, regardless of the producer's outcome."""
         number, seen = self._ledger.transaction[slot], self._ledger.seen[slot]
         if number == NO_TRANSACTION:
             return bool(seen) and not self._is_aborted(slot)
         return bool(seen & READ_AS_COMMITTED) and self._transactions.get(number).committed
 
     def _may_be_there(self, slot: int) -> bool:
-        """True but for copies that were taken back, and those of an open fate that nobody found at last."""
+        """False for aborted copies, and for undecided copies that the final read-back did not find."""
         if self._is_aborted(slot):
             return False
         if self._promises.is_due(slot) or self._was_shown(slot):

@@ -1,4 +1,4 @@
-"""What a judge of histories looks for, and what it says in the end."""
+"""Anomaly kinds and the judgement of a history."""
 
 from __future__ import annotations
 
@@ -8,30 +8,30 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 EXAMPLES = 5
-"""How many anomalies of a kind are described; all are counted."""
+"""Number of examples kept per anomaly kind. All anomalies are counted."""
 
 
 class Anomaly(Enum):
-    """What must not happen, whatever fails; named as in Jepsen's Kafka workload where that has a name."""
+    """Violations that no fault may cause. Names follow Jepsen's Kafka workload where possible."""
 
     LOST_WRITE = "lost write"
-    """Acknowledged, and not there when its partition was read past its offset; or read, and gone at last."""
+    """Acknowledged but missing when a consumer passed its offset; or read once but missing at the end."""
     UNSEEN = "unseen"
-    """Acknowledged, at an unknown offset or past the end of what was there at last, and never read."""
+    """Acknowledged but never read; the offset is unknown or beyond the final log end."""
     INCONSISTENT_OFFSET = "inconsistent offset"
     """One offset, two records."""
     DUPLICATE = "duplicate"
     """One record, two offsets."""
     ALTERED = "altered"
-    """A value that nobody sent, or that nobody sent there."""
+    """A value that was never sent, or was sent to another partition."""
     ABORTED_READ = "aborted read"
-    """G1a: read committed of a record of an aborted transaction, or any read of a record that was refused."""
+    """G1a: a read_committed read of an aborted record, or any read of a rejected record."""
     UNCOMMITTED_READ = "uncommitted read"
-    """Read committed of a record before its producer, the reader itself perhaps, asked for the commit."""
+    """A read_committed read before the producer, possibly the same client, requested the commit."""
     INTERNAL_POLL_SKIP = "internal poll skip"
-    """Within one poll a record is left out that was there."""
+    """An existing record is skipped within one poll."""
     EXTERNAL_POLL_SKIP = "external poll skip"
-    """Between two polls of one assignment a record is left out that was there."""
+    """An existing record is skipped between two polls of one assignment."""
     INTERNAL_NONMONOTONIC_POLL = "internal non-monotonic poll"
     """Within one poll offsets go back."""
     EXTERNAL_NONMONOTONIC_POLL = "external non-monotonic poll"
@@ -41,9 +41,9 @@ class Anomaly(Enum):
     EXTERNAL_NONMONOTONIC_SEND = "external non-monotonic send"
     """A later acknowledged record of a client has a lower offset in the same partition."""
     READ_CYCLE = "read cycle"
-    """G1c: transactions that have read from each other in a circle."""
+    """G1c: transactions that read from each other in a cycle."""
     LOST_COMMIT = "lost commit"
-    """A group was told of an offset although a later commit was acknowledged before it asked."""
+    """An offset fetch returned an old offset although a later commit was acknowledged before the fetch."""
     COPIED_TWICE = "copied twice"
     """Two committed copies of one record in one topic."""
     NOT_COPIED = "not copied"
@@ -60,7 +60,7 @@ REORDERED = (
 
 @dataclass(frozen=True, slots=True)
 class Totals:
-    """How much there was to judge. A record that several consumers read counts once in `read`."""
+    """The size of a history. A record read by several consumers counts once in `read`."""
 
     sent: int = 0
     acknowledged: int = 0
@@ -68,7 +68,7 @@ class Totals:
     read: int = 0
     polled: int = 0
     unjudged: int = 0
-    """Acknowledged, not read, and nobody looked: there was no final read-back."""
+    """Acknowledged records left unread because there was no final read-back."""
     not_read_back: int = 0
     """Partitions that no final consumer has read."""
     transactions: int = 0
@@ -79,7 +79,7 @@ class Totals:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The judgement of a history: how often each anomaly was found, the first few of each kind described."""
+    """The judgement of a history: a count and the first few examples of each anomaly."""
 
     counts: Mapping[Anomaly, int]
     totals: Totals
@@ -87,7 +87,7 @@ class Judgement:
 
     @property
     def held(self) -> bool:
-        """True if nothing happened that must not."""
+        """Whether no anomaly was found."""
         return not any(self.counts.values())
 
     @property
@@ -102,15 +102,15 @@ class Judgement:
 
     @property
     def reordered(self) -> int:
-        """Records that come in another order than that of their sending, or of their offsets."""
+        """Records that are out of send order or offset order."""
         return self.count(*REORDERED)
 
     def count(self, *kinds: Anomaly) -> int:
-        """How often any of `kinds` was found."""
+        """Total number of anomalies of these kinds."""
         return sum(self.counts.get(kind, 0) for kind in kinds)
 
     def lines(self) -> list[str]:
-        """The anomalies for people, the commonest first, each with its examples; empty if there is none."""
+        """Format the anomalies with their examples, most frequent first; empty if there are none."""
         lines = []
         for kind, count in sorted(self.counts.items(), key=lambda item: -item[1]):
             lines.append(f"{kind.value}: {count:,}")
@@ -120,23 +120,23 @@ class Judgement:
 
 @dataclass(slots=True)
 class Findings:
-    """Anomalies as they are found."""
+    """Collects anomalies."""
 
     counts: Counter[Anomaly] = field(default_factory=Counter)
     examples: dict[Anomaly, list[str]] = field(default_factory=dict)
 
     def note(self, kind: Anomaly, text: str, *details: object) -> None:
-        """Count one more; `text` is a format for `details`, filled in for the first few only."""
+        """Count an anomaly. `text` is formatted with `details` only for the first few."""
         self.counts[kind] += 1
         examples = self.examples.setdefault(kind, [])
         if len(examples) < EXAMPLES:
             examples.append(text.format(*details))
 
     def copy(self) -> Findings:
-        """Findings of their own, to be added to."""
+        """An independent copy."""
         return Findings(Counter(self.counts), {kind: list(each) for kind, each in self.examples.items()})
 
     def judgement(self, totals: Totals) -> Judgement:
-        """What was found so far, as a value."""
+        """A snapshot of the findings so far."""
         examples = {kind: tuple(each) for kind, each in self.examples.items()}
         return Judgement(dict(self.counts), totals, examples)

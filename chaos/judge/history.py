@@ -1,13 +1,12 @@
-"""A history: what clients of a cluster did and what they were told, event by event.
+"""A history: the operations of a cluster's clients and their outcomes, as events.
 
-A simulated cluster and one of real processes write the same events, and `chaos.judge.anomalies` judges both.
-Events stand in the order in which they happened; `at` is seconds of one clock. `client` names whoever did it
-and is sequential in what it sends: one producer, or one consumer, or both in one (a transactional copier).
+Simulated and real clusters write the same events, and `chaos.judge.anomalies` judges both. Events are in time
+order; `at` is seconds of one clock. `client` names a producer, a consumer, or a transactional copier that is
+both. Each client sends sequentially.
 
-A record has a number, unlike any other of the history, and its value on the wire carries that number: whoever
-reads a value knows which record it is (`encode_value`, `record_of`). Who tries again by itself, after
-the producer gave up, sends a new record. A topic that is deleted and created again is a new topic, under a
-name of its own.
+Every record has a unique number. Its value carries the number, so a reader can identify the record
+(`encode_value`, `record_of`). An application retry after the producer gave up is a new record. A deleted and
+recreated topic counts as a new topic with its own name.
 """
 
 from __future__ import annotations
@@ -18,24 +17,24 @@ from zlib import crc32
 
 CHECKSUM_SIZE = 9
 ALTERED = -1
-"""The number of a record whose value is none that was ever encoded for its key."""
+"""The record number for a value that was never encoded for its key."""
 
 
 class Outcome(Enum):
-    """What whoever asked for something was told in the end."""
+    """The final outcome of a request, as seen by the client."""
 
     ACKNOWLEDGED = "acknowledged"
-    """It is done, and stays done."""
+    """The request took effect permanently."""
     REFUSED = "refused"
-    """It was surely not done, and will not be."""
+    """The request did not take effect and never will."""
     UNKNOWN = "unknown"
-    """It may have been done, or may yet be."""
+    """The request may have taken effect, or still may."""
 
 
 class Sent(NamedTuple):
-    """A record is handed to the producer of `client`; written down before that happens.
+    """A record is about to be handed to the producer of `client`.
 
-    Records that are copies of others (consume, transform, produce) name the original in `copy_of`.
+    A copy (consume, transform, produce) names its original in `copy_of`.
     """
 
     client: str
@@ -49,9 +48,9 @@ class Sent(NamedTuple):
 
 
 class Settled(NamedTuple):
-    """What the producer said of a record; `offset` if it knows one.
+    """A record's delivery report, with `offset` if known.
 
-    In a transaction an acknowledged record is stored, and still depends on how the transaction ends.
+    An acknowledged transactional record is stored, but still depends on the transaction's outcome.
     """
 
     client: str
@@ -62,7 +61,7 @@ class Settled(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """A whole batch of one partition is acknowledged: as many `Settled`, at offsets from `base_offset` on."""
+    """An acknowledged batch of one partition; equals one `Settled` per record from `base_offset` on."""
 
     client: str
     at: float
@@ -71,9 +70,10 @@ class Stored(NamedTuple):
 
 
 class Assigned(NamedTuple):
-    """The partitions (topic, index) that a consumer has from now on, by hand or by a rebalance.
+    """A consumer's new partitions (topic, index), assigned manually or by a rebalance.
 
-    Assignments of a client are numbered; a seek is a new one. Within one, positions only go forward.
+    A client's assignments are numbered, and a seek starts a new assignment. Within an assignment, positions
+    only advance.
     """
 
     client: str
@@ -92,10 +92,9 @@ class Read(NamedTuple):
 
 
 class Polled(NamedTuple):
-    """What one poll returned, in its order; `committed_only` is isolation.level=read_committed.
+    """The records of one poll, in order. `committed_only` means isolation.level=read_committed.
 
-    `transaction` is the one that these reads are part of: whose sends follow from them, and which commits
-    their offsets.
+    `transaction` is the transaction that processes these records and commits their offsets.
     """
 
     client: str
@@ -107,7 +106,7 @@ class Polled(NamedTuple):
 
 
 class Ending(NamedTuple):
-    """The end of a transaction is about to be asked for; optional, but with it more can be found out."""
+    """A commit or abort is about to be requested. Optional, but enables more checks."""
 
     client: str
     at: float
@@ -116,10 +115,10 @@ class Ending(NamedTuple):
 
 
 class Ended(NamedTuple):
-    """What the producer was told of the end of a transaction.
+    """The outcome of a commit or abort, as seen by the producer.
 
-    A commit is REFUSED if it surely did not take place and never will, for instance because the producer was
-    fenced before it asked. One without an answer may be written down again when it is known how it went.
+    A commit is REFUSED if it can never take effect, for example because the producer was already fenced. An
+    unanswered commit may be recorded again once its outcome is known.
     """
 
     client: str
@@ -130,9 +129,9 @@ class Ended(NamedTuple):
 
 
 class Committed(NamedTuple):
-    """A group's offset was committed, or that was tried; in a transaction it holds only if that one commits.
+    """An offset commit attempt. In a transaction, it takes effect only if the transaction commits.
 
-    `began` is when it was asked for; without it the commit counts as done in the moment `at`.
+    `began` is the request time. Without `began`, the commit counts as instantaneous at `at`.
     """
 
     client: str
@@ -147,9 +146,9 @@ class Committed(NamedTuple):
 
 
 class OffsetFetched(NamedTuple):
-    """A group's committed offset as the coordinator told it, None if it has none; asked for at `began`.
+    """A group's committed offset as returned by the coordinator, or None. `began` is the request time.
 
-    Who writes this down also writes down every commit, as UNKNOWN if its client died before the answer.
+    A history with this event must record every commit, as UNKNOWN if the client died before the response.
     """
 
     client: str
@@ -162,11 +161,10 @@ class OffsetFetched(NamedTuple):
 
 
 class ReadBack(NamedTuple):
-    """A final consumer has polled all that a partition holds, from its start to `end`, which is its last
-    offset + 1 after the last write and the last fault. What was polled is written down as `Polled`, all of it
-    in one assignment.
+    """A final consumer has read a partition from its start to `end`.
 
-    `committed_only` as in `Polled`: what is not shown then is not committed.
+    `end` is the last offset + 1 after all writes and faults. The reads are recorded as `Polled`, all in one
+    assignment. With `committed_only`, records that were not returned are not committed.
     """
 
     client: str
@@ -178,7 +176,7 @@ class ReadBack(NamedTuple):
 
 
 class Trimmed(NamedTuple):
-    """A partition may begin at `start`: what lies below was allowed to go, by retention or DeleteRecords."""
+    """Retention or DeleteRecords may have removed a partition's records below `start`."""
 
     client: str
     at: float
@@ -188,7 +186,7 @@ class Trimmed(NamedTuple):
 
 
 class Compacted(NamedTuple):
-    """The records of a topic are allowed to go when there is a newer one of their key."""
+    """Compaction may remove a topic's records that have a newer record with the same key."""
 
     client: str
     at: float
@@ -212,7 +210,7 @@ Event: TypeAlias = (
 
 
 class Name(NamedTuple):
-    """Whose record a value is."""
+    """The record and client that a value identifies."""
 
     record: int
     client: bytes
@@ -229,7 +227,7 @@ def encode_value(record: int, client: str, key: bytes = b"", payload: bytes = b"
 
 
 def record_of(value: bytes | None, key: bytes = b"") -> int:
-    """The number of the record that a value is, `ALTERED` if a bit of it is not as it was encoded."""
+    """The record number in a value, or `ALTERED` if the value is corrupt."""
     if value is None:
         return ALTERED
     body = value[:-CHECKSUM_SIZE]
@@ -240,6 +238,6 @@ def record_of(value: bytes | None, key: bytes = b"") -> int:
 
 
 def parse_value(value: bytes | None, key: bytes = b"") -> Name | None:
-    """Whose record a value is; None if a bit of it is not as it was encoded."""
+    """The record and client that a value identifies; None if the value is corrupt."""
     record = record_of(value, key)
     return None if value is None or record == ALTERED else Name(record, value.split(b":", 2)[1])

@@ -1,7 +1,7 @@
-"""A history on disk: a JSON array a line, which is the event's name and its fields in their order.
+"""A history on disk: one JSON array per line, holding the event's name and its fields in order.
 
-It is written while the run goes on, so that there is something to judge whatever becomes of the run. A last
-line that was torn off is no error. Fields that have a default may be missing at the end of a line.
+The file is written during the run, so even a crashed run can be judged. A truncated last line is not an
+error. Trailing fields with defaults may be omitted.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class HistoryWriter:
         self._file.write(self._encode([FORM, VERSION]) + "\n")
 
     def append(self, event: Event) -> None:
-        """Write one event; it is on its way to the disk at the next `flush`, or when there are many."""
+        """Buffer one event until the next `flush` or until the buffer is full."""
         self._file.write(self._encode([type(event).__name__, *event]) + "\n")
 
     def flush(self) -> None:
@@ -51,7 +51,7 @@ class HistoryWriter:
 
 
 def read_history(path: Path) -> Iterator[Event]:
-    """Every event of a file. Raises HistoryFileError at a line that is none, and OSError."""
+    """Yield every event of a file. Raises HistoryFileError for an invalid line, and OSError."""
     with path.open("rb") as file:
         _check_head(file.readline())
         for number, line in enumerate(file, 2):
@@ -65,7 +65,7 @@ def read_history(path: Path) -> Iterator[Event]:
 
 
 def recorded(events: Iterable[Event], path: Path) -> Iterator[Event]:
-    """The same events, each written down as it passes. Raises OSError."""
+    """Yield the events and also write them to `path`. Raises OSError."""
     with HistoryWriter(path) as writer:
         for event in events:
             writer.append(event)
@@ -91,7 +91,7 @@ _Convert: TypeAlias = Callable[[Any], Any]
 
 
 class _Form(NamedTuple):
-    """How an event's fields are checked and which of them are not what JSON has."""
+    """An event's field types, and converters for the fields that are not JSON types."""
 
     event: Callable[..., Event]
     kinds: tuple[tuple[type, ...], ...]

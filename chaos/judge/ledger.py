@@ -1,8 +1,7 @@
-"""Every record of a history: what was sent, what became of it, where it lies, who saw it.
+"""Tracks every record of a history: its send, outcome, offset and reads.
 
-Two million records must fit: they are columns of numbers, indexed by a record's *slot*, which counts sends.
-What a partition is known to hold is a mapping from offset to slot; an acknowledgement and a read are told
-alike.
+Numeric columns let two million records fit in memory. They are indexed by *slot*, a record's position in send
+order. Each partition maps offsets to slots; acknowledgements and reads update that map alike.
 """
 
 from __future__ import annotations
@@ -50,11 +49,11 @@ class Place:
         self.read_back_to = NOWHERE
         """The end that a final consumer has read up to, NOWHERE if none has."""
         self.shown_whole = False
-        """A final consumer of committed records has read it."""
+        """Whether a final read_committed consumer has read the partition."""
         self.found = EVERYWHERE
-        """The offsets among which the last final consumer found records: at all others there is none."""
+        """The offset range in which the last final consumer found records. No records exist outside it."""
         self.found_after = 0
-        """How many sends there had been by then: of later ones it says nothing."""
+        """Number of sends before that read-back. `found` does not cover later sends."""
         self.compacted = False
 
     def __str__(self) -> str:
@@ -62,7 +61,7 @@ class Place:
 
 
 class Stream:
-    """What one client sends to one partition."""
+    """The records that one client sends to one partition."""
 
     __slots__ = ("client", "place")
 
@@ -72,7 +71,7 @@ class Stream:
 
 
 class Run:
-    """Records of one poll that follow each other and are of one partition."""
+    """Consecutive records of one partition within a poll."""
 
     __slots__ = ("numbers", "offsets", "place")
 
@@ -92,7 +91,7 @@ class Places:
         return iter(self._all.values())
 
     def get(self, topic: str, index: int) -> Place:
-        """The partition, a new one if nobody spoke of it yet."""
+        """Return the partition, creating it on first use."""
         place = self._all.get((topic, index))
         if place is None:
             place = self._all[topic, index] = Place(topic, index, len(self._all))
@@ -100,13 +99,13 @@ class Places:
         return place
 
     def compact(self, topic: str) -> None:
-        """All partitions of `topic`, those to come as well, may drop records that have a successor."""
+        """Mark all current and future partitions of `topic` as compacted."""
         self._compacted.add(topic)
         for place in self._all.values():
             place.compacted |= place.topic == topic
 
     def runs(self, records: Sequence[Read]) -> Iterator[Run]:
-        """A poll's records, cut where the partition changes."""
+        """Split a poll's records at each change of partition."""
         start = 0
         for position in range(1, len(records)):
             if records[position][1] != records[start][1] or records[position][0] != records[start][0]:
@@ -117,7 +116,7 @@ class Places:
 
 
 class Ledger:
-    """Columns of all that was sent; told of sends, settlements and reads."""
+    """Columns of all sent records, updated by sends, delivery reports and reads."""
 
     def __init__(self, places: Places, transactions: Transactions, findings: Findings) -> None:
         self._places = places
@@ -126,9 +125,9 @@ class Ledger:
         self._slot_of: dict[int, int] = {}
         self._stream_of: dict[tuple[str, str, int], int] = {}
         self._misread: set[tuple[int, ...]] = set()
-        """Where a record or an offset was found to be wrong: each counts once, however often it is read."""
+        """Wrong records and offsets already reported, so that repeated reads count once."""
         self._strangers: dict[int, list[tuple[Polled, Place, int]]] = {}
-        """Reads of numbers that nobody sent, so far."""
+        """Reads of record numbers with no send so far."""
         self.streams: list[Stream] = []
         self.copies: dict[int, int] = {}
         """Slots of copies, and the numbers of their originals."""
@@ -207,7 +206,7 @@ class Ledger:
     def _put_in_place(
         self, poll: Polled, place: Place, offsets: Sequence[int], numbers: Sequence[int]
     ) -> list[int]:
-        """Look at each record of a poll that is not what was seen before; returns the right ones."""
+        """Check a poll's records one by one if they differ from those known; return the valid slots."""
         right = []
         for offset, number in zip(offsets, numbers, strict=True):
             slot = self._slot_of.get(number)
@@ -237,14 +236,14 @@ class Ledger:
         return slot
 
     def judge_strangers(self, findings: Findings) -> None:
-        """Add the values that nobody sent until the end."""
+        """Report values that were read but never sent."""
         for number, reads in self._strangers.items():
             _, place, offset = reads[0]
             text = "{} at offset {} holds record {}, which was never sent"
             findings.note(Anomaly.ALTERED, text, place, offset, number)
 
     def _found(self, slot: int, place: Place, offset: int) -> None:
-        """The record is at `offset`: is it elsewhere too, and is another one here?"""
+        """Note the record at `offset`; check for a duplicate and for another record at the same offset."""
         known = self.offsets[slot]
         if known == NOWHERE:
             self.offsets[slot] = offset

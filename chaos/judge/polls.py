@@ -1,8 +1,7 @@
-"""The order in which consumers got records: never back, and past nothing that was there.
+"""Checks that consumers never go backwards and never skip an existing record.
 
-Offsets have gaps of their own: ends of transactions, records of aborted ones, records that compaction took.
-So a poll that leaves offsets out is kept as a *gap*, and judged in the end, when it is known what others
-read there.
+Transaction markers, aborted records and compaction leave legitimate offset gaps. Skipped offsets are
+therefore stored as a *gap* and judged at the end, against the reads of other consumers.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from chaos.judge.history import Polled
 from chaos.judge.ledger import Place, Places, Run
 
 VisibleOffsets = Callable[[Place, bool], list[int]]
-"""The sorted offsets of a partition that a consumer had to meet: of committed records only, or of all."""
+"""The sorted offsets that a consumer must see in a partition: committed records only, or all."""
 
 _COMMITTED_ONLY = 1
 _INTERNAL = 2
 
 
 class _Position:
-    """Where one client is, partition by partition, in its present assignment."""
+    """One client's position in each partition of its current assignment."""
 
     __slots__ = ("assignment", "met", "number", "offsets")
 
@@ -32,11 +31,11 @@ class _Position:
         self.assignment = assignment
         self.offsets: dict[int, int] = {}
         self.met: dict[int, range] = {}
-        """The offsets from the lowest to the highest that it got."""
+        """The range of offsets that the client received."""
 
 
 class _Gaps:
-    """Offsets of one partition that were left out: after, before, by which client, and how."""
+    """Skipped offsets of one partition: the offsets on both sides, the client and the kind of skip."""
 
     __slots__ = ("after", "before", "clients", "modes")
 
@@ -48,7 +47,7 @@ class _Gaps:
 
 
 class PollOrder:
-    """Told of every poll, in order. A new assignment forgets where the client was."""
+    """Consumes all polls in order. A new assignment resets the client's positions."""
 
     def __init__(self, places: Places, findings: Findings) -> None:
         self._places = places
@@ -58,7 +57,7 @@ class PollOrder:
         self._gaps: dict[int, _Gaps] = {}
 
     def assigned(self, client: str, assignment: int) -> None:
-        """The client goes on wherever its new assignment starts."""
+        """Reset the client's positions for a new assignment."""
         position = self._positions.get(client)
         if position is None:
             self._positions[client] = _Position(len(self._clients), assignment)
@@ -67,7 +66,7 @@ class PollOrder:
             self._positions[client] = _Position(position.number, assignment)
 
     def polled(self, poll: Polled, runs: list[Run]) -> None:
-        """Look at where each run begins and how it goes on."""
+        """Check the start and the offset order of each run."""
         self.assigned(poll.client, poll.assignment)
         position = self._positions[poll.client]
         polled: set[int] = set()
@@ -104,7 +103,7 @@ class PollOrder:
         gaps.modes.append(_COMMITTED_ONLY * poll.committed_only + _INTERNAL * internal)
 
     def judge(self, findings: Findings, visible: VisibleOffsets) -> None:
-        """Add the gaps in which there was a record to be had."""
+        """Report gaps that contained a visible record."""
         for place in self._places:
             gaps = self._gaps.get(place.number)
             if gaps is None:
@@ -122,12 +121,12 @@ class PollOrder:
                     findings.note(kind, text, self._clients[client], after, place, before, there[first])
 
     def met(self, client: str, place: Place) -> range:
-        """The offsets from the lowest to the highest that a client got in its present assignment."""
+        """The range of offsets that a client received in its current assignment."""
         position = self._positions.get(client)
         return range(0) if position is None else position.met.get(place.number, range(0))
 
     def passed(self, place: Place) -> list[tuple[int, int]]:
-        """The stretches of offsets that some consumer went past, (after, before), sorted and merged."""
+        """Offset ranges (after, before) that some consumer passed, sorted and merged."""
         gaps = self._gaps.get(place.number)
         merged: list[tuple[int, int]] = []
         if gaps is not None:

@@ -1,7 +1,7 @@
-"""The history of one idempotent producer and of whoever reads its topic back, told to a checker at once.
+"""Feeds the history of one idempotent producer and its topic's reader directly to a checker.
 
-Such a producer has the records of a partition acknowledged in the order of sending, batch by batch: who only
-counts need not carry numbers about.
+The producer's batches are acknowledged in send order per partition, so callers pass counts instead of record
+numbers.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ class ProducerHistory:
         return number
 
     def acknowledged(self, partition: int, count: int, base_offset: int = -1) -> None:
-        """The next `count` records of `partition` are stored, from `base_offset` on if that is known.
+        """Acknowledge the next `count` records of `partition`, starting at `base_offset` if known.
 
-        Raises ValueError if there are not so many.
+        Raises ValueError if fewer records are pending.
         """
         waiting = self._waiting.get(partition, deque())
         if len(waiting) < count:
@@ -53,7 +53,7 @@ class ProducerHistory:
         self._checker.observe(Stored(self._client, self._clock(), records, known))
 
     def polled(self, partition: int, offsets: Sequence[int], numbers: Sequence[int]) -> None:
-        """What a poll of the reader returned from `partition`, in its order."""
+        """Record one poll's records from `partition`, in order."""
         reads = tuple(map(Read, repeat(self._topic), repeat(partition), offsets, numbers))
         self._checker.observe(Polled(READER, self._clock(), 0, reads))
 
@@ -62,10 +62,10 @@ class ProducerHistory:
         self._checker.observe(ReadBack(READER, self._clock(), self._topic, partition, end))
 
     def read_whole(self, partition: int, offsets: Sequence[int], numbers: Sequence[int]) -> None:
-        """All that `partition` holds, read in one go."""
+        """Record a single read of the whole `partition`."""
         self.polled(partition, offsets, numbers)
         self.read_back(partition, offsets[-1] + 1 if offsets else 0)
 
     def judgement(self) -> Judgement:
-        """What is wrong so far."""
+        """Judge the history so far."""
         return self._checker.judgement()

@@ -1,4 +1,4 @@
-"""What was promised of each record, and whether it was kept: looked through once, when a history is whole."""
+"""Checks the guarantees for each record, in one pass over the complete history."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from chaos.judge.transactions import NO_TRANSACTION, Fate, Transactions
 
 
 class Promises:
-    """The state of a history at one moment, and what is wrong with it then."""
+    """Judges the state of a history at one moment."""
 
     def __init__(self, ledger: Ledger, transactions: Transactions, polls: PollOrder) -> None:
         self._ledger = ledger
@@ -28,10 +28,10 @@ class Promises:
         self._newest: dict[int, dict[int, int]] = {}
         self._passed: dict[int, list[tuple[int, int]]] = {}
         self.unjudged = 0
-        """Records that had to be there, unread, where nobody looked."""
+        """Records that must exist but that no consumer tried to read."""
 
     def judge(self, findings: Findings) -> None:
-        """Add records that are gone, that should not have been shown, and sends in the wrong order."""
+        """Report lost records, records that should have been invisible, and reordered sends."""
         ledger = self._ledger
         last: list[int] = [NOWHERE] * len(ledger.streams)
         columns = zip(ledger.seen, ledger.outcomes, ledger.offsets, ledger.stream, strict=True)
@@ -50,7 +50,7 @@ class Promises:
                 last[stream] = slot
 
     def is_due(self, slot: int) -> bool:
-        """Was it promised that the record is there, and shown to consumers of committed records?"""
+        """Whether the record is guaranteed to exist and be visible to read_committed consumers."""
         outcome, number = self._ledger.outcomes[slot], self._ledger.transaction[slot]
         if number == NO_TRANSACTION or outcome == REFUSED:
             return outcome == ACKNOWLEDGED
@@ -58,7 +58,7 @@ class Promises:
         return transaction.fate is Fate.COMMITTED or (transaction.committed and outcome == ACKNOWLEDGED)
 
     def visible(self, place: Place, committed_only: bool) -> list[int]:
-        """The sorted offsets of records that somebody read, and that are not allowed to be gone since."""
+        """Sorted offsets of records that were read and must still exist."""
         ledger = self._ledger
         offsets = [
             offset
@@ -105,7 +105,7 @@ class Promises:
             self.unjudged += 1
 
     def _judge_gone(self, findings: Findings, slot: int, place: Place) -> None:
-        """It was there once: a final consumer began after it, or ended before it."""
+        """Judge a record that once existed but lies outside the range that a final consumer found."""
         ledger = self._ledger
         offset = ledger.offsets[slot]
         if not self._may_be_gone(place, slot, offset):
@@ -121,7 +121,10 @@ class Promises:
         return nearest >= 0 and passed[nearest][0] < offset < passed[nearest][1]
 
     def _may_be_gone(self, place: Place, slot: int, offset: int) -> bool:
-        """Retention or compaction may have taken it; where that is so, an unknown offset proves nothing."""
+        """Whether retention or compaction may have removed the record.
+
+        With either, an unknown offset proves nothing.
+        """
         if place.trimmed_to > max(offset, 0):
             return True
         if not place.compacted:

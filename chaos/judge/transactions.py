@@ -1,4 +1,4 @@
-"""How transactions ended, as far as anybody was told, and who read from whom."""
+"""Tracks the known outcomes of transactions and their read dependencies."""
 
 from __future__ import annotations
 
@@ -13,36 +13,36 @@ NO_TRANSACTION = -1
 
 
 class Fate(Enum):
-    """What became of a transaction."""
+    """The outcome of a transaction."""
 
     OPEN = "open"
     COMMITTED = "committed"
     ABORTED = "aborted"
     UNDECIDED = "undecided"
-    """Its commit was asked for and never answered: the answer was lost, or whoever asked died first."""
+    """The commit was requested, but the response was lost or the client died first."""
 
 
 class Transaction:
-    """One transaction: its end, the offsets that it commits, and reads that came before their time."""
+    """One transaction: its outcome, its offset commits, and premature reads of its records."""
 
     __slots__ = ("asked", "client", "commits", "early", "ending", "seen", "told")
 
     def __init__(self) -> None:
         self.client: str | None = None
         self.told = Fate.OPEN
-        """What its client was told of its end."""
+        """The outcome reported to the client."""
         self.ending: bool | None = None
-        """The end that was last asked for, a commit or an abort; None if none was written down."""
+        """Whether the last requested end was a commit; None if no request was recorded."""
         self.asked: float | None = None
-        """When its commit was asked for, None if that was never written down."""
+        """Time of the commit request; None if not recorded."""
         self.seen = False
-        """A consumer of committed records read one of its, and not too early."""
+        """Whether a read_committed consumer read one of the records, not counting premature reads."""
         self.commits: list[Committed] = []
         self.early: dict[int, str] = {}
-        """Records that were read before its end was asked for, and by whom."""
+        """Records read before the end was requested, with their readers."""
 
     def end(self, event: Ended) -> None:
-        """Take the end down. After a commit without an answer only an acknowledged one decides."""
+        """Record the outcome. Only an acknowledged commit resolves an earlier unanswered commit."""
         if event.commit and event.outcome is Outcome.ACKNOWLEDGED:
             self.told = Fate.COMMITTED
         elif self.told is Fate.OPEN:
@@ -51,14 +51,14 @@ class Transaction:
 
     @property
     def fate(self) -> Fate:
-        """What became of it: without an answer, what the end that its client asked for at last may do."""
+        """The outcome. Without a response, a commit is UNDECIDED and an abort is ABORTED."""
         if self.told is not Fate.OPEN or self.ending is None:
             return self.told
         return Fate.UNDECIDED if self.ending else Fate.ABORTED
 
     @property
     def committed(self) -> bool:
-        """Its commit was acknowledged, or shown by its effect."""
+        """Whether the commit was acknowledged or proven by a read."""
         return self.fate is Fate.COMMITTED or (self.fate is Fate.UNDECIDED and self.seen)
 
 
@@ -73,31 +73,31 @@ class Transactions:
         return iter(self._all.values())
 
     def get(self, number: int) -> Transaction:
-        """The transaction `number`, a new one if nobody spoke of it yet."""
+        """Return transaction `number`, creating it on first use."""
         found = self._all.get(number)
         if found is None:
             found = self._all[number] = Transaction()
         return found
 
     def began(self, number: int, client: str) -> None:
-        """A record was sent in it."""
+        """Record a send in the transaction."""
         self.get(number).client = client
 
     def ending(self, event: Ending) -> None:
-        """Its end is asked for."""
+        """Record a commit or abort request."""
         transaction = self.get(event.transaction)
         transaction.ending = event.commit
         if event.commit and transaction.asked is None:
             transaction.asked = event.at
 
     def ended(self, event: Ended) -> Transaction:
-        """Its end was answered."""
+        """Record a commit or abort response."""
         transaction = self.get(event.transaction)
         transaction.end(event)
         return transaction
 
     def read(self, number: int, record: int, reader: str, into: int | None) -> None:
-        """Its `record` was read as committed by `reader`, as a part of the transaction `into` if any."""
+        """Record that `reader` read `record` as committed, within transaction `into` if given."""
         transaction = self.get(number)
         if transaction.fate is Fate.OPEN and transaction.asked is None:
             if reader == transaction.client or record not in transaction.early:
@@ -108,7 +108,7 @@ class Transactions:
             self._reads_from.add((number, into))
 
     def judge(self, findings: Findings) -> None:
-        """Add what transactions did wrong among each other."""
+        """Report isolation anomalies between transactions."""
         for number, transaction in self._all.items():
             if transaction.early and transaction.fate is not Fate.ABORTED:
                 for record, reader in transaction.early.items():

@@ -1,1 +1,1 @@
-"""Histories of what operators do to a cluster: copies are put back, disks replaced, large topics created."""
+"""Histories of operator actions: restoring backups, replacing disks, creating large topics."""

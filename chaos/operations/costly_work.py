@@ -1,7 +1,7 @@
-"""Work that takes time: a callback holds its process's loop for as long as the functions that it called cost.
+"""Simulates CPU time: a callback blocks its loop in proportion to the function calls it makes.
 
-Elsewhere in the simulations a callback takes no virtual time, however much it does, so that no timer ever
-waits for work. Here function calls are counted, which slows the simulation down, but is the same each time.
+In the other simulations callbacks take no virtual time, so work never delays a timer. Counting calls slows
+the simulation down but is deterministic.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from chaos.cluster.machines import loops
 from chaos.cluster.machines.loops import Call, ProcessLoop
 
 FREE = 4000
-"""Calls of functions that a callback may make before its work counts."""
+"""Function calls that a callback may make at no cost."""
 
 
 @contextmanager
 def costly_work(seconds: float) -> Iterator[None]:
-    """While inside, each call of a Python function takes so long, in callbacks that make many."""
+    """Inside the block, charge `seconds` per Python function call to callbacks that make many calls."""
 
     class CostlyCall(Call):
         __slots__ = ()

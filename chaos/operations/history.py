@@ -1,5 +1,7 @@
-"""One seed is one thing that operators do, between two writes to a healthy cluster. Every acknowledged record
-has to be there afterwards."""
+"""Each seed runs one operator action between two writes to a healthy cluster.
+
+Every acknowledged record must survive.
+"""
 
 from __future__ import annotations
 
@@ -30,16 +32,15 @@ LAST_DISK = "last leader's disk"
 LARGE_TOPIC = "large topic"
 OPERATIONS = (OLD_CONTROLLERS, STRANGE_CONTROLLERS, LAST_DISK, LARGE_TOPIC)
 LARGE = 400
-"""Partitions. They stand for thousands: see `CALL_TAKES`."""
+"""Partition count that stands in for thousands; see `CALL_TAKES`."""
 CALL_TAKES = 4e-5
-"""Seconds that a call of a function takes: far more than on real machines, as the topic is far smaller than
-those that hurt there."""
+"""Seconds per function call. Far more than on real machines, to compensate for the far smaller topic."""
 FIRST_WRITER = 300
 START_BOUND = 30.0
 
 
 class OperationsHistory(History):
-    """See the module. Nothing fails here but what the operator does."""
+    """A history with one operator action and no other faults."""
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         super().__init__(plan, printed=printed)
@@ -78,14 +79,14 @@ class OperationsHistory(History):
     # -- operations -------------------------------------------------------------------------------
 
     def _put_old_controllers_back(self) -> None:
-        """The controllers come back from a copy that knows of no producer yet."""
+        """Restore the controllers from a backup taken before any producer existed."""
         for _ in range(self._rng.randint(0, 2)):
             self._write()
         self._stop(self._machines.values())
         self._put_back(self._before_producers)
 
     def _start_with_strange_controllers(self) -> None:
-        """Brokers meet controllers that know none of their topics, or nothing at all."""
+        """Start brokers against controllers that know none of their topics, or are empty."""
         strangers, begin_anew = dict(self._before_topics), self._rng.random() < 0.5
         if begin_anew:
             strangers = {node_id: {} for node_id in strangers}
@@ -102,7 +103,7 @@ class OperationsHistory(History):
         self._put_back(right)
 
     def _replace_the_last_leaders_disk(self) -> None:
-        """All brokers die, one after the other. The last one comes back last, with an empty directory."""
+        """Kill all brokers in turn. The last to die restarts last, with an empty directory."""
         *others, last = self._rng.sample(self._brokers(), len(self._brokers()))
         for machine in (*others, last):
             machine.crash(power_lost=False)
@@ -113,8 +114,8 @@ class OperationsHistory(History):
         self._pass(self._rng.uniform(0.0, 6.0))
 
     def _create_a_large_topic(self) -> None:
-        """Work on thousands of partitions must cost no node its place: neither when they are created, nor
-        when the leader of many dies."""
+        """No node may lose its role to the work on thousands of partitions, at creation or at leader
+        failover."""
         terms = self.metadata.terms
         with costly_work(CALL_TAKES):
             founder = LargeFounder(self._surroundings, FIRST_WRITER)
@@ -156,7 +157,7 @@ class OperationsHistory(History):
         self._await("the cluster does not come up", START_BOUND, self._serves)
 
     def _stop(self, machines: Iterable[Machine]) -> None:
-        """All at once: by SIGTERM, or by SIGKILL."""
+        """Stop the machines together, by SIGTERM or SIGKILL."""
         running = [machine for machine in machines if machine.process is not None]
         if self._rng.random() < 0.5:
             left: list[int] = []
@@ -176,7 +177,7 @@ class OperationsHistory(History):
         self.metadata = self._new_truth()
 
     def _new_truth(self) -> MetadataTruth:
-        """For controllers whose log begins anew."""
+        """A fresh `MetadataTruth` for controllers whose log starts over."""
         self._fenced: set[int] = set()
         return MetadataTruth(self.world.checks, self._note_fenced)
 
@@ -194,7 +195,7 @@ class OperationsHistory(History):
         )
 
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
-        """A node may refuse to work with what it finds; the operator starts it again."""
+        """A node may refuse to run on the state that it finds; the operator restarts the node."""
         if not isinstance(error, KafkaError) and not is_the_worlds(error):
             raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
         self.trace.note("refused", process.node_id, error)
@@ -210,7 +211,7 @@ class LargeFounder(Client):
 
 
 def operation_of(seed: int) -> str:
-    """What happens in this history."""
+    """The operator action of this seed."""
     return OPERATIONS[seed % len(OPERATIONS)]
 
 

@@ -1,4 +1,4 @@
-"""Rules that keep records through what operators do, each taken away from outside."""
+"""Mutants that each disable one rule that protects records during operator actions."""
 
 from __future__ import annotations
 

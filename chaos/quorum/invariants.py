@@ -1,4 +1,4 @@
-"""What must hold of a quorum after every event, whatever happens to its nodes."""
+"""Quorum invariants, checked after every event."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _STATE = Struct(">QI")
 
 
 class InvariantError(Exception):
-    """A history that must not be."""
+    """An invariant was violated."""
 
 
 @dataclass(frozen=True, slots=True)
 class TracedProposal:
-    """A proposal whose records say where they were meant to land."""
+    """A proposal whose records carry their intended term and offset."""
 
     number: int
     node_id: int
@@ -36,14 +36,14 @@ class TracedProposal:
 
 
 class Trace:
-    """A running checksum of everything that happens: two runs of one seed must have the same."""
+    """A running checksum of all events. Two runs of one seed must produce the same checksum."""
 
     def __init__(self) -> None:
         self.checksum = 0
         self.events = 0
 
     def add(self, node_id: int, what: bytes) -> None:
-        """Something happened at a node."""
+        """Add a node's event to the checksum."""
         self.events += 1
         self.checksum = zlib.crc32(what, self.checksum ^ node_id)
 
@@ -54,7 +54,7 @@ class QuorumInvariants:
     def __init__(self) -> None:
         self.trace = Trace()
         self._truth: list[tuple[bytes, int]] = []
-        """The record at each offset with its term, as the first node that delivered it had it."""
+        """The record and term at each offset, as first delivered by any node."""
         self._checksums: list[int] = [0]
         """`_checksums[n]` is over the first `n` records."""
         self._positions: dict[int, int] = {}
@@ -64,26 +64,26 @@ class QuorumInvariants:
         self._rejected: set[int] = set()
         self._landed: set[int] = set()
         self._logs: dict[int, tuple[int, Journal]] = {}
-        """Of each node that runs: its term, and the log as it is now."""
+        """The term and current log of each running node."""
         self._number = 0
         self.acknowledged = 0
 
     @property
     def committed_records(self) -> int:
-        """How many records have been delivered anywhere."""
+        """Number of records delivered by any node."""
         return len(self._truth)
 
     # Proposals and their outcomes.
 
     def new_proposal(self, node_id: int, term: int, offset: int, count: int) -> TracedProposal:
-        """Make up records that are told apart from all others."""
+        """Create a proposal of unique records."""
         self._number += 1
         records = tuple(_RECORD.pack(self._number, term, offset, i) for i in range(count))
         proposal = self._open[self._number] = TracedProposal(self._number, node_id, term, offset, records)
         return proposal
 
     def answered(self, number: int, outcome: Outcome) -> None:
-        """The client of a proposal was told: once, and the truth."""
+        """Check that a proposal's outcome is reported once and correctly."""
         proposal = self._open.pop(number, None)
         self._check(proposal is not None, f"proposal {number} was answered twice")
         assert proposal is not None
@@ -97,12 +97,12 @@ class QuorumInvariants:
             self._rejected.add(number)
 
     def forget_proposals_of(self, node_id: int) -> None:
-        """The node died: its clients are told nothing."""
+        """Drop the proposals of a dead node; their clients get no response."""
         self._logs.pop(node_id, None)
         for number in [n for n, proposal in self._open.items() if proposal.node_id == node_id]:
             del self._open[number]
 
-    # What the state machines see.
+    # State machine events.
 
     def restarted(self, node_id: int) -> None:
         """A node begins with an empty state machine."""
@@ -155,7 +155,7 @@ class QuorumInvariants:
     # Elections.
 
     def announced(self, node_id: int, leadership: Leadership) -> None:
-        """A node told its state machine who leads; a leader has everything of earlier terms by then."""
+        """Check a leadership announcement. A leader must have all records of earlier terms by then."""
         self.trace.add(node_id, b"%d" % leadership.term)
         if leadership.leader_id is None:
             return
@@ -169,7 +169,7 @@ class QuorumInvariants:
             )
 
     def sent(self, sender: int, receiver: int, payload: bytes) -> None:
-        """A message left a node; a vote, for itself or another, is one per term."""
+        """Check an outgoing message. A node votes once per term, for itself or another node."""
         kind = _VOTE_TYPE.search(payload)
         if kind is None:
             return
@@ -179,8 +179,10 @@ class QuorumInvariants:
         self._check(known == candidate, f"node {sender} voted twice in term {message['term']}")
 
     def after_event(self, node_id: int, driver: QuorumDriver) -> None:
-        """Something happened at a node that is up. Asked a thousand times a history: what is wrong is put
-        into words when it is wrong."""
+        """Check a running node after an event.
+
+        Runs a thousand times per history, so messages are formatted only on failure.
+        """
         term, log = driver.leading_term, driver.log
         if term is not None:
             known = self._leaders.setdefault(term, node_id)
@@ -195,7 +197,7 @@ class QuorumInvariants:
             self._check_beliefs(node_id, driver, term)
 
     def _check_beliefs(self, leader: int, driver: QuorumDriver, term: int) -> None:
-        """A leader counts what is on its own disk, and on its followers' disks the same as here."""
+        """Check that a leader counts only synced entries, on its own disk and matching on its followers."""
         own = driver.log
         if driver.committed_index > max(1, own.synced_index):
             raise InvariantError(f"node {leader} committed what its own disk lacks")

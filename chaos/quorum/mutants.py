@@ -1,6 +1,6 @@
-"""The guards of the quorum, each taken away from outside: the simulation has to notice.
+"""Mutants that each disable one guard of the quorum. The simulation must detect them.
 
-Numbers are those of the guard's own sections.
+Numbers refer to the sections of `guard`.
 """
 
 from __future__ import annotations

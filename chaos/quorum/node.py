@@ -1,6 +1,4 @@
-"""A simulated controller: a quorum driver on a simulated network and disk, with a state machine that is
-watched.
-"""
+"""A simulated controller: a quorum driver with a simulated network and disk and a monitored state machine."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ DIRECTORY = "kraft"
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """What all nodes of one history share."""
+    """State shared by all nodes of one history."""
 
     scheduler: Scheduler
     network: Network
@@ -59,13 +57,11 @@ class SimulatedLinks:
 
 
 def _ignore(*args: Any) -> None:
-    """Nobody listens yet."""
+    """Placeholder until a listener is set."""
 
 
 class SimulatedNode:
-    """Survives its own crashes: the disk does, the driver is made anew. A paused node does nothing and loses
-    nothing.
-    """
+    """A node that keeps its disk across crashes and gets a new driver. A paused node defers its events."""
 
     def __init__(self, world: World, config: QuorumConfig, disk: DiskConditions) -> None:
         self._world = world
@@ -91,7 +87,7 @@ class SimulatedNode:
         """The first offset that this node has not delivered; 0 while it is down."""
         return 0 if self.driver is None else self.driver.next_offset
 
-    # Life and death.
+    # Lifecycle.
 
     def start(self) -> None:
         """Recover from what the disk holds, and join the network."""
@@ -114,7 +110,7 @@ class SimulatedNode:
         world.network.join(self.node_id, self)
 
     def crash(self, *, power_lost: bool) -> None:
-        """The process dies; with the power lost, so do the bytes that were not synced."""
+        """Kill the process. A power cut also discards unsynced bytes."""
         driver, self.driver = self.driver, None
         self._world.network.leave(self.node_id)
         self._mailbox.clear()
@@ -130,7 +126,7 @@ class SimulatedNode:
         self.paused = True
 
     def resume(self) -> None:
-        """SIGCONT: everything that waited happens now."""
+        """SIGCONT: run all deferred events."""
         self.paused = False
         waiting, self._mailbox = self._mailbox, []
         for event in waiting:
@@ -139,7 +135,7 @@ class SimulatedNode:
             self._arm(self.driver)
 
     def do(self, event: Callable[[], object]) -> None:
-        """Let something happen to the process, now or when it runs again."""
+        """Run an event now, or when the process resumes."""
         if self.paused:
             self._mailbox.append(event)
         elif self.driver is not None:
@@ -203,11 +199,12 @@ class SimulatedNode:
         state = self._world.invariants.state_of(self.node_id)
         return lambda: state
 
-    # What its clients do.
+    # Client operations.
 
     def propose(self, *, stale: bool) -> None:
-        """Propose some records if this node believes to lead; a stale proposal has an old term or a wrong
-        offset.
+        """Propose records if this node considers itself leader.
+
+        A stale proposal has an old term or a wrong offset.
         """
         driver, rng = self.driver, self._world.rng
         if driver is None or self.paused:
@@ -234,7 +231,7 @@ class SimulatedNode:
 
 
 class _DiskOf:
-    """`DiskWorker` of one life of a node: what is done is told when the process runs."""
+    """The `DiskWorker` of one incarnation. Completions are delivered only while the process runs."""
 
     def __init__(self, node: SimulatedNode) -> None:
         self._node = node
@@ -248,4 +245,4 @@ class _DiskOf:
         self.run(work, done)
 
     def close(self) -> None:
-        """See `DiskWorker`. What was given dies with the process."""
+        """See `DiskWorker`. Pending work dies with the process."""

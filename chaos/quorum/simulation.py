@@ -1,9 +1,8 @@
-"""Histories of a quorum of controllers: one seed is one history, in virtual time.
+"""Controller quorum simulation in virtual time: one seed is one history.
 
-Nodes crash, with and without their power, pause and come back; connections break, stall in one direction or
-both, and come up again; disks are slow or stall; snapshots are taken every few records. Clients propose
-through whoever believes to lead, and sometimes what is stale. After a while everything is mended, and the
-quorum has to make progress.
+Nodes crash, lose power, pause and restart. Connections break, stall in one or both directions, and recover.
+Disks are slow or stall. Snapshots are taken every few records. Clients send proposals, some stale, to any
+node that considers itself leader. Finally all faults are healed and the quorum must make progress.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ from chaos.simulation.virtual_time import Chances, EventQueue
 from kraft.quorum.config import QuorumConfig
 
 CALM_BOUND = 5.0
-"""Seconds, virtual, in which a mended quorum has to commit something new on every node."""
+"""Virtual seconds within which a healed quorum must commit a new record on every node."""
 
 MAX_EVENTS = 200_000
-"""In one history; a usual one has a few thousand."""
+"""Event limit per history. A typical history has a few thousand."""
 SEESAW = {
     **dict.fromkeys(("crash", "reset", "cut", "pause", "stall", "resign")),
     "seesaw": True,
@@ -37,12 +36,12 @@ SEESAW = {
 
 @dataclass(frozen=True, slots=True)
 class Climate:
-    """How rough a history is: mean seconds between events of a kind (None: never), and how long they last."""
+    """Fault rates: mean seconds between events of each kind (None: never), and their durations."""
 
     length: float
     crash: float | None
     power: float
-    """Of the crashes, the part that takes unsynced bytes along."""
+    """Fraction of crashes that lose unsynced bytes."""
     down: float
     reset: float | None
     cut: float | None
@@ -53,14 +52,14 @@ class Climate:
     stall_for: float
     resign: float | None
     seesaw: bool
-    """Nothing else happens but one carefully timed sequence of cuts."""
+    """Whether the only fault is one carefully timed sequence of cuts."""
     propose: float
     stale: float
-    """Of the proposals, the part that is stale."""
+    """Fraction of proposals that are stale."""
 
 
 def draw_climate(rng: random.Random) -> Climate:
-    """No two histories are alike: some faults are missing, others come in swarms."""
+    """Draw random fault rates: some kinds are disabled, others are very frequent."""
 
     def every(low: float, high: float, never: float) -> float | None:
         return None if rng.random() < never else rng.uniform(low, high)
@@ -106,7 +105,7 @@ def draw_shape(rng: random.Random) -> QuorumShape:
 
 
 def draw_config(rng: random.Random, node_id: int, voters: tuple[int, ...]) -> QuorumConfig:
-    """Limits so small that histories of a few seconds meet them."""
+    """Draw limits small enough to be reached within a few seconds."""
     return QuorumConfig(
         node_id=node_id,
         voters=voters,
@@ -119,7 +118,7 @@ def draw_config(rng: random.Random, node_id: int, voters: tuple[int, ...]) -> Qu
 
 
 class HistoryResult(NamedTuple):
-    """What a history came to."""
+    """The result of a history."""
 
     seed: int
     problem: str | None
@@ -247,9 +246,10 @@ class History:
                 node.do(node.driver.resign)
 
     def _seesaw(self) -> None:
-        """Cut a leader off with one follower, whose answers stall; then let the others go on, and hand back.
+        """Isolate a leader with one follower whose responses stall; let the rest proceed, then hand back.
 
-        If the first one leads again by the time the answers arrive, they are about a log that is no more.
+        If the old leader is re-elected before the responses arrive, they refer to a log that has since been
+        replaced.
         """
         leading = self._leading()
         if not leading or len(self.nodes) < 3:
@@ -296,7 +296,7 @@ class History:
             node.resume()
 
     def _converge(self) -> None:
-        """Everything that was committed, and something new, has to arrive everywhere."""
+        """Require all committed records, and a new record, to reach every node."""
         committed = self.invariants.committed_records
         acknowledged = self.invariants.acknowledged
         deadline = self._queue.time() + CALM_BOUND
@@ -307,7 +307,7 @@ class History:
         raise InvariantError(f"no progress in {CALM_BOUND} s after everything was mended")
 
     def result(self, seed: int, problem: str | None) -> HistoryResult:
-        """What it came to."""
+        """Build the history's result."""
         counters = [node.driver.counters for node in self.nodes if node.driver is not None]
         return HistoryResult(
             seed,
@@ -320,7 +320,7 @@ class History:
 
 
 def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
-    """Run one history; a violated invariant, or an error out of a node, is its problem."""
+    """Run one history. `problem` reports a violated invariant or a node's exception."""
     history = History(seed, scenario)
     try:
         history.run()

@@ -1,8 +1,7 @@
-"""One simulated broker: the replication core as it ships, driven by events instead of by asyncio.
+"""One simulated broker: the real replication core, driven by events instead of asyncio.
 
-`Machine` is what outlives a process: the disk. `BrokerProcess` is one incarnation: it registers, hears of
-the metadata, follows, leads, and dies. What it does between the cores is what `kraft.broker` does, in the
-same order.
+`Machine` holds the disk, which outlives a process. `BrokerProcess` is one incarnation: it registers, receives
+metadata, follows, leads and dies. It calls the cores as `kraft.broker` does, in the same order.
 """
 
 from __future__ import annotations
@@ -50,12 +49,12 @@ CHECKPOINT_EVERY = 4
 
 
 def _nothing(*args: object) -> None:
-    """For whoever needs no call."""
+    """A no-op callback."""
     del args
 
 
 class Cluster(Surroundings):
-    """Everything a broker can reach. Machines whose process ended start another after `mean_down` seconds."""
+    """A broker's environment. Machines restart a dead process after `mean_down` seconds."""
 
     def __init__(
         self,
@@ -79,7 +78,7 @@ class Cluster(Surroundings):
         return None if machine is None else machine.process
 
     def server(self, broker_id: int) -> FetchServer | None:
-        """Where the live process of a broker answers its followers."""
+        """The fetch server of a broker's live process."""
         process = self.process(broker_id)
         return None if process is None else process.serving
 
@@ -107,9 +106,9 @@ class Machine:
         self.replace_disk()
         self.process: BrokerProcess | None = None
         self.power_was_lost = False
-        """Whether the last process died that way."""
+        """Whether the last process died in a power cut."""
         self.lossy_incarnation: UUID | None = None
-        """The incarnation that last lost its power, so that its logs may have lost their ends."""
+        """The last incarnation that lost power, and so may have lost its log tails."""
 
     def replace_disk(self) -> None:
         """Install an empty disk with a new directory id. No process may be running."""
@@ -144,7 +143,7 @@ class Machine:
             self.process.begin()
 
     def crash(self, *, power_lost: bool) -> None:
-        """Kill the process; with the power goes what was not synced."""
+        """Kill the process. A power cut also discards unsynced data."""
         process = self.process
         if process is None:
             return
@@ -235,14 +234,14 @@ class BrokerProcess:
             self._backlog = []
 
     def resume(self) -> None:
-        """Do what has gathered meanwhile."""
+        """Run the actions deferred during the pause."""
         backlog, self._backlog = self._backlog, None
         if backlog is not None:
             self.cluster.trace.note("resume", self.broker_id)
         for action, args in backlog or ():
             self.enter(action, *args)
 
-    # Life with the controller.
+    # Interaction with the controller.
 
     def begin(self) -> None:
         """Register and listen to the metadata."""
@@ -331,7 +330,7 @@ class BrokerProcess:
         self.following.changed(fetcher)
 
     def fetchers_synced(self, fetchers: list[LeaderFetcher]) -> None:
-        """These may ask for more."""
+        """Let these fetchers fetch again."""
         for fetcher in fetchers:
             self.following.changed(fetcher)
 

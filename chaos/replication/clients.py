@@ -20,11 +20,14 @@ if TYPE_CHECKING:
 ALL = -1
 LEADER_ONLY = 1
 REQUEST_TIMEOUT = 0.6
-"""What a producer gives its request on the broker; it waits a little longer itself."""
+"""The timeout in a produce request. The producer itself waits slightly longer."""
 BACKOFF = 0.05
 WINDOW = 3
-"""Batches in flight; one until the first is acknowledged, since a broker that does not know a producer takes
-any sequence from it."""
+"""Maximum batches in flight.
+
+Only one is sent until the first acknowledgement, since a broker accepts any sequence from an unknown
+producer.
+"""
 SMALL_SEGMENT = 100_000
 MAX_READ = 2000
 FULL_VALUE = MAX_MESSAGE_BYTES - 70
@@ -79,7 +82,7 @@ def _batch(client_id: int, sequence: int, *, idempotent: bool, full: bool, old: 
 def produce(
     process: BrokerProcess, key: TopicIdPartition, batch: bytes, acks: int, answer: Callable[[Produced], None]
 ) -> None:
-    """What `kraft.broker.handlers.records.produce` does with one batch."""
+    """Handle one batch as `kraft.broker.handlers.records.produce` does."""
     now = process.now
     try:
         partition = _find(process, key)
@@ -124,7 +127,7 @@ class Producer:
         self._pump()
 
     def _window(self) -> int:
-        # A log that is opened again remembers more than a producer's last batch only within one segment.
+        # A reopened log recovers a producer's batches before the last only from within one segment.
         one = self._cluster.settings.shape.segment_bytes < SMALL_SEGMENT
         return WINDOW if self._acks == ALL and self._acknowledged and not one else 1
 
@@ -188,7 +191,7 @@ class Producer:
             self._fail()
 
     def _fail(self) -> None:
-        """Begin anew from the first batch that is not acknowledged, on a new connection."""
+        """Reconnect and resend from the first unacknowledged batch."""
         self._attempt += 1
         self._done_early.clear()
         self._cluster.queue.call_at(
@@ -202,7 +205,7 @@ class Producer:
 
 
 def believed_leader(cluster: Cluster, index: int) -> int:
-    """The leader as some broker, perhaps behind, tells a client."""
+    """The leader according to some broker's possibly stale metadata."""
     rng = cluster.rng
     asked = cluster.process(rng.randint(1, len(cluster.machines)))
     image = cluster.controller.image if asked is None or asked.image is None else asked.image
@@ -213,7 +216,7 @@ def believed_leader(cluster: Cluster, index: int) -> int:
 
 
 class Consumer:
-    """Reads one partition from its beginning; now and then asks where it ends."""
+    """Reads one partition from its start and occasionally requests its end offset."""
 
     def __init__(self, cluster: Cluster, client_id: int, key: TopicIdPartition) -> None:
         self._cluster = cluster

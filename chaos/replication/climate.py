@@ -1,4 +1,4 @@
-"""How rough a history of replication is, and what its cluster is like."""
+"""Fault rates and cluster shape of a replication history."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from chaos.replication.world import Shape
 
 @dataclass(frozen=True, slots=True)
 class Climate:
-    """How rough a history is: mean seconds between events of a kind (None: never), and how long they last."""
+    """Fault rates: mean seconds between events of each kind (None: never), and their durations."""
 
     length: float
     crash: float | None
     power: float
-    """Of the crashes, the part that takes unsynced bytes along."""
+    """Fraction of crashes that lose unsynced bytes."""
     together: float
-    """Of the crashes, the part that hits every broker."""
+    """Fraction of crashes that hit every broker."""
     down: float
     cut: float | None
     cut_for: float
@@ -36,7 +36,7 @@ class Climate:
 
 
 def draw_climate(rng: random.Random) -> Climate:
-    """No two histories are alike: some faults are missing, others come in swarms."""
+    """Draw random fault rates: some kinds are disabled, others are very frequent."""
 
     def every(low: float, high: float, never: float) -> float | None:
         return None if rng.random() < never else rng.uniform(low, high)
@@ -64,7 +64,7 @@ def draw_climate(rng: random.Random) -> Climate:
 
 
 def draw_shape(rng: random.Random) -> Shape:
-    """What the cluster is like."""
+    """Draw a random cluster shape."""
     brokers = rng.choice((3, 3, 3, 4, 5))
     replicas = min(brokers, rng.choice((2, 3, 3, 3, 4)))
     return Shape(

@@ -1,5 +1,4 @@
-"""Replica fetches between simulated brokers: what `kraft.broker.peers.replica_fetches` does, without
-asyncio."""
+"""Replica fetches between simulated brokers: `kraft.broker.peers.replica_fetches` without asyncio."""
 
 from __future__ import annotations
 
@@ -37,8 +36,10 @@ class _Loop:
 
 
 class FollowerLoops:
-    """Keeps one fetch in flight to each leader that some partition here follows. `server` finds where a live
-    broker answers."""
+    """Keeps one fetch in flight to each leader that this broker follows.
+
+    `server` looks up a live broker's fetch server.
+    """
 
     def __init__(self, process: Process, server: Callable[[int], FetchServer | None]) -> None:
         self._process = process
@@ -46,7 +47,7 @@ class FollowerLoops:
         self._loops: dict[int, _Loop] = {}
 
     def changed(self, fetcher: LeaderFetcher) -> None:
-        """A fetcher has something new to ask."""
+        """Called when a fetcher's request has changed."""
         loop = self._loops.get(fetcher.leader_id)
         if loop is None:
             loop = self._loops[fetcher.leader_id] = _Loop(fetcher)
@@ -98,7 +99,7 @@ class FollowerLoops:
     def _answered(
         self, loop: _Loop, token: int, outcome: Collected | KafkaError, content: bytes | None
     ) -> None:
-        """With `content` None the records are read only now, as the kernel may do when it sends a file."""
+        """Handle a response. With `content` None, records are read only now, as sendfile may do."""
         if token != loop.token or not loop.waiting:
             return
         if isinstance(outcome, KafkaError):
@@ -149,7 +150,7 @@ class FetchServer:
         self._waits: dict[int, _Wait] = {}
 
     def fetch(self, request: ReplicaFetch, answer: Answer) -> None:
-        """Answer at once if there is anything to send, else when there is or the wait is over."""
+        """Respond at once if there is data, otherwise when data arrives or the wait expires."""
         process = self.process
         try:
             session = self._sessions.receive(request, process.replicas.by_key, process.now)
@@ -166,7 +167,7 @@ class FetchServer:
         self._waits[request.replica_id] = _Wait(process, self._sessions, session, request, answer)
 
     def nudge(self, replica_id: int) -> None:
-        """A follower has something new to ask."""
+        """Called when a follower's request has changed."""
         wait = self._waits.pop(replica_id, None)
         if wait is not None:
             wait.finish()
@@ -205,7 +206,7 @@ class _Wait:
         self._try(patient=True)
 
     def finish(self) -> None:
-        """Answer now, with whatever there is."""
+        """Respond now with the available records."""
         self._try(patient=False)
 
     def _try(self, *, patient: bool) -> None:

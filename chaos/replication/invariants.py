@@ -1,8 +1,8 @@
-"""What must hold after every event of a replication history.
+"""Replication invariants, checked after every event.
 
-The truth about a partition is what any leader ever called committed: it only grows. Every batch is known by
-(base offset, leader epoch): where two logs share one they agree on everything before (log matching), so that
-a log has the whole truth if it has the truth's last batch.
+A partition's *truth* is every batch that any leader reported as committed; it only grows. A batch is
+identified by (base offset, leader epoch). Two logs that share a batch agree on all earlier batches (log
+matching). A log with the truth's last batch therefore has the whole truth.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from replication.partition import LocalReplica
 
 
 class ClusterView(Protocol):
-    """What the invariants look at beside the partition that just changed."""
+    """Cluster state that the invariants need besides the changed partition."""
 
     @property
     def image(self) -> MetadataImage:
-        """What the controllers committed, to the last record."""
+        """The latest committed metadata."""
 
     def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
         """A partition in the live process of a broker."""
 
     def lost_power(self, broker_id: int, incarnation: UUID) -> bool:
-        """Whether this incarnation of a broker may lack what it had."""
+        """Whether this broker incarnation may have lost data."""
 
 
 class ViolationError(Exception):
@@ -42,7 +42,7 @@ class ViolationError(Exception):
 
 
 class ReplicationInvariants:
-    """Looks at every process after each of its events, and at every image of the controller."""
+    """Checks every process after each of its events, and every controller image."""
 
     def __init__(self, view: ClusterView, trace: Trace) -> None:
         self._view = view
@@ -78,7 +78,7 @@ class ReplicationInvariants:
             raise ViolationError(f"{leader} and {partition.local_id} both led at {partition!r}")
 
     def acknowledged(self, partition: LocalReplica, first: int, end: int) -> None:
-        """A leader told a producer that a batch is safe; looked at when the event is over."""
+        """A leader acknowledged a batch. The check runs after the current event."""
         self.appended(partition)
         self.acknowledgements += 1
         self._acknowledged.append((partition, first, end))
@@ -86,7 +86,7 @@ class ReplicationInvariants:
         self._trace.detail("ack {}-{} by={} {}..{}", *place, first, end)
 
     def told_end(self, partition: LocalReplica, end: int) -> None:
-        """A client was told where the partition ends: never less than an older leader told (KIP-207)."""
+        """Check that an end offset given to a client is not below an older leader's (KIP-207)."""
         told = self._truth(partition.key).told
         epoch = partition.leader_epoch
         first, largest = told.get(epoch, (end, end))
@@ -98,7 +98,7 @@ class ReplicationInvariants:
                 raise ViolationError(f"epoch {epoch} told the end {end}, epoch {other} {told[other]}")
 
     def read(self, partition: LocalReplica, position: int, read: ClientRead) -> int:
-        """A consumer read from `position`; returns where it goes on."""
+        """Check a consumer's read from `position`; return its next position."""
         truth = self._truth(partition.key)
         if not read.records.size:
             return position
@@ -111,9 +111,9 @@ class ReplicationInvariants:
         return position
 
     def out_of_range(self, partition: LocalReplica, position: int) -> None:
-        """A consumer that has read up to `position` was told that there is no such offset.
+        """A consumer at `position` got OFFSET_OUT_OF_RANGE.
 
-        A deposed leader that does not know it yet may say so, which is why clients name the epoch (KIP-320).
+        A stale leader may return this error, which is why clients send the leader epoch (KIP-320).
         """
         image = self._view.image.topics.partition(*partition.key)
         if image is None or image.leader_epoch != partition.leader_epoch:
@@ -121,7 +121,7 @@ class ReplicationInvariants:
         raise ViolationError(f"offset {position} was read and is gone from {partition!r}")
 
     def observe(self, partitions: Iterable[LocalReplica], *, after_power_cut: bool) -> None:
-        """A process, which came up after a power cut or not, has done something to some of its partitions."""
+        """Check the partitions that a process has changed. The process may have started after a power cut."""
         for partition in partitions:
             shadow = self._shadows.get((partition.local_id, partition.key))
             if shadow is None or shadow.differs(partition):
@@ -139,7 +139,7 @@ class ReplicationInvariants:
                     )
                 self._acknowledged.append((partition, first, end))
 
-    # How a replica changed.
+    # Replica changes.
 
     def _look(self, partition: LocalReplica, shadow: Shadow | None, *, after_power_cut: bool) -> None:
         broker_id, key = partition.local_id, partition.key
@@ -167,7 +167,7 @@ class ReplicationInvariants:
         shadow.high_watermark = partition.high_watermark
 
     def _follow_log(self, broker_id: int, partition: LocalReplica, shadow: Shadow) -> bool:
-        """Take in what is new; False if that is damaged."""
+        """Read the log's new batches; False if they are corrupt."""
         end = partition.log.end_offset
         key = partition.key
         if end < shadow.end:
@@ -198,7 +198,7 @@ class ReplicationInvariants:
         return True
 
     def _damaged(self, key: TopicIdPartition, offset: int) -> list[Batch]:
-        """The batch that ought to be where none can be read, if it is a committed one: others have it."""
+        """The committed batch, if any, that belongs at an unreadable offset. Other replicas have it."""
         truth = self._truth(key)
         number = truth.holding(offset)
         return truth.batches[number : number + 1]
@@ -213,8 +213,8 @@ class ReplicationInvariants:
             batch = shadow.batches[number]
             number += 1
             if batch.sequence >= 0 and not partition.topic.startswith("__"):
-                # What a coordinator writes in a producer's name has no sequence.
-                # Of whom nothing is known may begin anywhere, in Kafka as here (KIP-360).
+                # Batches that a coordinator writes for a producer have no sequence. An unknown producer may
+                # start at any sequence, as in Kafka (KIP-360).
                 first = batch.producer_epoch, batch.sequence
                 epoch, expected = truth.sequences.get(batch.producer_id, first)
                 if epoch != batch.producer_epoch:
@@ -226,10 +226,10 @@ class ReplicationInvariants:
             truth.end = batch.next_offset
         self._check_complete(partition.key)
 
-    # What must hold.
+    # Invariants.
 
     def _check_leader(self, broker_id: int, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
-        # By its id: another topic may have the name by now.
+        # Look up by topic id: the name may have been reused.
         image = self._view.image.topics.partition(*partition.key)
         if image is None or image.leader != broker_id or image.leader_epoch != partition.leader_epoch:
             return
@@ -259,7 +259,7 @@ class ReplicationInvariants:
             raise ViolationError(f"{broker_id} takes {batch} for committed: {partition!r}")
 
     def _check_complete(self, key: TopicIdPartition) -> None:
-        """Whoever may be elected has everything that is committed."""
+        """Check that every electable replica has all committed records."""
         truth = self._truth(key)
         image = self._view.image
         topic = image.topics.by_id.get(truth.topic_id)
@@ -269,7 +269,7 @@ class ReplicationInvariants:
         last = truth.batches[-1]
         for broker_id in (*partition.isr, *partition.elr):
             if self._view.lost_power(broker_id, image.brokers[broker_id].incarnation):
-                continue  # it cannot be elected before it registers again, which takes it out
+                continue  # electable only after re-registering, which removes it from the candidates
             shadow = self._shadows.get((broker_id, key))
             if shadow is not None and not shadow.readable:
                 continue
@@ -289,5 +289,5 @@ class ReplicationInvariants:
     # The end.
 
     def committed(self, key: TopicIdPartition) -> int:
-        """How much of a partition is committed."""
+        """The committed length of a partition."""
         return self._truth(key).end

@@ -1,4 +1,4 @@
-"""What the invariants know of logs: what each replica has, batch by batch, and what is committed."""
+"""The invariants' model of logs: each replica's batches, and the committed batches."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from replication.partition import LocalReplica
 
 
 class Batch(NamedTuple):
-    """A batch, by what tells it from all others."""
+    """The identifying fields of a batch."""
 
     base: int
     next_offset: int
@@ -29,7 +29,7 @@ class Batch(NamedTuple):
 
     @classmethod
     def of(cls, header: BatchHeader) -> Batch:
-        """The one with this header."""
+        """Build a `Batch` from its header."""
         return cls(
             header.base_offset,
             header.next_offset,
@@ -43,7 +43,7 @@ class Batch(NamedTuple):
 
 
 class Shadow:
-    """What the log of one replica has, batch by batch, and what was last seen of the replica."""
+    """One replica's batches and its last observed state."""
 
     __slots__ = (
         "batches",
@@ -67,10 +67,10 @@ class Shadow:
         self.role: object = None
         self.isr: object = None
         self.readable = True
-        """Whether its end could be looked at: what is damaged cannot be judged until it is mended."""
+        """Whether the log's tail was readable. A corrupt log cannot be checked until it is repaired."""
 
     def differs(self, partition: LocalReplica) -> bool:
-        """Whether the replica has changed since it was looked at."""
+        """Whether the replica has changed since the last check."""
         log, role = partition.log, partition.role
         return (
             log.end_offset != self.end
@@ -85,7 +85,7 @@ class Shadow:
         return self.epochs.get(batch.base) == batch.epoch
 
     def cut(self, end: int) -> None:
-        """Forget what the log lost."""
+        """Drop the batches that the log lost."""
         while self.batches and self.batches[-1].next_offset > end:
             del self.epochs[self.batches.pop().base]
         self.end = self.batches[-1].next_offset if self.batches else 0
@@ -99,18 +99,18 @@ class Shadow:
 
 
 class Truth:
-    """What is committed of one partition."""
+    """The committed batches of one partition."""
 
     def __init__(self, key: TopicIdPartition) -> None:
         self.topic_id = UUID(bytes=key[0])
         self.batches: list[Batch] = []
         self.end = 0
         self.sequences: dict[int, tuple[int, int]] = {}
-        """The last epoch of each producer, and the sequence number that has to come next in it."""
+        """Each producer's latest epoch and next expected sequence number."""
         self.leaders: dict[int, int] = {}
-        """Who wrote as leader, by leader epoch."""
+        """The broker that wrote as leader in each leader epoch."""
         self.told: dict[int, tuple[int, int]] = {}
-        """The first and the largest end that clients were told, by leader epoch."""
+        """The first and the largest end offset returned to clients, by leader epoch."""
 
     def holding(self, offset: int) -> int:
         """The number of the batch that holds `offset`."""
@@ -118,7 +118,7 @@ class Truth:
 
 
 def peek(log: Log, offset: int, end: int) -> list[Batch] | None:
-    """What is there from `offset` on, None if that is damaged, without the log noticing that it was read."""
+    """Read batches from `offset` without side effects on the log; None if they are corrupt."""
     integrity = log.integrity
     doubts = {file: copy(doubt) for file, doubt in integrity.doubts.items()}
     damaged = dict(integrity.damaged)

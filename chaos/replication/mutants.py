@@ -1,4 +1,4 @@
-"""The rules of replication, each taken away from outside: the simulation has to notice."""
+"""Mutants that each disable one replication rule. The simulation must detect them."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def ignore_divergence(
     last_epoch: int,
     now: float,
 ) -> EpochEnd | None:
-    """A leader that serves a follower whose log has parted from its own."""
+    """A leader that serves a follower whose log has diverged."""
     del last_epoch
     if offset > self.log.end_offset:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)

@@ -1,4 +1,4 @@
-"""A simulated broker as its own parts see it: `fetching.py` and `upkeep.py`."""
+"""The interface of a simulated broker used by `fetching.py` and `upkeep.py`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from replication.replicas import Replicas
 
 @dataclass(eq=False)
 class Surroundings:
-    """Time, chance, the network, the controller and the topic, for all brokers of one history."""
+    """Time, randomness, network, controller and topic, shared by all brokers of one history."""
 
     queue: EventQueue
     rng: random.Random
@@ -51,4 +51,4 @@ class Process(Protocol):
         """Run something after `delay` seconds."""
 
     def fetchers_synced(self, fetchers: list[LeaderFetcher]) -> None:
-        """These may ask for more."""
+        """Let these fetchers fetch again."""

@@ -1,9 +1,8 @@
-"""Histories of replicated partitions: one seed is one history, in virtual time.
+"""Replication simulation in virtual time: one seed is one history.
 
-Brokers die with and without their power, pause, leave and come back; messages get lost or come late, links
-are cut in one direction or both; controllers take over. Idempotent producers write meanwhile, consumers read.
-After a while everything is mended, and every log has to become the same, with everything that was
-acknowledged in it.
+Brokers crash, lose power, pause, shut down and restart. Messages are lost or delayed, links are cut in one or
+both directions, and controllers fail over. Meanwhile idempotent producers write and consumers read. Finally
+all faults are healed; the logs must become identical and hold every acknowledged record.
 """
 
 from __future__ import annotations
@@ -34,14 +33,14 @@ from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageError
 
 CALM_BOUND = 20.0
-"""Seconds, virtual, in which a mended cluster has to converge."""
+"""Virtual seconds within which a healed cluster must converge."""
 MAX_EVENTS = 100_000
 DISK_STALLS = (0.0, 0.1, 0.5, 2.0)
 """Seconds added to every sync of a slow disk."""
 
 
 class HistoryResult(NamedTuple):
-    """What a history came to."""
+    """The result of a history."""
 
     seed: int
     problem: str | None
@@ -240,7 +239,7 @@ class History:
 
     def _reconfigure(self) -> None:
         if self._min_isr_changes:
-            # Else what a power cut may take would depend on when each broker heard of it.
+            # Otherwise the loss allowed in a power cut would depend on when each broker saw the change.
             value = self._rng.randint(1, self._shape.replicas)
             self.trace.note("min.insync.replicas", value)
             self._cluster.controller.set_min_isr(value)
@@ -274,7 +273,7 @@ class History:
 
 
 def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> HistoryResult:
-    """Run one history; a violated invariant, or an error out of a core, is its problem."""
+    """Run one history. `problem` reports a violated invariant or a core's exception."""
     history = History(seed, scenario, printed=printed)
     problem = None
     try:

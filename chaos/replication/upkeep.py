@@ -1,4 +1,4 @@
-"""What a simulated broker does beside serving: ISR changes to the controller, syncs of logs."""
+"""Background work of a simulated broker: ISR updates to the controller, and log syncs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Changes = list[tuple[LocalReplica, IsrChange]]
 
 
 class IsrUpdates:
-    """What `kraft.broker.peers.isr_updates` does, without asyncio. One request is in flight at a time."""
+    """Mirrors `kraft.broker.peers.isr_updates` without asyncio. One request is in flight at a time."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
@@ -34,7 +34,7 @@ class IsrUpdates:
         self._resting = False
 
     def pump(self) -> None:
-        """Send what has gathered, if nothing is on its way."""
+        """Send pending updates, unless a request is in flight."""
         outbox = self._process.outbox
         if not outbox.isr_changes or self._in_flight or self._resting:
             return
@@ -89,14 +89,14 @@ class IsrUpdates:
 
 
 class Syncs:
-    """What `kraft.broker.disks.durability` does on demand. One sync is under way at a time."""
+    """Mirrors the on-demand syncs of `kraft.broker.disks.durability`. One sync runs at a time."""
 
     def __init__(self, process: Process) -> None:
         self._process = process
         self._under_way: Callable[[], None] | None = None
 
     def pump(self) -> None:
-        """Begin a sync of what has gathered, if none is under way."""
+        """Sync the pending logs, unless a sync is running."""
         outbox = self._process.outbox
         if not outbox.unsynced or self._under_way is not None:
             return

@@ -1,7 +1,7 @@
-"""What the brokers of a simulated cluster share: time, chance, a network, a controller, a trace of it all.
+"""State shared by simulated brokers: time, randomness, network, controller and trace.
 
-The metadata log is taken to be perfect: what the controller decides is committed. Each broker hears of it
-later, in order, several images at once or one by one.
+The metadata log is assumed perfect: every controller decision is committed. Each broker receives the images
+later and in order, singly or several at once.
 """
 
 from __future__ import annotations
@@ -46,8 +46,7 @@ MAX_MESSAGE_BYTES = 300
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """The cluster of one history: how many brokers, what its topic is like, how fast its network is
-    (seconds)."""
+    """The cluster of one history: broker count, topic settings and network latency (seconds)."""
 
     brokers: int
     replicas: int
@@ -58,7 +57,7 @@ class Shape:
     lag: float
     latency: float
     loss: float
-    """The part of messages between nodes that gets lost."""
+    """Fraction of inter-node messages that are lost."""
     segment_bytes: int
     fetch_bytes: int
     idle_partitions: int
@@ -70,9 +69,9 @@ class Shape:
 
 
 class Links:
-    """The network. Directions are cut one by one; what is sent or would arrive meanwhile is lost.
+    """The network. Each direction can be cut separately; messages sent or due during a cut are lost.
 
-    Nothing keeps two messages in order, apart from those of one `lane`.
+    Only messages of the same `lane` stay in order.
     """
 
     def __init__(self, queue: EventQueue, rng: random.Random, latency: float, loss: float) -> None:
@@ -88,7 +87,7 @@ class Links:
         self._cuts[source, target] = self._cuts.get((source, target), 0) + 1
 
     def mend(self, source: int, target: int) -> None:
-        """Take back one cut."""
+        """Heal one cut."""
         count = self._cuts.get((source, target), 0)
         if count > 1:
             self._cuts[source, target] = count - 1
@@ -96,7 +95,7 @@ class Links:
             self._cuts.pop((source, target), None)
 
     def heal(self) -> None:
-        """Take back all cuts; from now on nothing is lost or slow."""
+        """Heal all cuts and stop losing or slowing messages."""
         self._cuts.clear()
         self._loss = self._slow = 0.0
 
@@ -109,7 +108,7 @@ class Links:
         return (source, target) not in self._cuts
 
     def delay(self) -> float:
-        """How long the next message takes; a few take very long."""
+        """Draw the next message's delay. A few delays are very long."""
         chance = self._rng.random()
         if chance < self._slow:
             return min(1.0, self._latency * 200) * chance / self._slow
@@ -141,12 +140,12 @@ class Links:
 
 
 def _nothing(*args: object) -> None:
-    """For whoever need not be told."""
+    """A no-op callback."""
     del args
 
 
 class Subscriber(Protocol):
-    """A broker process as the metadata reaches it."""
+    """A broker process that receives metadata."""
 
     broker_id: int
 
@@ -181,8 +180,10 @@ class ControllerNode:
         return self._controller.image
 
     def ask(self, sender: int, command: Command, answered: Answered) -> None:
-        """Send a command over the network; its answer comes back the same way. Commands of one broker, which
-        has one link to the controller, keep their order."""
+        """Send a command and receive its response over the network.
+
+        A broker has one link to the controller, so its commands stay in order.
+        """
         self._links.send(
             sender, CONTROLLER, self._decide, sender, command, answered, lane=(sender, CONTROLLER)
         )
@@ -196,20 +197,20 @@ class ControllerNode:
         self._links.send(CONTROLLER, sender, answered, outcome)
 
     def tell(self, command: Command) -> None:
-        """Let the controller decide on something at once; a refusal is nothing."""
+        """Run a command on the controller at once, ignoring a rejection."""
         self._decide(CONTROLLER, command, _nothing)
 
     def tick(self) -> None:
         self._controller.tick(self._queue.time(), EPOCH_MS)
 
     def take_over(self) -> None:
-        """Another controller takes over and knows nothing but the image."""
+        """Fail over to a controller that has only the image."""
         self._controller.take_over(self._queue.time())
 
-    # What operators do.
+    # Operator actions.
 
     def create_topic(self) -> None:
-        """The topic of this history, on brokers in turn."""
+        """Create this history's topic, with replicas assigned round-robin."""
         shape = self._shape
         assignments = tuple(
             ReplicaAssignment(
@@ -233,7 +234,7 @@ class ControllerNode:
     def elect_preferred(self) -> None:
         self.tell(ElectLeaders(ElectionType.PREFERRED, None))
 
-    # How brokers hear of it.
+    # Metadata delivery to brokers.
 
     def subscribe(self, process: Subscriber) -> None:
         """Deliver images to a process for as long as it lives."""
@@ -279,7 +280,7 @@ class ControllerNode:
 
 @dataclass(slots=True)
 class SimulatedSettings:
-    """Implements `replication.replicas.TopicSettings` for the one topic there is."""
+    """Implements `replication.replicas.TopicSettings` for the single topic."""
 
     shape: Shape
     log: LogConfig = field(init=False)

@@ -1,7 +1,7 @@
-"""The picture of a run: faults on the nodes, throughput, latency, and when nothing went through.
+"""The chart of a run: faults per node, throughput, latency and outages.
 
-The colours of the SVG are names that the page's style fills in, so that it can be read in light and in dark;
-the PNG is light and carries verdict and totals itself.
+The SVG takes its colours from the page's style, so it works in light and dark themes. The PNG is light and
+includes the verdict and totals.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from chaos.report.panels import (
 from chaos.report.report import FaultSpan, RunRecord, Verdict, totals_of, verdict_of
 
 WIDTH = 13.0
-"""Inches, of which the PNG has 120 dots each."""
+"""Inches; the PNG has 120 dpi."""
 DPI = 120
 LEFT = 0.095
-"""Where the panels begin, as a share of the width: it has room for the names of the lanes."""
+"""Left margin for the lane names, as a fraction of the width."""
 RIGHT = 0.975
 MARGIN = 0.025
 LANE = 0.3
@@ -57,7 +57,7 @@ _LIGHT = Palette(
     red="#d1242f",
 )
 _STAND_INS = {name: f"#0a0b{number:02x}" for number, name in enumerate(Palette.__slots__)}
-"""No colours of a picture: `draw_svg` puts the style's names in their place."""
+"""Placeholder colours that `draw_svg` replaces with the style's colour names."""
 _VERDICT_COLOURS = {Verdict.HELD: "#1a7f37", Verdict.BROKEN: "#c62828"}
 _OPEN_COLOUR = "#9a5b00"
 _STYLE: Any = {
@@ -75,7 +75,7 @@ _STYLE: Any = {
 
 
 def draw_svg(record: RunRecord) -> str:
-    """The picture as an `<svg>` element for a page that defines the colours; faults tell what they are."""
+    """Draw the chart as an `<svg>` element with fault tooltips. The page defines the colours."""
     with mpl.rc_context(_STYLE):
         figure = _draw(record, Palette(**_STAND_INS), head=0.0)
         file = io.StringIO()
@@ -91,7 +91,7 @@ def draw_svg(record: RunRecord) -> str:
 
 
 def draw_png(record: RunRecord, path: Path) -> None:
-    """The picture as a file, under a head with verdict, totals, seed and command."""
+    """Write the chart to a file, with a header showing verdict, totals, seed and command."""
     with mpl.rc_context(_STYLE):
         command = textwrap.wrap(f"$ {record.command}", COMMAND_LETTERS, subsequent_indent="    ")
         figure = _draw(record, _LIGHT, head=2.2 + 0.18 * len(command))
@@ -100,7 +100,7 @@ def draw_png(record: RunRecord, path: Path) -> None:
 
 
 def _draw(record: RunRecord, palette: Palette, head: float) -> Figure:
-    """All panels below `head` inches that are left free."""
+    """Draw all panels, leaving `head` inches free at the top."""
     lanes, colours = lanes_of(record), fault_colours(record.faults)
     legend = 0.23 * -(-len(colours) // KINDS_A_ROW)
     heights = (LANE * (len(lanes) + 2) + 0.1, PANEL, PANEL)
@@ -123,7 +123,7 @@ def _draw(record: RunRecord, palette: Palette, head: float) -> Figure:
 
 
 def _draw_time(axes: Sequence[Axes], record: RunRecord, palette: Palette) -> None:
-    """The axes of time, and through all panels a shade where nothing went through."""
+    """Draw the time axes and shade outages across all panels."""
     end = length_of(record)
     step = next((step for step in TIME_STEPS if end / step <= 12), end / 10)
     for each in axes:
@@ -183,7 +183,7 @@ def _draw_head(figure: Figure, record: RunRecord, command: Sequence[str]) -> Non
 
 
 def _with_titles(svg: str, faults: Sequence[FaultSpan]) -> str:
-    """Put what a fault was into its bar, which browsers show to whoever points at it."""
+    """Add each fault's description to its bar as a tooltip."""
 
     def titled(match: re.Match[str]) -> str:
         fault = faults[int(match[1])]

@@ -1,4 +1,4 @@
-"""The page of a run: one HTML file that needs nothing else, in light and in dark."""
+"""The report page: one self-contained HTML file with light and dark themes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from chaos.report.report import RunRecord, Verdict, totals_of, verdict_of
 
 STYLE = Path(__file__).with_name("report.css")
 MAX_ROWS = 500
-"""Of each list; what is more is said to be more."""
+"""Maximum rows per list. The page says when rows are omitted."""
 
 
 _CLASSES = {Verdict.HELD: "held", Verdict.BROKEN: "broken"}
@@ -109,7 +109,7 @@ def _elections(record: RunRecord) -> str:
 
 
 def _list(title: str, columns: Sequence[str], rows: Sequence[Iterable[str]]) -> str:
-    """A table that unfolds; columns that end in `, s` are figures."""
+    """A collapsible table. Columns whose title ends in `, s` are numeric."""
     if not rows:
         return ""
 

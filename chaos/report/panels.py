@@ -1,4 +1,4 @@
-"""The panels of a run's picture, one above the other on one axis of time."""
+"""The panels of a run's chart, stacked on one time axis."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from chaos.report.report import FaultSpan, Latency, Rates, RunRecord
 Interval = TypeVar("Interval", Rates, Latency)
 
 MIN_SHARE = 0.004
-"""No fault is drawn shorter than this share of the run: a kill takes no time at all."""
+"""Minimum width of a fault's bar, as a fraction of the run: a kill has no duration."""
 BAR = 0.62
-"""How much of a lane a bar takes."""
+"""Bar height as a fraction of its lane."""
 MAX_LANES = 24
 MOST_STEPS = 720
 MANY_STEPS = 250
-"""From here on lines are thin, for steps to be seen."""
+"""Step count from which lines are drawn thin, to keep the steps visible."""
 MAX_LETTERS = 14
 CLUSTER = "cluster"
 """The lane of faults whose target is no node."""
@@ -48,12 +48,12 @@ class Palette:
 
 
 def length_of(record: RunRecord) -> float:
-    """The seconds that the axis of time shows."""
+    """Length of the time axis in seconds."""
     return max(record.duration, 1.0)
 
 
 def lanes_of(record: RunRecord) -> list[str]:
-    """The rows of the timeline: nodes, what else faults name, and one for the cluster if need be."""
+    """The timeline's rows: nodes, other fault targets, and the cluster if needed."""
     lanes = list(dict.fromkeys(record.nodes))
     for fault in record.faults:
         if fault.target and fault.target not in lanes and len(lanes) < MAX_LANES - 1:
@@ -64,18 +64,18 @@ def lanes_of(record: RunRecord) -> list[str]:
 
 
 def fault_colours(faults: Sequence[FaultSpan]) -> dict[str, str]:
-    """A colour for each kind of fault, in the order of their coming."""
+    """A colour for each fault kind, in order of first occurrence."""
     kinds = dict.fromkeys(fault.kind for fault in faults)
     return {kind: FAULT_COLOURS[number % len(FAULT_COLOURS)] for number, kind in enumerate(kinds)}
 
 
 def shortened(text: str, letters: int = MAX_LETTERS) -> str:
-    """`text` cut to so many letters."""
+    """Truncate `text` to `letters` characters."""
     return text if len(text) <= letters else text[: letters - 1] + "…"
 
 
 def clock_text(seconds: float, step: float = 1.0) -> str:
-    """A time of the run for the axis: `12 s`, `3:20`, `1:03:20`; tenths of a second in small steps."""
+    """Format an axis label: `12 s`, `3:20`, `1:03:20`. Small steps show tenths of a second."""
     if seconds < 60 and step < 30:
         return f"{seconds:.0f} s" if step >= 1 else f"{seconds:.1f} s"
     minutes, rest = divmod(round(seconds), 60)
@@ -85,7 +85,7 @@ def clock_text(seconds: float, step: float = 1.0) -> str:
 
 
 def draw_faults(axes: Axes, record: RunRecord, lanes: Sequence[str], palette: Palette) -> None:
-    """A lane for each node with its faults, one for elections, one for when nothing went through.
+    """Draw a lane of faults per node, a lane of elections and a lane of outages.
 
     The bar of fault n has the id `fault-n`.
     """
@@ -151,7 +151,7 @@ def draw_latencies(axes: Axes, record: RunRecord, palette: Palette) -> None:
 
 
 def grouped(intervals: Sequence[Interval]) -> list[Sequence[Interval]]:
-    """Neighbours put together where there are more than can be told apart."""
+    """Group adjacent intervals if there are too many to distinguish."""
     size = max(1, -(-len(intervals) // MOST_STEPS))
     return [intervals[start : start + size] for start in range(0, len(intervals), size)]
 
@@ -166,7 +166,7 @@ def _steps(
     *,
     filled: bool = False,
 ) -> None:
-    """A step for each interval; the last one is as long as the one before, within the run."""
+    """Draw one step per interval. The last step repeats the previous width, clipped to the run."""
     if not times:
         return
     usual = times[-1] - times[-2] if len(times) > 1 else 1.0

@@ -1,7 +1,7 @@
-"""The report of a run: one page and one picture that say whether the cluster held, and how to see it again.
+"""The report of a run: a page and a chart with the verdict and the command to reproduce it.
 
-Everything is a value: whoever runs a cluster fills in a `RunRecord`, also when it was interrupted half way.
-Times are seconds since the start of the run.
+All types are plain values. The caller fills in a `RunRecord`, even for an interrupted run. Times are seconds
+since the start of the run.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from chaos.judge.anomalies import Judgement
 
 
 class FaultSpan(NamedTuple):
-    """A fault of `kind` ("kill", "cut", …) on `target`, a node's name as in `RunRecord.nodes`.
+    """A fault of `kind` ("kill", "cut", …) on `target`, a node name from `RunRecord.nodes`.
 
-    `end` is None if it was never mended; a fault of a moment ends when it begins.
+    `end` is None if the fault was never healed. An instantaneous fault ends at its start.
     """
 
     kind: str
@@ -37,7 +37,7 @@ class Rates(NamedTuple):
 
 
 class Latency(NamedTuple):
-    """How long acknowledgements took in the interval that begins at `at`, in milliseconds."""
+    """Acknowledgement latency in the interval that begins at `at`, in milliseconds."""
 
     at: float
     p50: float
@@ -46,7 +46,7 @@ class Latency(NamedTuple):
 
 
 class Unavailability(NamedTuple):
-    """From `start` to `end` nothing was acknowledged although something was asked for; `text` says where."""
+    """An outage: requests were pending but unacknowledged from `start` to `end`. `text` says where."""
 
     start: float
     end: float
@@ -54,7 +54,7 @@ class Unavailability(NamedTuple):
 
 
 class Election(NamedTuple):
-    """Someone new leads: `what` is "controller", "partition" or "coordinator"."""
+    """A leader change. `what` is "controller", "partition" or "coordinator"."""
 
     at: float
     what: str
@@ -63,10 +63,10 @@ class Election(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunRecord:
-    """All that is told of a run. `command` repeats it; `figures` are more totals, by their names.
+    """All reported data of a run. `command` repeats the run; `figures` holds further totals by name.
 
-    `interrupted` says why it ended early, None if it did not; `judgement` is None if it was not judged;
-    `complaints` say what is wrong beside the history.
+    `interrupted` is the reason for an early end, or None. `judgement` is None if the run was not judged.
+    `complaints` lists problems found outside the history.
     """
 
     title: str
@@ -88,18 +88,18 @@ class RunRecord:
 
 
 class Verdict(Enum):
-    """What a reader should take away."""
+    """The overall result of a run."""
 
     HELD = "HELD"
     BROKEN = "BROKEN"
     INTERRUPTED = "INTERRUPTED"
-    """Nothing was wrong so far."""
+    """No problem was found before the interruption."""
     NOTHING_SHOWN = "NOTHING SHOWN"
     """There was no judgement, or nothing to judge: no record was acknowledged and read."""
 
 
 def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
-    """The verdict and a sentence that says what it rests on."""
+    """The verdict and a one-sentence reason."""
     judgement = record.judgement
     counts = {} if judgement is None else judgement.counts
     wrong = [f"{kind.value} {count:,}" for kind, count in counts.items() if count] + [*record.complaints]
@@ -121,7 +121,7 @@ def verdict_of(record: RunRecord) -> tuple[Verdict, str]:
 
 
 class Total(NamedTuple):
-    """One figure of a run; `bad` ones ought to be zero and are not."""
+    """One figure of a run. `bad` marks a non-zero figure that should be zero."""
 
     name: str
     value: str

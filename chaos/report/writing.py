@@ -12,11 +12,11 @@ PNG_NAME = "report.png"
 
 
 class ReportError(Exception):
-    """There can be no report; the message says what is missing."""
+    """The report cannot be written; the message names what is missing."""
 
 
 def require_drawing() -> None:
-    """Raises ReportError if what draws the pictures is not installed: ask before a long run, not after."""
+    """Raises ReportError if matplotlib is not installed. Call this before a long run."""
     if importlib.util.find_spec("matplotlib") is None:
         raise ReportError("a report needs matplotlib: pip install 'kraft-node[chaos]'")
 

@@ -1,4 +1,4 @@
-"""Whether the replicas of a mended cluster have come to rest: every log the same, nothing under way."""
+"""Checks that the replicas of a healed cluster have converged: identical logs and nothing in flight."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from replication.leader import LeaderRole
 
 
 def problems(view: ClusterView, invariants: ReplicationInvariants) -> Iterator[str]:
-    """Why they have not converged; nothing if they have."""
+    """Reasons why the replicas have not converged; empty if they have."""
     for entry in view.image.topics.partitions():
         name = f"{entry.topic.name}-{entry.number}"
         key = (entry.topic.topic_id.bytes, entry.number)

@@ -1,4 +1,4 @@
-"""A disk in memory that takes its time, and loses power in the middle of a write."""
+"""An in-memory disk with latency, which can lose power in the middle of a write."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ Done = Callable[[StorageError | None], None]
 
 
 class PowerCutError(Exception):
-    """The machine is gone; nobody handles this but the simulation."""
+    """The machine lost power. Only the simulation catches this error."""
 
 
 class CuttableStorage(MemoryStorage):
-    """A MemoryStorage that can lose power after so many more operations."""
+    """A MemoryStorage that can lose power after a given number of operations."""
 
     def __init__(self, rng: Randomness) -> None:
         super().__init__(rng)
         self._operations_left: int | None = None
 
     def cut_power_after(self, operations: int) -> None:
-        """Let so many operations through; the next one raises PowerCutError."""
+        """Allow `operations` more operations, then raise PowerCutError."""
         self._operations_left = operations
 
     def crash(self) -> None:
@@ -40,7 +40,7 @@ class CuttableStorage(MemoryStorage):
         super().kill()
 
     def replace(self) -> None:
-        """Another disk is in its place, an empty one."""
+        """Replace the disk with an empty disk."""
         self.kill()
         for name in self.list(""):
             self.remove_directory(name)
@@ -72,7 +72,7 @@ class CuttableStorage(MemoryStorage):
                 raise PowerCutError
 
     def contents(self, directory: str = "") -> dict[str, bytes]:
-        """A copy of every file, by its path, as an operator makes it."""
+        """A backup of every file, by path."""
         copied: dict[str, bytes] = {}
         for name in self.list(directory):
             path = f"{directory}/{name}" if directory else name
@@ -85,7 +85,7 @@ class CuttableStorage(MemoryStorage):
         return copied
 
     def put_back(self, copied: Mapping[str, bytes]) -> None:
-        """Have these files and no others."""
+        """Restore a backup, removing all other files."""
         self.replace()
         for path, content in copied.items():
             self.make_directory(path.rpartition("/")[0])
@@ -97,7 +97,7 @@ class CuttableStorage(MemoryStorage):
 
 @dataclass(slots=True)
 class DiskConditions:
-    """`delay` of one piece of work in seconds, drawn evenly; `stall` is added while it is not 0."""
+    """`delay` is the seconds per operation, drawn uniformly; `stall` is added to it."""
 
     delay: tuple[float, float] = (0.0003, 0.003)
     stall: float = 0.0
@@ -112,8 +112,9 @@ class _Job:
 
 
 class SimulatedDisk:
-    """Does work in order, each after a delay; the bytes reach the storage at the beginning of it or at the
-    end.
+    """Runs operations in order, each with a delay.
+
+    Bytes reach the storage at the start or end of the delay.
     """
 
     def __init__(
@@ -133,16 +134,16 @@ class SimulatedDisk:
             self._begin()
 
     def crash(self, *, power_lost: bool) -> None:
-        """Drop what has not begun; what has begun may be done in part.
+        """Drop queued work. Work in progress may complete partially.
 
-        With the power go the bytes that were not synced.
+        A power cut also discards unsynced bytes.
         """
         self._lifetime += 1
         job = self._jobs[0] if self._jobs else None
         self._jobs.clear()
         if job is not None and not job.begun:
             self.storage.cut_power_after(self._rng.randrange(0, 12))
-            # Nobody is left to hear that the disk refused.
+            # The process is dead and cannot receive the disk error.
             with contextlib.suppress(PowerCutError, StorageError):
                 job.work()
         if power_lost:

@@ -1,4 +1,4 @@
-"""The simulations there are, from the quorum alone to the whole cluster, and how their seeds are run."""
+"""Lists the simulations, from the quorum alone to the whole cluster, and runs their seeds."""
 
 from __future__ import annotations
 
@@ -25,14 +25,16 @@ from chaos.simulation.scenario import RANDOM, Scenario
 from kraft.process.huge_pages import gather_heap
 
 CHUNK = 32
-"""Histories that a process runs before another takes its place: its memory goes with it, so that the
-collector need never look at what so many histories leave behind."""
+"""Histories per worker process.
+
+Replacing the process frees its memory, so no garbage collection is needed.
+"""
 WORTH_GATHERING = 16
-"""So many histories in a process make up for the tenth of a second that huge pages take."""
+"""Histories per process needed to repay the 0.1 s spent on setting up huge pages."""
 
 
 class Outcome(Protocol):
-    """What a history came to."""
+    """The result of a history."""
 
     @property
     def seed(self) -> int: ...
@@ -42,7 +44,7 @@ class Outcome(Protocol):
 
     @property
     def trace(self) -> int:
-        """The same in every process that runs the seed."""
+        """The trace checksum, identical in every process that runs the seed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +55,7 @@ class Layer:
     run: Callable[[int, Scenario], Outcome]
     mutants: Mapping[str, Mutant]
     heavy: bool = False
-    """Whether histories take so long that looking for pages is a part of it (see
-    `kraft.process.huge_pages`)."""
+    """Whether histories are long enough to benefit from `kraft.process.huge_pages`."""
 
 
 LAYERS: Mapping[str, Layer] = {
@@ -77,7 +78,7 @@ LAYERS: Mapping[str, Layer] = {
 def run_seeds(
     layer: str, first: int, count: int, jobs: int, scenario: Scenario = RANDOM
 ) -> Iterator[Outcome]:
-    """Run so many seeds from `first` on, in processes of their own; what they came to, in their order."""
+    """Run `count` seeds from `first` in worker processes; yield the results in seed order."""
     yield from _run(layer, None, scenario, first, count, jobs)
 
 
@@ -110,7 +111,7 @@ def run_plan_aside(plan: Plan) -> simulation.HistoryResult:
 
 
 def _settle() -> None:
-    """A process that runs histories: quiet, and without the collector."""
+    """Set up a worker process: quiet, and without garbage collection."""
     logging.getLogger("kraft").setLevel(logging.CRITICAL)
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
     leave_the_dead_alone()
@@ -118,7 +119,7 @@ def _settle() -> None:
 
 
 def leave_the_dead_alone() -> None:
-    """From now on nobody hears of what goes wrong when that is thrown away which dead processes left."""
+    """Suppress errors raised while the objects of dead simulated processes are finalised."""
     sys.unraisablehook = _unheard
 
 
@@ -127,7 +128,7 @@ def _unheard(_: object) -> None:
 
 
 def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range) -> list[Outcome]:
-    """With a bug planted, up to the first history that fails."""
+    """Run the seeds. With a mutant, stop at the first failing history."""
     definition = LAYERS[layer]
     if mutant is None and definition.heavy and len(seeds) >= WORTH_GATHERING:
         gather_heap()

@@ -1,5 +1,8 @@
-"""How much power cuts may take where records are not synced before they are acknowledged: min.insync.replicas
-- 1 brokers at a time, and nobody else dies until all is whole again."""
+"""Limits power cuts when records are acknowledged before they are synced.
+
+Fewer than min.insync.replicas brokers may lose power at a time. No other broker dies until the cluster has
+recovered.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,11 @@ from metadata.image import MetadataImage
 
 
 class Mourning:
-    """`image` is what the controllers committed; `running` the incarnation of each broker's process, None
-    where none runs; `whole` tells whether all that a disk has damaged is mended."""
+    """`image` is the committed metadata.
+
+    `running` gives each broker's incarnation, or None if it is down. `whole` reports whether all disk
+    corruption is repaired.
+    """
 
     def __init__(
         self,
@@ -27,7 +33,7 @@ class Mourning:
         self._goes_on = False
 
     def begin(self) -> None:
-        """A power cut took all that it may."""
+        """Note that a power cut has used up the allowed loss."""
         self._goes_on = True
 
     def goes_on(self) -> bool:
@@ -37,8 +43,7 @@ class Mourning:
         return self._goes_on
 
     def may_lose_power(self, victim: int) -> bool:
-        """Whether min.insync.replicas - 1 is one at least, and the victim is not the only one to miss
-        something."""
+        """Whether min.insync.replicas exceeds 1 and other replicas cover what the victim may lose."""
         needed = any(
             victim in (*entry.partition.isr, *entry.partition.elr) or not entry.partition.has_leader
             for entry in self._image().topics.partitions()
@@ -52,7 +57,7 @@ class Mourning:
         )
 
     def _all_registered(self) -> bool:
-        """Whether a process of every broker runs, and the controllers know that one."""
+        """Whether every broker is running and its current incarnation is registered."""
         known = self._image().brokers
         return all(
             incarnation is not None and broker_id in known and known[broker_id].incarnation == incarnation

@@ -1,9 +1,8 @@
-"""A network in memory: links between nodes that delay, stall, break, and come up again.
+"""An in-memory network whose links delay, stall, break and recover.
 
-Each node dials each other, and sends on the link that it dialled: two nodes share two links, one for each
-direction, as on the transport between real nodes. A link is in order, and what was under way when it closed
-is lost. A cut link holds what is sent until it is mended; one that stays cut for `dead_after` closes, as a
-keep-alive would see to. Only the sender is told of a link's state.
+As in the real transport, each node dials every other node and sends on the link that it dialled. A link
+preserves order, and loses in-flight messages when it closes. A cut link buffers messages until it is healed.
+After `dead_after` a cut link closes, as with a keep-alive. Only the sender is notified of a link's state.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ from chaos.simulation.virtual_time import Randomness, Scheduler
 
 @dataclass(slots=True)
 class NetworkConditions:
-    """Delays in seconds, drawn evenly from (low, high)."""
+    """Delays in seconds, drawn uniformly from (low, high)."""
 
     latency: tuple[float, float] = (0.0002, 0.003)
     reconnect: tuple[float, float] = (0.01, 0.2)
     notice: tuple[float, float] = (0.0, 0.005)
-    """From a link's end to when its sender knows."""
+    """Delay until the sender notices a closed link."""
     dead_after: float = 3.0
 
 
@@ -46,13 +45,13 @@ class _Link:
     """Whether the sender knows that it is open."""
     closed: bool = False
     last_arrival: float = 0.0
-    """When the newest message arrives: nothing overtakes it."""
+    """Arrival time of the newest message; later messages cannot arrive earlier."""
     held: list[Any] = field(default_factory=list)
-    """What waits for the cut to be mended."""
+    """Messages buffered until the cut is healed."""
 
 
 class Network:
-    """Everybody who joined is linked to everybody, but for what is cut."""
+    """A full mesh of the joined nodes, except for cut links."""
 
     def __init__(self, scheduler: Scheduler, rng: Randomness, conditions: NetworkConditions) -> None:
         self._scheduler = scheduler
@@ -72,7 +71,7 @@ class Network:
                 self._dial_later((peer, node))
 
     def leave(self, node: int) -> None:
-        """The node's process is gone: its links close, and it is told nothing."""
+        """Remove a dead node. Its links close without notifying it."""
         del self._endpoints[node]
         for direction in sorted(self._links):
             if node in direction:
@@ -95,7 +94,7 @@ class Network:
         return {to for (sender, to), link in self._links.items() if sender == node and link.usable}
 
     def cut(self, sender: int, receiver: int) -> None:
-        """From now on nothing gets from one to the other."""
+        """Block traffic from `sender` to `receiver`."""
         direction = (sender, receiver)
         self._cut.add(direction)
         link = self._links.get(direction)
@@ -104,7 +103,7 @@ class Network:
             self._scheduler.call_at(when, self._give_up, direction, link)
 
     def mend(self, sender: int, receiver: int) -> None:
-        """What waited goes on its way."""
+        """Heal the cut and deliver the buffered messages."""
         direction = (sender, receiver)
         self._cut.discard(direction)
         link = self._links.get(direction)
@@ -122,7 +121,7 @@ class Network:
         """Close a link; it comes back after a moment."""
         self._close((sender, receiver))
 
-    # How it happens.
+    # Internals.
 
     def _later(self, delay: tuple[float, float], callback: Callable[..., object], *args: Any) -> None:
         self._scheduler.call_at(self._scheduler.time() + self._rng.uniform(*delay), callback, *args)

@@ -1,5 +1,4 @@
-"""Bugs put in from outside: a function, a method or a constant replaced for a while. The product has no
-switch for it."""
+"""Plants bugs by temporarily replacing a function, method or constant. The product has no hooks for this."""
 
 from __future__ import annotations
 
@@ -18,11 +17,11 @@ Replacement = tuple[Any, str, Any]
 
 
 class MisfitError(Exception):
-    """What was planted does not fit the code any more: that it fails shows nothing."""
+    """A mutant no longer matches the code, so its failure proves nothing."""
 
 
 def fits(problem: str) -> bool:
-    """Whether a history failed for what a planted bug does, not for the parameters that it takes."""
+    """Whether a history failed because of the planted bug, not because of a signature mismatch."""
     return _SLIPS.search(problem) is None
 
 
@@ -36,7 +35,7 @@ class Mutant:
 
     @contextmanager
     def applied(self) -> Iterator[None]:
-        """While inside, the mistake is made."""
+        """Plant the bug inside the block."""
         originals = [(owner, name, owner.__dict__[name]) for owner, name, _ in self.replacements]
         for owner, name, value in self.replacements:
             setattr(owner, name, value)

@@ -1,4 +1,4 @@
-"""What happened in a history, summed up: two runs of one seed must have the same sum."""
+"""A checksum of a history's events. Two runs of one seed must produce the same checksum."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from chaos.simulation.virtual_time import Scheduler
 
 
 class Trace:
-    """Everything that happened, as lines that are summed up and may be printed."""
+    """All events, as lines that are checksummed and optionally printed."""
 
     def __init__(self, scheduler: Scheduler, *, printed: bool = False, details: bool = True) -> None:
         self._scheduler = scheduler
@@ -24,13 +24,16 @@ class Trace:
             print(line)
 
     def detail(self, text: str, *values: object) -> None:
-        """Add a line with `values` in it, which is left out of the sum, and for the most part not even
-        written, where `details` follow from what is summed up anyway."""
+        """Add a line formatted with `values`.
+
+        Without `details` the line is redundant: it is left out of the checksum and formatted only for
+        printing.
+        """
         if self._details:
             self.note(text.format(*values))
         elif self._printed:
             print(f"{self._scheduler.time():.6f} {text.format(*values)}")
 
     def add(self, place: int, data: bytes) -> None:
-        """Something happened at a place that is not worth a line."""
+        """Add an event to the checksum without a line."""
         self.checksum = zlib.crc32(data, self.checksum ^ place)

@@ -9,13 +9,13 @@ from typing import Any, Protocol
 
 
 class Timer(Protocol):
-    """An event to come, that can be taken back."""
+    """A scheduled event that can be cancelled."""
 
     def cancel(self) -> None: ...
 
 
 class Scheduler(Protocol):
-    """What simulated networks and disks need of time; `EventQueue` and the cluster's `World` are one."""
+    """The clock interface of simulated networks and disks, implemented by `EventQueue` and `World`."""
 
     def time(self) -> float:
         """Seconds, virtual."""
@@ -33,7 +33,7 @@ class Randomness(Protocol):
 
 
 class _QueuedEvent:
-    """What is to be called back, unless it is cancelled."""
+    """A cancellable callback in the queue."""
 
     __slots__ = ("args", "callback")
 
@@ -46,12 +46,12 @@ class _QueuedEvent:
 
 
 EPOCH_MS = 1_750_000_000_000
-"""The wall clock when the virtual one is at zero."""
+"""Wall clock time at virtual time zero."""
 
 
 @dataclass(slots=True)
 class SimulatedClock:
-    """`kraft.clock.Clock` in virtual time; people set the wall clock wrong by `skew_ms`."""
+    """`kraft.clock.Clock` in virtual time; `skew_ms` offsets the wall clock."""
 
     scheduler: Scheduler
     skew_ms: int = 0
@@ -70,7 +70,7 @@ class EventQueue:
         self._now = start
         self._order = 0
         self._queue: list[tuple[float, int, _QueuedEvent]] = []
-        """By time; of two at one time the one that was queued first comes first."""
+        """Ordered by time, then by insertion."""
 
     def time(self) -> float:
         """Seconds, virtual."""
@@ -98,17 +98,17 @@ class EventQueue:
 
 @dataclass(frozen=True, slots=True)
 class Chances:
-    """Lets things happen at random times, which are exponentially distributed. Times are seconds, virtual."""
+    """Schedules actions at exponentially distributed times, in virtual seconds."""
 
     scheduler: Scheduler
     rng: Randomness
 
     def after(self, mean: float, action: Callable[..., object], *args: object) -> None:
-        """Once, in `mean` on average."""
+        """Run `action` once, after `mean` seconds on average."""
         self.scheduler.call_at(self._in(mean), action, *args)
 
     def repeat(self, mean: float | None, until: float, action: Callable[[], None]) -> None:
-        """Again and again, `mean` apart on average; never if that is None."""
+        """Run `action` every `mean` seconds on average; never if `mean` is None."""
         if mean is None:
             return
         when = self._in(mean)

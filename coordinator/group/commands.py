@@ -1,5 +1,4 @@
-"""What is asked of a group coordinator, and its replies, in the terms of Kafka's messages and of no
-version of them. Timeouts and times are milliseconds."""
+"""Commands and replies of the group coordinator, independent of API versions. Times are milliseconds."""
 
 from __future__ import annotations
 
@@ -13,20 +12,22 @@ from kafkawire.errors import ErrorCode
 
 NO_GENERATION = -1
 UNKNOWN_MEMBER = ""
-"""The member id of one that has none yet."""
+"""The member id of a client that has no id yet."""
 
 
 class Protocol(NamedTuple):
-    """A way to assign partitions that a member offers, and what it says to the leader if it is chosen."""
+    """An assignment protocol that a member offers, with its metadata for the leader."""
 
     name: str
     metadata: bytes
 
 
 class JoinGroup(msgspec.Struct, frozen=True):
-    """Become a member, or say that one still is. `requires_member_id`: the client knows that it has to come
-    again with the id that it is given (KIP-394). `skips_assignment`: a static leader that came back
-    understands that it need not assign (KIP-814)."""
+    """Join or rejoin a group.
+
+    With `requires_member_id`, a new client retries with an assigned id (KIP-394). With `skips_assignment`, a
+    returning static leader can skip the assignment (KIP-814).
+    """
 
     group_id: str
     member_id: str
@@ -42,7 +43,7 @@ class JoinGroup(msgspec.Struct, frozen=True):
 
 
 class JoinedMember(NamedTuple):
-    """A member as the leader is told of it."""
+    """A member in the leader's JoinGroup reply."""
 
     member_id: str
     instance_id: str | None
@@ -50,7 +51,7 @@ class JoinedMember(NamedTuple):
 
 
 class JoinReply(msgspec.Struct, frozen=True):
-    """`members` are told to the leader alone."""
+    """The result of a join. Only the leader gets `members`."""
 
     error: ErrorCode
     member_id: str
@@ -63,7 +64,7 @@ class JoinReply(msgspec.Struct, frozen=True):
 
 
 class SyncGroup(msgspec.Struct, frozen=True):
-    """Ask for one's assignment; the leader brings all of them."""
+    """Ask for a member's assignment. The leader sends all assignments."""
 
     group_id: str
     generation: int
@@ -84,7 +85,7 @@ class SyncReply(msgspec.Struct, frozen=True):
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """Say that a member lives."""
+    """Renew a member's session."""
 
     group_id: str
     generation: int
@@ -100,7 +101,7 @@ class MemberIdentity(NamedTuple):
 
 
 NOBODY = MemberIdentity(UNKNOWN_MEMBER)
-"""A client that is no member."""
+"""The identity of a client that is not a member."""
 
 
 class LeaveGroup(msgspec.Struct, frozen=True):
@@ -111,7 +112,7 @@ class LeaveGroup(msgspec.Struct, frozen=True):
 
 
 class LeaveReply(msgspec.Struct, frozen=True):
-    """`members` are in the order in which they were asked for."""
+    """The result of LeaveGroup, with `members` in request order."""
 
     error: ErrorCode
     members: tuple[tuple[MemberIdentity, ErrorCode], ...] = ()
@@ -128,10 +129,12 @@ class NewOffset(NamedTuple):
 
 
 class CommitOffsets(msgspec.Struct, frozen=True):
-    """Commit offsets, in a transaction if there is a `producer`. `generation` is the member epoch in a
-    KIP-848 group. `retention_ms` is -1 unless the client wants another one than the broker's.
-    `tells_missing_group`: the client knows GROUP_ID_NOT_FOUND (it is ILLEGAL_GENERATION to others), and
-    member epochs."""
+    """Commit offsets, within a transaction if `producer` is set.
+
+    In a KIP-848 group, `generation` is the member epoch. `retention_ms` is -1 for the broker's default. With
+    `tells_missing_group`, the client knows member epochs and GROUP_ID_NOT_FOUND; older clients get
+    ILLEGAL_GENERATION.
+    """
 
     group_id: str
     offsets: tuple[NewOffset, ...]
@@ -155,7 +158,7 @@ class FetchOffsets(msgspec.Struct, frozen=True):
 
 
 class FetchedOffset(NamedTuple):
-    """What is committed for a partition; `offset` -1 if nothing is."""
+    """A partition's committed offset; `offset` is -1 without a commit."""
 
     partition: int
     offset: int

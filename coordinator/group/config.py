@@ -1,4 +1,4 @@
-"""What the node's configuration says to the group coordinator."""
+"""The configuration of the group coordinator."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _DAY_MS = 86_400_000
 
 
 class GroupConfig(msgspec.Struct, frozen=True):
-    """Settings of groups and offsets. Each is Kafka's key of the same name but where it says so."""
+    """Settings of groups and offsets. Each field is Kafka's key of that name, unless noted."""
 
     min_session_timeout_ms: int = 6000
     max_session_timeout_ms: int = 1_800_000
@@ -22,6 +22,6 @@ class GroupConfig(msgspec.Struct, frozen=True):
     retention_check_interval_ms: int = 600_000
     """`offsets.retention.check.interval.ms`."""
     new_member_join_timeout_ms: int = 300_000
-    """How long a new member may wait for its first rebalance to end (a constant in Kafka)."""
+    """A new member's longest wait for its first rebalance (a constant in Kafka)."""
     consumer: ConsumerGroupConfig = msgspec.field(default_factory=ConsumerGroupConfig)
     """Settings of KIP-848 groups."""

@@ -5,18 +5,18 @@
       2      group string                                             a classic group
     value of an offset, version int16 ·
       4      offset int64 · leader epoch int32 · metadata string · committed ms int64 ·        (written)
-             tag 0: topic id uuid, unless it is not known; compact lengths (KIP-482)
+             tag 0: topic id uuid, if known; compact lengths (KIP-482)
       3      the same with plain lengths and without the topic's id
       1      offset int64 · metadata string · committed ms int64 · expires ms int64            (written
-             for a commit that has a retention of its own)
+             for a commit with its own retention)
     value of a group, version int16 (3 is written) · protocol type string · generation int32 ·
       protocol string? · leader string? · state since ms int64 · [member]
       member  id string · instance id string? · client id string · client host string ·
               rebalance timeout ms int32 · session timeout ms int32 · subscription bytes · assignment bytes
 
-A null value takes back what was said of the key. Keys of other versions are those of KIP-848 groups and of
-kinds of groups that are yet to come. Source: Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`,
-`GroupMetadataKey.json`, `GroupMetadataValue.json`, `GroupCoordinatorRecordHelpers`.
+A null value is a tombstone. Other key versions belong to KIP-848 groups and future group types. Source:
+Kafka's `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadataKey.json`, `GroupMetadataValue.json`,
+`GroupCoordinatorRecordHelpers`.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ NO_EXPIRY: Final = -1
 NO_LEADER_EPOCH: Final = -1
 
 NO_TOPIC_ID: Final = bytes(16)
-"""The topic's id in a record that does not say it."""
+"""The topic id of a record that has no id."""
 
 _OFFSET_VALUE: Final = 4
 _OFFSET_VALUE_WITH_EXPIRY: Final = 1
@@ -53,7 +53,7 @@ _GROUP_VALUE: Final = 3
 _FLEXIBLE_FROM: Final = 4
 _KNOWN_KEYS: Final = 16_384
 _LONGEST_KNOWN: Final = 512
-"""Keys that are remembered, and bytes of the longest: clients choose what is in them."""
+"""Bounds of the key cache: its entries, and the bytes of a key. Clients choose the keys."""
 
 _INT16 = Struct(">h")
 _INT32 = Struct(">i")
@@ -75,7 +75,7 @@ T = TypeVar("T")
 
 
 class OffsetKey(NamedTuple):
-    """Whose offset, and of which partition."""
+    """The group and partition of a committed offset."""
 
     group_id: str
     topic: str
@@ -83,7 +83,7 @@ class OffsetKey(NamedTuple):
 
 
 class GroupKey(NamedTuple):
-    """A classic group."""
+    """The key of a classic group."""
 
     group_id: str
 
@@ -98,9 +98,12 @@ Key = OffsetKey | GroupKey | OtherKey
 
 
 class CommittedOffset(msgspec.Struct, frozen=True):
-    """What was committed. `committed_ms` and `expires_ms` (NO_EXPIRY: by the broker's retention) are wall
-    clock milliseconds. `record_offset` is where the record stands, -1 for one that stands nowhere yet.
-    `topic_id` tells the topic from others that had its name before or get it later."""
+    """A committed offset.
+
+    `committed_ms` and `expires_ms` are wall clock milliseconds; NO_EXPIRY means the broker's retention.
+    `record_offset` is the record's log offset, -1 before the append. `topic_id` distinguishes topics of the
+    same name.
+    """
 
     offset: int
     leader_epoch: int
@@ -112,7 +115,7 @@ class CommittedOffset(msgspec.Struct, frozen=True):
 
 
 class MemberValue(msgspec.Struct, frozen=True):
-    """A member as it is written. Timeouts in milliseconds; -1 where the record is too old to say."""
+    """A stored member. Timeouts are milliseconds, -1 in old record versions."""
 
     member_id: str
     instance_id: str | None
@@ -149,8 +152,10 @@ def encode_group_key(group_id: str) -> bytes:
 
 
 def decode_key(key: bytes) -> Key:
-    """What a record is about; offsets are remembered, since a group commits the same partitions again and
-    again. Raises KafkaError(CORRUPT_MESSAGE)."""
+    """Decode a key. Offset keys are cached, since groups commit the same partitions repeatedly.
+
+    Raises KafkaError(CORRUPT_MESSAGE).
+    """
     comes_again = len(key) <= _LONGEST_KNOWN and key.startswith(_VERSIONED_KEY)
     return _known_key(key) if comes_again else _decoded_key(key)
 
@@ -200,7 +205,7 @@ def encode_offset(committed: CommittedOffset) -> bytes:
 def decode_offset(value: bytes, record_offset: int = -1) -> CommittedOffset:
     """A value of version 0 to 4. Raises KafkaError(CORRUPT_MESSAGE)."""
     if value[:2] == _WRITTEN_OFFSET and len(value) == _BARE_OFFSET.size:
-        # What nearly all of them are: our own version, without metadata.
+        # Fast path for the usual record: the current version, without metadata.
         _, offset, leader_epoch, text, committed_ms, front, topic_id = _BARE_OFFSET.unpack(value)
         if text == _BARE_TEXT and front == _TOPIC_ID_FRONT:
             return CommittedOffset(offset, leader_epoch, "", committed_ms, NO_EXPIRY, record_offset, topic_id)

@@ -1,7 +1,6 @@
-"""Takes back offsets and groups that nobody needs any more: of deleted topics, and what has expired.
+"""Removes expired offsets, offsets of deleted topics, and unused groups.
 
-All of it goes in small steps, between which the shard serves its clients. So each step looks at the group
-anew.
+The work goes in small steps. The shard serves clients in between, so each step reads the group again.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ from coordinator.group.outcome import Effects
 from coordinator.group.parts import first_part, tombstone_size
 
 HousekeepingStep = ShardDecision[None] | None
-"""Something that was decided, or None for a look that found nothing."""
+"""A decision, or None for a check that found nothing."""
 
 
 class Housekeeping:
-    """Of one shard. `room` says how many bytes of records one decision may have."""
+    """The cleanup of one shard. `room` returns a decision's byte limit."""
 
     def __init__(
         self,
@@ -41,21 +40,21 @@ class Housekeeping:
         self._last_taken_back: OffsetKey | None = None
         self._expires_at = 0.0
         self._expiring: list[str] = []
-        """Groups to look at before the present look at all of them is over."""
+        """The groups left in the current expiry pass."""
         self._deleted: dict[str, int] = {}
         """Names of topics that were deleted since the search below began; see `Offsets.gone`."""
         self._searched: Mapping[str, int] | None = None
         self._searching: list[str] = []
-        """Groups whose offsets have yet to be compared with the deleted topics `_searched`, or with all
-        topics that exist if that is None."""
+        """Groups left to check against the deleted topics in `_searched`, or against all topics if it is
+        None."""
 
     def loaded(self, now: float) -> None:
-        """Every offset is there: also those of topics that were deleted while nobody coordinated here."""
+        """Schedule a check of all offsets: topics may have been deleted before this shard was loaded."""
         self._searching = list(self._offsets.groups())
         self._expires_at = now + self._config.retention_check_interval_ms / 1000
 
     def topics_deleted(self, topics: Iterable[str]) -> None:
-        """The offsets of these topics are to go, not those of later topics of the same names."""
+        """Schedule the removal of these topics' offsets. Offsets of recreated topics stay."""
         self._deleted.update(dict.fromkeys(topics, self._offsets.latest))
 
     def next_deadline(self) -> float:
@@ -88,10 +87,10 @@ class Housekeeping:
         return self._taken_back(keys)
 
     def _first(self, keys: Iterable[OffsetKey]) -> tuple[list[OffsetKey], bool]:
-        """As many keys as one decision may take back, and whether there are more."""
+        """The keys whose tombstones fit into one decision, and whether more remain."""
         found, more = first_part(keys, lambda each: tombstone_size(each.group_id, each.topic), self._room())
         if found and found[0] == self._last_taken_back:
-            return [], False  # its record was refused: the topic has less room than when the offset came
+            return [], False  # the tombstone was rejected: the topic's size limit has shrunk
         self._last_taken_back = found[0] if found else None
         return found, more
 
@@ -105,11 +104,11 @@ class Housekeeping:
     # -- what has had its time --------------------------------------------------------------------
 
     def _expire(self, group_id: str, now_ms: int) -> HousekeepingStep:
-        """Take back offsets that have had their time, then the group if it has nothing left."""
+        """Remove expired offsets, and then the group if it has nothing left."""
         keys, more = self._first(self._expired(group_id, now_ms))
         is_empty = self._is_empty(group_id)
         if keys and (more or is_empty):
-            return self._taken_back(keys)  # and look at the group again
+            return self._taken_back(keys)  # the group is checked again
         self._expiring.pop()
         if keys or not is_empty or self._offsets.has(group_id):
             return self._taken_back(keys)
@@ -125,8 +124,11 @@ class Housekeeping:
         return () if group is None else self._expired_of(group, now_ms)
 
     def _expired_of(self, group: ClassicGroup, now_ms: int) -> Iterable[OffsetKey]:
-        """`ClassicGroup.offsetExpirationCondition`: with members, only what none of them subscribes to;
-        without, everything, counted from when the last one left, or from a later commit."""
+        """The expired offsets of a group (`ClassicGroup.offsetExpirationCondition`).
+
+        With members, only offsets of unsubscribed topics expire. In an empty group all offsets expire,
+        counted from the last leave or a later commit.
+        """
         if isinstance(group.state, Empty):
             since = group.since_ms if group.protocol_type is not None and group.since_ms >= 0 else None
             return self._offsets.expired(group.group_id, now_ms, lambda _: False, since)
@@ -144,8 +146,7 @@ class Housekeeping:
     # -- groups -----------------------------------------------------------------------------------
 
     def delete_part(self, group_id: str) -> ShardDecision[bool]:
-        """Delete a group without members, and as many of its offsets as fit into one decision; False: there
-        are more, so it has to be asked for again."""
+        """Delete an empty group with its offsets. The reply is False if the offsets need another call."""
         keys, more = first_part(
             self._offsets.keys_of(group_id),
             lambda each: tombstone_size(each.group_id, each.topic),
@@ -158,7 +159,7 @@ class Housekeeping:
         return out.decision(not more)
 
     def delete(self, group_id: str, out: Effects) -> None:
-        """Write that a group is gone."""
+        """Write a group's tombstones."""
         if self._consumer.has(group_id):
             self._consumer.delete(group_id, out)
         else:

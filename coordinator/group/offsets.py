@@ -1,7 +1,6 @@
-"""Committed offsets, those of open transactions apart (Kafka's `OffsetMetadataManager`).
+"""Committed offsets, and pending offsets of open transactions (Kafka's `OffsetMetadataManager`).
 
-An offset belongs to the topic that had its name when it was committed. The records say the topic's id, so an
-offset does not apply to a later topic of the same name.
+Each record has its topic's id, so an offset does not apply to a recreated topic.
 """
 
 from __future__ import annotations
@@ -28,14 +27,16 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 
 _LATEST: Final = 2**63 - 1
-"""Milliseconds since the epoch; further away nothing can be written down."""
+"""The latest time that a record can hold, in milliseconds since the epoch."""
 
 _Partitions = dict[int, CommittedOffset]
 
 
 class Offsets:
-    """By group, topic and partition. Changed by `replay` and `replay_marker` alone. `topics` are those that
-    there are now."""
+    """Offsets by group, topic and partition.
+
+    Only `replay` and `replay_marker` change them. `topics` are the current topics.
+    """
 
     def __init__(self, config: GroupConfig, topics: KnownTopics) -> None:
         self.latest = -1
@@ -49,11 +50,11 @@ class Offsets:
     # -- what the log says ------------------------------------------------------------------------
 
     def replay(self, key: OffsetKey, record: LogRecord) -> None:
-        """A commit, or what takes one back. Raises KafkaError(CORRUPT_MESSAGE)."""
+        """Apply a commit or its tombstone. Raises KafkaError(CORRUPT_MESSAGE)."""
         self.latest = record.offset
         if record.value is None:
             self._remove(key)
-            # What a transaction was about to commit goes as well, or its end would bring the offset back.
+            # Pending offsets are dropped too, or the transaction's commit would restore the offset.
             for producer_id in self._unstable.get(key.group_id, {}).get(key, ()):
                 del self._open[producer_id][key]
             self._settle(key)
@@ -66,7 +67,7 @@ class Offsets:
             self._put(key, committed)
 
     def _settle(self, key: OffsetKey) -> None:
-        """No open transaction is about to change this offset."""
+        """Note that the transaction has no pending value for this offset any more."""
         unstable = self._unstable.get(key.group_id)
         if unstable is not None:
             unstable.pop(key, None)
@@ -74,7 +75,7 @@ class Offsets:
                 del self._unstable[key.group_id]
 
     def replay_marker(self, marker: TransactionMarker) -> list[str]:
-        """The transaction's commits count, or are dropped; returns the groups that they are of."""
+        """Commit or drop a transaction's offsets; return the affected groups."""
         pending = self._open.pop(marker.producer_id, {})
         for key, committed in pending.items():
             producers = self._unstable[key.group_id][key]
@@ -83,7 +84,7 @@ class Offsets:
                 self._settle(key)
             if marker.kind is ControlType.COMMIT:
                 known = self._groups.get(key.group_id, {}).get(key.topic, {}).get(key.partition)
-                # What was committed outside after it is newer.
+                # A later commit outside the transaction wins.
                 if known is None or committed.record_offset > known.record_offset:
                     self._put(key, committed)
         return [] if marker.kind is ControlType.ABORT else [key.group_id for key in pending]
@@ -108,7 +109,7 @@ class Offsets:
     # -- what is asked ----------------------------------------------------------------------------
 
     def groups(self) -> Iterable[str]:
-        """The groups that have offsets, or may have when an open transaction ends."""
+        """The groups with committed or pending offsets."""
         return self._groups.keys() | self._unstable.keys()
 
     def of(self, group_id: str) -> Iterator[tuple[OffsetKey, CommittedOffset]]:
@@ -128,7 +129,7 @@ class Offsets:
         return key.partition in committed or key in self._unstable.get(key.group_id, ())
 
     def has(self, group_id: str) -> bool:
-        """Whether the group has offsets, or may have when an open transaction ends."""
+        """Whether the group has committed or pending offsets."""
         return group_id in self._groups or group_id in self._unstable
 
     # -- topics that are gone ---------------------------------------------------------------------
@@ -144,10 +145,9 @@ class Offsets:
     def gone(self, group_id: str, deleted: Mapping[str, int] | None) -> Iterator[OffsetKey]:
         """The offsets of a group whose topics were deleted.
 
-        Some records do not say their topic's id. Such an offset is of a deleted topic if `deleted` has its
-        topic's name, with a record offset that is not before that of the offset. `deleted` is None after
-        loading: then such an offset is of a deleted topic if no topic has its name. The coordinator before
-        this one accepted it, and its metadata were older.
+        An offset without a topic id is obsolete if `deleted` lists its topic at the same or a later log
+        offset. After loading, `deleted` is None, and such an offset is obsolete if its topic is unknown. This
+        is safe because the previous coordinator accepted the offset with older metadata.
         """
         pending = self._unstable.get(group_id, {})
         topics = self._groups.get(group_id, {})
@@ -166,15 +166,17 @@ class Offsets:
     def _all_gone(
         self, key: OffsetKey, pending: Mapping[OffsetKey, set[int]], deleted: Mapping[str, int] | None
     ) -> bool:
-        """Whether no open transaction is about to commit an offset of a topic that exists: the record that
-        takes an offset back would take that back as well."""
+        """Whether all pending values of the key belong to deleted topics too.
+
+        The tombstone drops them all.
+        """
         return all(
             self._is_gone(key.topic, self._open[producer_id][key], deleted)
             for producer_id in pending.get(key, ())
         )
 
     def commit(self, command: CommitOffsets, out: Effects, now_ms: int) -> tuple[ErrorCode, ...]:
-        """Write each offset that can be; returns a code for each."""
+        """Write the valid offsets; return an error code for each offset."""
         expires_ms = NO_EXPIRY if command.retention_ms < 0 else min(now_ms + command.retention_ms, _LATEST)
         most = self._config.offset_metadata_max_bytes
         codes = []
@@ -207,7 +209,7 @@ class Offsets:
         return tuple(found)
 
     def fetch(self, command: FetchOffsets) -> FetchedOffsets:
-        """What is committed, in the order of the request; everything if it names no topics."""
+        """The committed offsets in request order; all offsets if the request names no topics."""
         held = self._groups.get(command.group_id, {})
         asked = self.asked_of(command.group_id) if command.topics is None else command.topics
         return tuple(
@@ -235,8 +237,10 @@ class Offsets:
     def expired(
         self, group_id: str, now_ms: int, in_use: Callable[[str], bool], since_ms: int | None
     ) -> Iterator[OffsetKey]:
-        """The offsets that have had their time, counted from their commit or from `since_ms`, whichever was
-        later, and are not of a topic that is in use."""
+        """The expired offsets of unused topics.
+
+        Retention starts at the later of the commit and `since_ms`.
+        """
         unstable = self._unstable.get(group_id, ())
         for topic, partitions in self._groups.get(group_id, {}).items():
             if in_use(topic):
@@ -256,6 +260,6 @@ class Offsets:
 
     @staticmethod
     def forget(keys: Iterable[OffsetKey], out: Effects) -> None:
-        """Write that these are gone."""
+        """Write tombstones for these offsets."""
         for key in keys:
             out.write(encode_offset_key(*key), None)

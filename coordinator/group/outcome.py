@@ -1,4 +1,4 @@
-"""What comes together while one command is worked through."""
+"""Collects the effects of one command."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ class Effects:
         self.answers: list[Answer] = []
 
     def write(self, key: bytes, value: bytes | None) -> None:
-        """Write a record; without a value, take back what was said of the key."""
+        """Write a record; without a value, a tombstone."""
         self.records.append(LogRecord(key, value))
 
     def answer(self, ticket: Ticket, reply: Any) -> None:
-        """Answer who has waited."""
+        """Answer a waiting request."""
         self.answers.append(Answer(ticket, reply))
 
     def decision(self, reply: R | Ticket) -> ShardDecision[R]:
-        """All of it, with the reply to who asked."""
+        """The collected effects, with the command's own reply."""
         return ShardDecision(tuple(self.records), reply, tuple(self.answers))

@@ -8,18 +8,17 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 BYTES_AT_ONCE: Final = 100_000
-"""Bytes of keys that one decision takes back at most, if the topic has so much room."""
+"""Limit of the tombstone bytes in one decision, unless the topic allows less."""
 
 
 def tombstone_size(*names: str) -> int:
-    """Bytes, at most, of a record that takes back what was said of a key with these names in it."""
+    """Upper bound of the bytes of a tombstone whose key has these names."""
     # A character takes up to four bytes, a record some more.
     return 4 * sum(map(len, names)) + 64
 
 
 def first_part(items: Iterable[T], size: Callable[[T], int], largest: int) -> tuple[list[T], bool]:
-    """The first items that have up to `largest` bytes together, or one that is larger; and whether there are
-    more."""
+    """The first items up to `largest` bytes, at least one item, and whether more remain."""
     part: list[T] = []
     taken = 0
     for each in items:

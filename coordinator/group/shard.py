@@ -56,9 +56,11 @@ DEFAULT_ROOM: Final = 1_000_000
 
 
 class GroupShard:
-    """See the module, and `Shard`. `new_id` makes member ids unique; `topics` are those that there are, kept
-    up to date by others; `room` says how many bytes of records fit into one decision (`size_of`), `timing`
-    the times of KIP-848 groups, those of `config` by default."""
+    """The `Shard` of groups.
+
+    `new_id` makes member ids unique, and the broker updates `topics`. `room` returns a decision's byte limit
+    (see `size_of`). `timing` returns the times of a KIP-848 group, by default from `config`.
+    """
 
     def __init__(
         self,
@@ -119,7 +121,7 @@ class GroupShard:
     def loaded(self, now: float, now_ms: int) -> None:
         """See `Shard`."""
         self._loading = False
-        # A group may be known by offsets alone when its own records were taken for another kind's.
+        # Offsets alone create a classic group, even if the group's own records are of another type.
         for group_id in tuple(self.classic.groups):
             if self.consumer.has(group_id):
                 self.classic.forget(group_id)
@@ -190,8 +192,7 @@ class GroupShard:
     # -- offsets ----------------------------------------------------------------------------------
 
     def commit(self, command: CommitOffsets, now: float, now_ms: int) -> ShardDecision[tuple[ErrorCode, ...]]:
-        """Commit what can be; the reply has a code for each offset. Raises KafkaError with the code of all of
-        them."""
+        """Commit offsets, with an error code for each. An error of the whole request raises KafkaError."""
         if self.consumer.has(command.group_id):
             self.consumer.check_commit(command)
         else:
@@ -203,7 +204,7 @@ class GroupShard:
     def _check_commit(self, command: CommitOffsets, now: float) -> None:
         group = self.classic.groups.get(command.group_id)
         if group is None:
-            # Whoever is no member and commits makes a group without members of it.
+            # A commit without membership creates an empty group.
             if command.generation >= 0:
                 raise KafkaError(
                     ErrorCode.GROUP_ID_NOT_FOUND
@@ -217,8 +218,7 @@ class GroupShard:
             self.classic.committed(group, member, now)
 
     def fetch(self, command: FetchOffsets, now: float, now_ms: int) -> FetchedOffsets:
-        """What is committed; -1 where nothing is, and for a group that is not there. Raises KafkaError in a
-        KIP-848 group."""
+        """The committed offsets, -1 for a missing offset or group. A KIP-848 group may raise KafkaError."""
         del now, now_ms
         if self.consumer.has(command.group_id):
             self.consumer.check_fetch(command)
@@ -283,7 +283,7 @@ class GroupShard:
             return DescribedConsumerGroup(group_id, error=ErrorCode.INVALID_GROUP_ID)
         if self.consumer.has(group_id):
             return self.consumer.describe(group_id)
-        # Java's client shows this text also where it turns out that there is no group of either kind.
+        # Java's client shows this text even if no group of either type exists.
         reason = "is not a consumer group" if group_id in self.classic.groups else "not found"
         message = f"Group {group_id} {reason}."
         return DescribedConsumerGroup(group_id, error=ErrorCode.GROUP_ID_NOT_FOUND, message=message)
@@ -291,7 +291,7 @@ class GroupShard:
     def listed(
         self, states: Collection[str], kinds: Collection[str], now: float, now_ms: int
     ) -> list[ListedGroup]:
-        """The groups in one of `states` and of one of `kinds` (lower case), where any are given."""
+        """List groups, filtered by `states` and `kinds` (lower case) if these are not empty."""
         del now, now_ms
         every = [
             ListedGroup(group.group_id, group.protocol_type or "", group.state.name, "classic")
@@ -305,8 +305,11 @@ class GroupShard:
         ]
 
     def delete(self, group_id: str, now: float, now_ms: int) -> ShardDecision[bool]:
-        """Delete a group without members; False: there were so many offsets that it has to be asked for
-        again. Raises KafkaError: GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP."""
+        """Delete an empty group.
+
+        The reply is False if its offsets need another call. Raises KafkaError: GROUP_ID_NOT_FOUND,
+        NON_EMPTY_GROUP.
+        """
         del now, now_ms
         if not self._is_empty(group_id):
             raise KafkaError(ErrorCode.NON_EMPTY_GROUP)
@@ -323,7 +326,7 @@ class GroupShard:
     # -- what goes by itself ----------------------------------------------------------------------
 
     def topics_deleted(self, topics: Collection[str]) -> None:
-        """Soft: the next tick takes back the offsets of these topics."""
+        """Schedule the removal of these topics' offsets for the next tick."""
         self._housekeeping.topics_deleted(topics)
 
     def _bytes_at_once(self) -> int:

@@ -1,4 +1,4 @@
-"""Many deadlines of which most are moved before they come, as those of heartbeats are."""
+"""Deadlines that are usually postponed before they expire, such as session timeouts."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ _SLACK = 64
 class Timers(Generic[K]):
     """Deadlines (monotonic seconds) by key.
 
-    To move one further away costs a dictionary entry; the heap learns of it when the old time has come. So
-    `earliest` may be too early, never too late.
+    Postponing only updates a dictionary; the heap is corrected when the old time arrives. `earliest` may
+    therefore be early, never late.
     """
 
     __slots__ = ("_count", "_deadlines", "_heap", "earliest")
@@ -56,7 +56,7 @@ class Timers(Generic[K]):
         self._deadlines.pop(key, None)
 
     def due(self, now: float) -> Iterator[K]:
-        """The keys whose time has come, each removed as it is yielded."""
+        """Yield and remove the expired keys."""
         while self._heap and self._heap[0][0] <= now:
             _, _, key = heappop(self._heap)
             self.earliest = self._heap[0][0] if self._heap else inf

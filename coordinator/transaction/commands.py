@@ -1,4 +1,4 @@
-"""What a transaction coordinator is asked, and what it answers."""
+"""Commands and replies of the transaction coordinator."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DAY_MS: Final = 86_400_000
 
 
 class TransactionSettings(msgspec.Struct, frozen=True):
-    """What the configuration says, under Kafka's names."""
+    """The configuration of the transaction coordinator."""
 
     max_timeout_ms: int = 900_000
     """`transaction.max.timeout.ms`"""
@@ -26,10 +26,10 @@ class TransactionSettings(msgspec.Struct, frozen=True):
 
 
 class InitProducer(msgspec.Struct, frozen=True):
-    """Begin anew under a transactional id.
+    """Initialise a producer for a transactional id.
 
-    `expected` is who the client takes itself for, None if it starts (KIP-360). `spare_producer_id` is an id
-    that is nobody's, to be used if one is wanted; -1 if none is at hand.
+    `expected` is the client's current id and epoch, None for a new client (KIP-360). `spare_producer_id` is
+    an unused id for the shard to assign, or -1.
     """
 
     transactional_id: str
@@ -39,17 +39,17 @@ class InitProducer(msgspec.Struct, frozen=True):
 
 
 class SpareWanted(msgspec.Struct, frozen=True):
-    """Nothing was changed: ask again with a spare producer id."""
+    """Nothing has changed: retry with a spare producer id."""
 
 
 class AddPartitions(msgspec.Struct, frozen=True):
-    """Make partitions part of the transaction; the first ones begin it."""
+    """Add partitions to the transaction. The first addition starts the transaction."""
 
     transactional_id: str
     producer: TransactionOwner
     partitions: frozenset[PartitionName]
     client_version: int = 0
-    """The transaction version of the client: TRANSACTION_V2 if it leaves it to the brokers to add them."""
+    """The client's transaction version: TRANSACTION_V2 if brokers add partitions for it."""
 
 
 class VerifyPartitions(msgspec.Struct, frozen=True):
@@ -63,8 +63,8 @@ class VerifyPartitions(msgspec.Struct, frozen=True):
 class EndTransaction(msgspec.Struct, frozen=True):
     """Commit or abort.
 
-    With `bumps_epoch` the client goes on under the next epoch, or under another producer id when there is
-    none left, for which `spare_producer_id` is used; -1 if none is at hand (KIP-890, second part).
+    With `bumps_epoch` the client continues with the next epoch. If epochs are exhausted, it gets
+    `spare_producer_id`; -1 means that no spare id is available (KIP-890, second part).
     """
 
     transactional_id: str
@@ -75,7 +75,7 @@ class EndTransaction(msgspec.Struct, frozen=True):
 
 
 class Decided(msgspec.Struct, frozen=True):
-    """A transaction whose fate is sealed, and the partitions that have to be told."""
+    """A prepared transaction, and the partitions that need its marker."""
 
     transactional_id: str
     producer: TransactionOwner
@@ -83,19 +83,19 @@ class Decided(msgspec.Struct, frozen=True):
     partitions: frozenset[PartitionName]
     coordinator_epoch: int
     sealed_ms: int
-    """Tells it from the transaction before, which may be alike in everything else."""
+    """The time of the Prepare record, which distinguishes otherwise equal transactions."""
     bumped: bool = False
-    """Its end has an epoch of its own, which no record of it has."""
+    """Whether the marker has a higher epoch than the transaction's records."""
     next_producer_id: int = NO_PRODUCER_ID
 
     @property
     def successor(self) -> TransactionOwner:
-        """Who its producer is from now on."""
+        """The producer id and epoch for the next transaction."""
         return successor(self.producer, self.next_producer_id)
 
 
 class ListFilter(msgspec.Struct, frozen=True):
-    """Which transactions to list; an empty set excludes none, `min_duration_ms` -1 neither."""
+    """The filters of ListTransactions. An empty set, or `min_duration_ms` -1, matches everything."""
 
     states: frozenset[TransactionStatus] = frozenset()
     producer_ids: frozenset[int] = frozenset()

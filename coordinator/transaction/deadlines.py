@@ -1,4 +1,4 @@
-"""One deadline per key, and which of them have come."""
+"""Tracks one deadline per key."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Final
 from coordinator.decision import FOREVER
 
 _FEW: Final = 64
-"""So many stale entries are not worth an effort."""
+"""Stale entries that may stay in the heap before it is rebuilt."""
 
 
 class Deadlines:
-    """A heap whose entries are left in it when they are overtaken, and dropped when they surface."""
+    """A heap of deadlines. Replaced entries stay until they reach the top."""
 
     __slots__ = ("_at", "_heap")
 
@@ -25,7 +25,7 @@ class Deadlines:
         return len(self._at)
 
     def set(self, key: str, at: float) -> None:
-        """The deadline of `key` is `at`, in place of any earlier one."""
+        """Set or replace the deadline of `key`."""
         self._at[key] = at
         heapq.heappush(self._heap, (at, key))
         if len(self._heap) > 2 * len(self._at) + _FEW:
@@ -33,7 +33,7 @@ class Deadlines:
             heapq.heapify(self._heap)
 
     def clear(self, key: str) -> None:
-        """`key` has no deadline any more."""
+        """Remove the deadline of `key`."""
         self._at.pop(key, None)
 
     def next(self) -> float:
@@ -47,7 +47,7 @@ class Deadlines:
         return FOREVER
 
     def due(self, now: float) -> Iterator[str]:
-        """The keys whose deadline has come, earliest first. Each loses its deadline as it is yielded."""
+        """Yield and remove the expired keys, earliest first."""
         while self.next() <= now:
             _, key = heapq.heappop(self._heap)
             del self._at[key]

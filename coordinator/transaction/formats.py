@@ -35,7 +35,7 @@ from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
 MAX_ID_BYTES: Final = 2**15 - 1
-"""Bytes of a transactional id: what fits into its record's key."""
+"""The limit of a transactional id in bytes, set by its record's key."""
 
 KEY_VERSION: Final = 0
 VALUE_VERSION: Final = 1
@@ -60,14 +60,16 @@ def check_id(transactional_id: str) -> None:
 
 
 def encode_key(transactional_id: str) -> bytes:
-    """The key of everything that is written about a transactional id."""
+    """The record key of a transactional id."""
     encoded = transactional_id.encode()
     return _INT16.pack(KEY_VERSION) + _INT16.pack(len(encoded)) + encoded
 
 
 def decode_key(key: bytes) -> str | None:
-    """The transactional id, or None for a key of a version that is yet to come, which is skipped as Kafka
-    does. Raises KafkaError(CORRUPT_MESSAGE)."""
+    """The transactional id, or None for an unknown key version, which Kafka skips too.
+
+    Raises KafkaError(CORRUPT_MESSAGE).
+    """
     reader = Reader(memoryview(key), compact=False)
     try:
         return reader.string() if reader.int16() == KEY_VERSION else None
@@ -105,7 +107,7 @@ def _encode_partitions(transaction: Transaction) -> bytes:
 
 
 def by_topic(partitions: Iterable[PartitionName]) -> dict[str, list[int]]:
-    """Indexes by topic, both in order, so that equal sets look equal."""
+    """Partition indexes by topic, both sorted, so that equal sets encode equally."""
     topics: dict[str, list[int]] = {}
     for topic, index in sorted(partitions):
         topics.setdefault(topic, []).append(index)
@@ -126,8 +128,7 @@ def _encode_tags(transaction: Transaction) -> bytes:
 
 
 def decode_value(transactional_id: str, value: bytes) -> Transaction:
-    """A value of version 0 or 1. Raises KafkaError(CORRUPT_MESSAGE) for any other, and for what is not
-    whole."""
+    """Decode a value of version 0 or 1. Raises KafkaError(CORRUPT_MESSAGE) for anything else."""
     try:
         (version,) = _INT16.unpack_from(value)
         if version not in (0, 1):

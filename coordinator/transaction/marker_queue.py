@@ -1,11 +1,9 @@
-"""Who has yet to be told how a transaction ended. Pure: takes what is decided, says what to send to which
-broker, and hears what became of it.
+"""Tracks the transaction markers that partitions have not acknowledged, and batches them by broker.
 
-Every partition is told until it acknowledges, or is known to be deleted. A partition that is missing in this
-broker's metadata may just have been created. It stays on the list until newer metadata lack it as well
-(`unknown`, `deleted`). To be told twice does no harm while the transaction is not complete: its producer
-begins no other one before. Source: Kafka's `TransactionMarkerChannelManager` and
-`TransactionMarkerRequestCompletionHandler`.
+A marker is resent until its partition acknowledges it or is known to be deleted. A partition missing from
+this broker's metadata may be brand new, and stays queued until newer metadata lack it too (`unknown`,
+`deleted`). Duplicate markers are harmless before the transaction completes, since the producer cannot start
+another. Source: Kafka's `TransactionMarkerChannelManager` and `TransactionMarkerRequestCompletionHandler`.
 """
 
 from __future__ import annotations
@@ -31,27 +29,27 @@ LeaderOf = Callable[[PartitionName], int | None]
 _TOLD: Final = frozenset(
     {
         ErrorCode.NONE,
-        # Its format has no transactions, so that nothing of one is there.
+        # The partition's format has no transactions, so it needs no marker.
         ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
-        # A later epoch has written there, which none gets before this transaction is complete: it was.
+        # A later epoch has written there, which proves that this transaction has completed.
         ErrorCode.INVALID_PRODUCER_EPOCH,
     }
 )
 
 
 class Marker(NamedTuple):
-    """What to tell a broker of one transaction."""
+    """One transaction's marker for the partitions of one broker."""
 
     producer: TransactionOwner
     kind: ControlType
     coordinator_epoch: int
     partitions: tuple[PartitionName, ...]
     bumped: bool = False
-    """Its epoch is its own: a partition that has it, or a later one, was told (KIP-890, second part)."""
+    """Whether the marker bumps the epoch. A partition at that epoch or later has the marker (KIP-890)."""
 
 
 class OwedMarkers:
-    """A transaction whose partitions are being told, for the shard of partition `index`."""
+    """A transaction of shard `index` with unacknowledged markers."""
 
     __slots__ = ("decided", "index", "left", "unsent")
 
@@ -74,18 +72,18 @@ class OwedMarkers:
 
 
 class Parcel(NamedTuple):
-    """Part of a delivery, in one call to one broker."""
+    """The markers of one transaction within one call to a broker."""
 
     delivery: OwedMarkers
     marker: Marker
 
 
 Missing = Sequence[tuple[OwedMarkers, PartitionName]]
-"""Partitions that are to be told, and that this broker's metadata do not have."""
+"""Partitions that need a marker and are missing from this broker's metadata."""
 
 
 class MarkerQueue:
-    """See the module. Deliveries that are complete are in `take_told` until somebody takes them."""
+    """The queue of owed markers. Completed transactions wait for `take_told`."""
 
     def __init__(self) -> None:
         self._deliveries: dict[tuple[int, Decided], OwedMarkers] = {}
@@ -94,16 +92,16 @@ class MarkerQueue:
         self._unknown: dict[tuple[OwedMarkers, PartitionName], None] = {}
 
     def __len__(self) -> int:
-        """Transactions of which some partition does not know yet."""
+        """The number of transactions with unacknowledged markers."""
         return len(self._deliveries)
 
     @property
     def waiting(self) -> bool:
-        """Whether there is anything to send that is not on its way."""
+        """Whether any marker waits to be sent."""
         return bool(self._waiting)
 
     def add(self, index: int, decided: Decided) -> None:
-        """Tell the partitions of this transaction, unless that is being done."""
+        """Queue a transaction's markers, unless they are already queued."""
         key = (index, decided)
         if key in self._deliveries:
             return
@@ -115,19 +113,21 @@ class MarkerQueue:
             self._finish(delivery)
 
     def forget(self, index: int) -> None:
-        """Another broker coordinates partition `index`: it tells whoever has to be told."""
+        """Drop the markers of shard `index`; its new coordinator sends them."""
         for key, delivery in tuple(self._deliveries.items()):
             if key[0] == index:
                 self._drop(delivery)
 
     def take_told(self) -> list[OwedMarkers]:
-        """The deliveries that became complete since the last time."""
+        """Take the transactions whose markers are all acknowledged."""
         told, self._told = self._told, []
         return told
 
     def take(self, leader_of: LeaderOf, may_send: Callable[[int], bool]) -> list[tuple[int, list[Parcel]]]:
-        """What to send now: (broker, parcels) for each call. The rest stays: for a broker to which no more
-        may be sent, or for partitions without a leader."""
+        """Take the next calls as (broker, parcels).
+
+        Markers for busy brokers or leaderless partitions stay.
+        """
         calls: dict[int, list[Parcel]] = {}
         sizes: dict[int, int] = {}
         for delivery in tuple(self._waiting):
@@ -158,15 +158,17 @@ class MarkerQueue:
         return found
 
     def deleted(self, missing: Missing, leader_of: LeaderOf) -> None:
-        """Need no marker for partitions that are still missing. To be called when `leader_of` goes by
-        metadata that are newer than the call of `unknown` that returned them."""
+        """Drop the markers of partitions that are still missing.
+
+        Call only when `leader_of` uses metadata newer than the call of `unknown` that returned them.
+        """
         for delivery, partition in missing:
             if partition in delivery.unsent and leader_of(partition) is None:
                 delivery.unsent.discard(partition)
                 self._acknowledge(delivery, partition)
 
     def answered(self, parcel: Parcel, codes: Iterable[ErrorCode]) -> None:
-        """A broker answered: one code for each partition of the parcel's marker."""
+        """Apply a broker's reply, which has one code for each partition of the parcel."""
         for partition, code in zip(parcel.marker.partitions, codes, strict=True):
             if code in _TOLD:
                 self._acknowledge(parcel.delivery, partition)
@@ -176,7 +178,7 @@ class MarkerQueue:
                 self._again(parcel.delivery, partition)
 
     def lost(self, parcel: Parcel) -> None:
-        """There was no answer: some of it may have arrived."""
+        """Queue a parcel again after a lost reply."""
         for partition in parcel.marker.partitions:
             self._again(parcel.delivery, partition)
 

@@ -1,13 +1,13 @@
-"""The transaction coordinator's core: every rule about who may do what under a transactional id.
+"""The transaction coordinator's core, for the ids in one partition of `__transaction_state`.
 
-One shard holds the ids of one partition of `__transaction_state`. It decides, and what it decided counts at
-once; the runtime lets nobody hear of it before it is committed. Where Kafka answers CONCURRENT_TRANSACTIONS
-because a write is on its way, the next request here builds on that write and is answered after it.
+A decision takes effect at once, and the runtime delays its reply until the commit. A request may build on a
+pending write, where Kafka would answer CONCURRENT_TRANSACTIONS. Three invariants hold:
 
-Three things never go together: a transaction has one fate (it is sealed by the first Prepare record), an
-epoch that was fenced never succeeds (each request names its producer, and only the present one counts), and
-what began ends (by its producer, its successor or the timeout; then by markers that are sent until every
-partition has one). Source: Kafka's `TransactionCoordinator`, KIP-98, KIP-360, KIP-890.
+1. A transaction has one outcome, fixed by its first Prepare record.
+2. A fenced epoch never succeeds: every request is checked against the current producer.
+3. Every transaction ends, by its producer, a successor or the timeout. Markers are resent until acknowledged.
+
+Source: Kafka's `TransactionCoordinator`, KIP-98, KIP-360, KIP-890.
 """
 
 from __future__ import annotations
@@ -53,13 +53,18 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
 
 ENDING_SIZE: Final = 32
-"""Bytes by which the record of a transaction grows at most when it ends. They are left free: a transaction
-that cannot be ended would hide all later records from consumers."""
+"""Bytes reserved for the growth of a transaction's record at its end.
+
+A transaction that cannot end would hide all later records from consumers.
+"""
 
 
 class TransactionShard:
-    """See the module. `coordinator_epoch` is the leader epoch under which this broker coordinates, `room`
-    says how many bytes of records fit into one decision (`size_of`)."""
+    """The `Shard` of transactions.
+
+    `coordinator_epoch` is the partition's leader epoch; `room` returns a decision's byte limit (see
+    `size_of`).
+    """
 
     def __init__(
         self, settings: TransactionSettings, coordinator_epoch: int, room: Callable[[], int] = lambda: 1 << 20
@@ -69,7 +74,7 @@ class TransactionShard:
         self._settings = settings
         self._transactions: dict[str, Transaction] = {}
         self._prepared: dict[str, Transaction] = {}
-        # Soft, as in Kafka: a retry over a change of coordinators finds itself fenced.
+        # Not stored, as in Kafka: a retry at a new coordinator is fenced.
         self._bumps: dict[str, EpochBump] = {}
         self._timeouts = Deadlines()
         self._expires_at = 0.0
@@ -77,7 +82,7 @@ class TransactionShard:
         self._written: tuple[bytes, Transaction] | None = None
         """The value of the last decided record and its meaning, so that `replay` need not decode it."""
         self._aging: list[str] = []
-        """Ids whose age has yet to be looked at."""
+        """The ids left in the current expiry pass."""
 
     # -- the log ----------------------------------------------------------------------------------
 
@@ -110,11 +115,10 @@ class TransactionShard:
         return ShardDecision((LogRecord(encode_key(transaction.transactional_id), value),), reply)
 
     def replay_marker(self, marker: TransactionMarker) -> None:
-        """Nobody writes in transactions here."""
+        """Ignore the marker: this topic has no transactional records."""
 
     def loaded(self, now: float, now_ms: int) -> None:
-        """Start the timeouts, as far as they have run. What a coordinator before this one has sealed, and
-        perhaps not told everybody, comes with the first tick."""
+        """Resume the transaction timeouts. The first tick resends the markers of prepared transactions."""
         for transaction in self._transactions.values():
             if isinstance(transaction.state, Ongoing):
                 elapsed = min(max(now_ms - transaction.started_ms, 0), transaction.timeout_ms)
@@ -124,15 +128,15 @@ class TransactionShard:
         self._inherited = self.undelivered()
 
     def undelivered(self) -> list[Decided]:
-        """Every transaction whose fate is sealed, and some partition may not know it."""
+        """All prepared transactions, whose markers may be missing."""
         return [self._decided(transaction) for transaction in self._prepared.values()]
 
     def is_ending(self, transactional_id: str) -> bool:
-        """Whether its fate is sealed, and some partition may not know it."""
+        """Whether the id's transaction is prepared and not complete."""
         return transactional_id in self._prepared
 
     def is_undelivered(self, decided: Decided) -> bool:
-        """Whether that is so of this one."""
+        """Whether this very transaction is prepared and not complete."""
         transaction = self._prepared.get(decided.transactional_id)
         return transaction is not None and self._decided(transaction) == decided
 
@@ -143,8 +147,10 @@ class TransactionShard:
         return -FOREVER if self._inherited or self._aging else min(self._timeouts.next(), self._expires_at)
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
-        """Abort what takes too long, under the next epoch, and forget ids that were not used for long. The
-        replies that are not None are of type Decided."""
+        """Abort timed-out transactions under the next epoch, and expire unused ids.
+
+        Replies are Decided or None.
+        """
         while self._inherited:
             decided = self._inherited.pop()
             yield ShardDecision((), decided) if self.is_undelivered(decided) else None
@@ -176,10 +182,10 @@ class TransactionShard:
     def init_producer(
         self, command: InitProducer, now_ms: int
     ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
-        """Give a producer an epoch under which no other one writes.
+        """Assign an exclusive epoch to a producer.
 
-        The reply is the producer, or Decided if its predecessor left a transaction open: that is aborted now,
-        and the client has to ask again (CONCURRENT_TRANSACTIONS). Raises KafkaError INVALID_REQUEST,
+        The reply is the producer, or Decided if a predecessor's open transaction is aborted first; the client
+        then retries after CONCURRENT_TRANSACTIONS. Raises KafkaError INVALID_REQUEST,
         INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS.
         """
         check_id(command.transactional_id)
@@ -217,7 +223,7 @@ class TransactionShard:
     def _first_epoch(
         self, command: InitProducer, now_ms: int
     ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
-        # A client whose id has expired here goes on under another producer id, whoever it was before.
+        # A client with an expired transactional id always gets a new producer id.
         if command.spare_producer_id == NO_PRODUCER_ID:
             return ShardDecision((), SpareWanted())
         producer = TransactionOwner(command.spare_producer_id, 0)
@@ -229,13 +235,18 @@ class TransactionShard:
         )
 
     def _abort_fenced(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
-        """Abort under the next epoch, which nobody is given: what the old one still sends is refused, here
-        and, after the marker, by the partitions."""
+        """Abort under an epoch that no client gets.
+
+        This fences the old producer here and, by the marker, in the partitions.
+        """
         return self._seal(transaction.fenced(), ControlType.ABORT, now_ms)
 
     def _abort_late(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
-        """Abort what takes too long. A producer whose ends bump its epoch is given the next one when it comes
-        to abort, and goes on, as if this had been its own abort (KIP-890); any other one is fenced."""
+        """Abort a timed-out transaction.
+
+        A version 2 producer gets the new epoch when it aborts, and continues (KIP-890). Older producers are
+        fenced.
+        """
         if transaction.client_version < TRANSACTION_V2 or transaction.epochs_used_up:
             return self._abort_fenced(transaction, now_ms)
         return self._seal(transaction.bumped(NO_PRODUCER_ID), ControlType.ABORT, now_ms)
@@ -243,10 +254,10 @@ class TransactionShard:
     # -- transactions -----------------------------------------------------------------------------
 
     def add_partitions(self, command: AddPartitions, now: float, now_ms: int) -> ShardDecision[None]:
-        """Make partitions part of the transaction, before anything is written there.
+        """Add partitions to the transaction, before the first write to them.
 
         Raises KafkaError INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED,
-        CONCURRENT_TRANSACTIONS (the one before is not over in every partition).
+        CONCURRENT_TRANSACTIONS (the previous transaction is not complete).
         """
         transaction = self._of(command.transactional_id, command.producer)
         if isinstance(transaction.state, Prepared):
@@ -279,12 +290,11 @@ class TransactionShard:
     def end(
         self, command: EndTransaction, now_ms: int
     ) -> ShardDecision[Decided | TransactionOwner | SpareWanted]:
-        """Seal the fate of the open transaction. A repetition after everything is over has no effect: the
-        reply is who the producer is now.
+        """Prepare the commit or abort. A retry after completion only returns the current producer.
 
         Raises KafkaError INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED,
-        CONCURRENT_TRANSACTIONS (a repetition while the partitions are being told), INVALID_TXN_STATE (there
-        is none, or its fate is another).
+        CONCURRENT_TRANSACTIONS (a retry while markers are written), INVALID_TXN_STATE (no transaction, or the
+        opposite outcome).
         """
         if command.bumps_epoch:
             return self._end_bumping(command, now_ms)
@@ -300,13 +310,13 @@ class TransactionShard:
         known = self._transactions.get(command.transactional_id)
         if known is not None and known.was_ended_by(command.producer):
             if command.kind is ControlType.COMMIT and isinstance(known.state, PrepareAbort | CompleteAbort):
-                # No producer repeats an abort as a commit: it took too long, and loses what it wrote.
+                # A commit is never the retry of an abort, so the transaction has timed out.
                 raise KafkaError(ErrorCode.PRODUCER_FENCED)
             return self._repeated(known, command)
         transaction = self._of(command.transactional_id, command.producer)
         if isinstance(transaction.state, Prepared):
             raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)
-        # What the client believes to have begun, and nothing was added to, can be aborted.
+        # A client may abort a transaction to which nothing was added.
         if command.kind is ControlType.COMMIT and not isinstance(transaction.state, Ongoing):
             raise _invalid_end(transaction, command)
         if transaction.epochs_used_up and command.spare_producer_id == NO_PRODUCER_ID:
@@ -335,7 +345,7 @@ class TransactionShard:
         return self._write(sealed, self._decided(sealed))
 
     def complete(self, decided: Decided, now_ms: int) -> ShardDecision[None]:
-        """Every partition knows how the transaction ended. Nothing happens if it is not the present one."""
+        """Complete a transaction whose markers are all written. Ignored for an earlier transaction."""
         if not self.is_undelivered(decided):
             return ShardDecision((), None)
         return self._write(self._prepared[decided.transactional_id].completed(now_ms), None)

@@ -1,4 +1,4 @@
-"""One transactional id: which producer writes under it, and how far its transaction is.
+"""The producer and transaction state of one transactional id.
 
     Empty ──────► Ongoing ──► PrepareCommit ──► CompleteCommit
       ▲             │ ▲                              │
@@ -6,8 +6,8 @@
       │        PrepareAbort ──► CompleteAbort ───────┤
       └──────────────────────────────────────────────┘
 
-A transition is a method that returns the next value; whether it is allowed is for the shard to say. Times are
-wall clock milliseconds. Source: Kafka's `TransactionMetadata` and `TransactionState` (KIP-98, KIP-360).
+A transition is a method that returns the next value. The shard decides whether a transition is allowed. Times
+are wall clock milliseconds. Source: Kafka's `TransactionMetadata` and `TransactionState` (KIP-98, KIP-360).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kafkawire.records import ControlType
 NO_EPOCH: Final = -1
 NEVER: Final = -1
 MAX_EPOCH: Final = 2**15 - 1
-"""The largest epoch there is. No client gets it: it is kept to fence the one that has the last but one."""
+"""The largest epoch. No client gets it: it is reserved for fencing the epoch before it."""
 
 
 TRANSACTION_V2: Final = 2
@@ -33,10 +33,9 @@ TRANSACTION_V2: Final = 2
 
 
 class TransactionStatus(IntEnum):
-    """The numbers and names of the states, in the log and for whoever lists transactions.
+    """Kafka's numbers and names of the states.
 
-    The last two are never seen: a fencing epoch is chosen and the abort decided in one step, and of an id
-    that is dead nothing is left but a tombstone.
+    The last two never occur here: fencing and abort are one step, and a dead id leaves only a tombstone.
     """
 
     EMPTY = 0
@@ -66,33 +65,33 @@ class Ongoing(msgspec.Struct, frozen=True):
 
 
 class PrepareCommit(msgspec.Struct, frozen=True):
-    """It will be committed, whatever happens; the partitions are being told."""
+    """The commit is irrevocable, and markers are being written."""
 
     partitions: frozenset[PartitionName]
     started_ms: int
 
 
 class PrepareAbort(msgspec.Struct, frozen=True):
-    """It will be aborted, whatever happens; the partitions are being told."""
+    """The abort is irrevocable, and markers are being written."""
 
     partitions: frozenset[PartitionName]
     started_ms: int
 
 
 class CompleteCommit(msgspec.Struct, frozen=True):
-    """It was committed, and every partition knows."""
+    """All partitions have the commit marker."""
 
     started_ms: int
 
 
 class CompleteAbort(msgspec.Struct, frozen=True):
-    """It was aborted, and every partition knows."""
+    """All partitions have the abort marker."""
 
     started_ms: int
 
 
 def successor(producer: TransactionOwner, next_producer_id: int) -> TransactionOwner:
-    """Who a producer is after its transaction: under the next producer id, if it was given one."""
+    """The producer after its transaction, with the next producer id if one was assigned."""
     return producer if next_producer_id == NO_PRODUCER_ID else TransactionOwner(next_producer_id, 0)
 
 
@@ -111,7 +110,7 @@ STATUS: Final[dict[type[TransactionPhase], TransactionStatus]] = {
 
 
 class Transaction(msgspec.Struct, frozen=True):
-    """What is known of one transactional id."""
+    """The state of one transactional id."""
 
     transactional_id: str
     producer_id: int
@@ -120,13 +119,11 @@ class Transaction(msgspec.Struct, frozen=True):
     state: TransactionPhase
     updated_ms: int
     previous_producer_id: int = NO_PRODUCER_ID
-    """The producer id before this one, whose epochs were used up: its owner may ask again for the answer
-    that it missed."""
+    """The producer id whose epochs were exhausted. Its owner may retry after a lost response."""
     next_producer_id: int = NO_PRODUCER_ID
-    """The producer id under which the client goes on, once every partition knows how it ended."""
+    """The producer id that the client uses once the transaction is complete."""
     client_version: int = 0
-    """The transaction version of the client. When the transaction is sealed or over, TRANSACTION_V2 says that
-    its end has bumped the epoch."""
+    """The client's transaction version. After Prepare, TRANSACTION_V2 means that the end bumped the epoch."""
 
     @property
     def producer(self) -> TransactionOwner:
@@ -134,12 +131,14 @@ class Transaction(msgspec.Struct, frozen=True):
 
     @property
     def successor(self) -> TransactionOwner:
-        """Who the client is, when the transaction is over."""
+        """The producer id and epoch for the next transaction."""
         return successor(self.producer, self.next_producer_id)
 
     def was_ended_by(self, producer: TransactionOwner) -> bool:
-        """Whether this producer has ended the transaction, and by that become another one: it may ask again
-        for the answer that it missed."""
+        """Whether this producer ended the transaction and got a new epoch or id.
+
+        It may retry that request.
+        """
         if self.client_version < TRANSACTION_V2:
             return False
         match self.state:
@@ -177,7 +176,7 @@ class Transaction(msgspec.Struct, frozen=True):
     # -- transitions ------------------------------------------------------------------------------
 
     def initialised(self, producer: TransactionOwner, timeout_ms: int, now_ms: int) -> Transaction:
-        """A producer begins anew under this id and epoch."""
+        """The state after InitProducerId with this id and epoch."""
         rotated = producer.producer_id != self.producer_id
         return replace(
             self,
@@ -193,7 +192,7 @@ class Transaction(msgspec.Struct, frozen=True):
     def with_partitions(
         self, partitions: frozenset[PartitionName], now_ms: int, client_version: int = 0
     ) -> Transaction:
-        """These partitions are part of the transaction, which begins with the first ones."""
+        """The state after adding partitions. The first addition starts the transaction."""
         if isinstance(self.state, Ongoing):
             state = Ongoing(self.state.partitions | partitions, self.state.started_ms)
         else:
@@ -203,12 +202,14 @@ class Transaction(msgspec.Struct, frozen=True):
         )
 
     def fenced(self) -> Transaction:
-        """No request of the present epoch counts any more. That epoch goes to nobody: it only aborts."""
+        """The state with the current epoch fenced. The new epoch is only used to abort."""
         return replace(self, producer_epoch=min(self.producer_epoch + 1, MAX_EPOCH), client_version=0)
 
     def bumped(self, spare_producer_id: int) -> Transaction:
-        """The transaction ends under an epoch of its own, under which the client goes on; when that is the
-        last one, under `spare_producer_id`."""
+        """The state with a bumped epoch for the end.
+
+        If epochs are exhausted, the client gets `spare_producer_id`.
+        """
         return replace(
             self,
             producer_epoch=self.producer_epoch + 1,
@@ -221,8 +222,10 @@ class Transaction(msgspec.Struct, frozen=True):
         return replace(self, client_version=0)
 
     def ended(self, kind: ControlType, now_ms: int) -> Transaction:
-        """The fate of the transaction is decided, at a time that no other record of this id has: by it one
-        transaction is told from the next. One that nothing was added to may be aborted as well."""
+        """The prepared state, with a timestamp that is unique for this id.
+
+        An empty transaction may be aborted.
+        """
         assert not isinstance(self.state, Prepared)
         make = PrepareCommit if kind is ControlType.COMMIT else PrepareAbort
         begun = isinstance(self.state, Ongoing)
@@ -230,7 +233,7 @@ class Transaction(msgspec.Struct, frozen=True):
         return replace(self, state=state, updated_ms=max(now_ms, self.updated_ms + 1))
 
     def completed(self, now_ms: int) -> Transaction:
-        """Every partition knows of it."""
+        """The state after all markers are written."""
         assert isinstance(self.state, Prepared)
         make = CompleteCommit if isinstance(self.state, PrepareCommit) else CompleteAbort
         rotates = self.next_producer_id != NO_PRODUCER_ID

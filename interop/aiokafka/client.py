@@ -1,6 +1,6 @@
-"""aiokafka's calls for what the walk asks.
+"""Implements `Client` with aiokafka.
 
-The walk blocks, so that one event loop lives here, and runs for as long as a call takes.
+The steps are blocking, so this module owns an event loop and runs it during each call.
 """
 
 from __future__ import annotations
@@ -209,7 +209,7 @@ def _flat(polled: Mapping[TopicPartition, list[Any]]) -> list[Any]:
 
 
 def _raise_for(answers: Sequence[tuple[Any, ...]]) -> None:
-    """Raise the error of an answer for one topic: name, code and perhaps a message."""
+    """Raise the error in one topic's result: (name, code, optional message)."""
     ((name, code, *message),) = answers
     if code:
         raise for_code(code)(*(message or [name]))

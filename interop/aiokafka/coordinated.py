@@ -20,7 +20,7 @@ from interop.shared.telling import PATIENCE, Unsupported
 
 
 class GroupMember(Member):
-    """A consumer that has subscribed. It lives, as all others, when the runner's loop runs."""
+    """A subscribed consumer. Like all members, it runs only while the runner's loop runs."""
 
     def __init__(self, runner: asyncio.Runner, at: Where, how: Membership) -> None:
         super().__init__()
@@ -30,7 +30,7 @@ class GroupMember(Member):
             raise Unsupported("the library has eager assignors only")
         self._runner = runner
         self.told: set[int] = set()
-        """What the listener was told that it has: the consumer itself knows a little earlier."""
+        """The assignment reported to the listener. The consumer learns it slightly earlier."""
         self._partition = TopicPartition(how.topic, 0)
         runner.run(self._start(at, how))
 
@@ -46,7 +46,7 @@ class GroupMember(Member):
             partition_assignment_strategy=(RangePartitionAssignor,),
         )
         self.consumer.subscribe([how.topic], listener=_Listener(self))
-        # This waits until it has partitions; the other members, who take part in that, live in the same loop.
+        # Waits for an assignment. The other members in the rebalance run on the same loop.
         await self.consumer.start()
 
     @property
@@ -87,7 +87,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
 
 
 class Transactions(TransactionalProducer):
-    """Initialised."""
+    """An initialised transactional producer."""
 
     def __init__(self, runner: asyncio.Runner, at: Where, transactional_id: str) -> None:
         self._runner = runner

@@ -1,4 +1,4 @@
-"""confluent-kafka's calls for what the walk asks."""
+"""Implements `Client` with confluent-kafka."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from interop.shared.telling import PATIENCE, Deadline, expect
 
 
 def _result(futures: Mapping[Any, Any]) -> Any:
-    """What the only future of an answer comes to. Raises KafkaException."""
+    """The result of a call's only future. Raises KafkaException."""
     (future,) = futures.values()
     return future.result(PATIENCE)
 
@@ -59,7 +59,7 @@ def _row(message: Message) -> Row:
 
 
 class ConfluentKafka(Client):
-    """Its admin client lives as long as this: it has to outlive what it is asked for."""
+    """Keeps one admin client for its lifetime, because the admin client must outlive its requests."""
 
     package = "interop.confluent_kafka"
     codecs = ("gzip", "snappy", "lz4", "zstd")

@@ -1,4 +1,4 @@
-"""What producers and consumers of confluent-kafka are made with, and how their errors are read."""
+"""Settings and error handling for confluent-kafka's producers and consumers."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ Setting = str | int | float | bool | Callable[..., None]
 
 
 def settings(at: Where, **more: Setting) -> dict[str, Any]:
-    """Underscores stand for dots."""
+    """Build client settings; underscores in keys become dots."""
     shared = {"bootstrap.servers": at.bootstrap, "log_level": 0}
     return {**shared, **{name.replace("_", "."): value for name, value in more.items()}}
 
 
 def code(error: BaseException) -> int | None:
-    """Kafka's code of an exception; librdkafka's own for a fenced producer stands for Kafka's."""
+    """The Kafka error code of an exception. librdkafka's local fencing code is mapped to Kafka's."""
     if not isinstance(error, KafkaException) or not isinstance(error.args[0], KafkaError):
         return None
     found = int(error.args[0].code())
@@ -32,7 +32,7 @@ def code(error: BaseException) -> int | None:
 
 
 def checked(message: Message) -> Message:
-    """The message; raises KafkaException for an error in its place."""
+    """Return the message, or raise KafkaException if it carries an error."""
     error = message.error()
     if error is not None:
         raise KafkaException(error)
@@ -40,7 +40,7 @@ def checked(message: Message) -> Message:
 
 
 class Deliveries:
-    """Sends, and notes where each record went."""
+    """Sends records and collects their partitions and offsets."""
 
     def __init__(self, producer: Producer) -> None:
         self._producer = producer
@@ -58,7 +58,7 @@ class Deliveries:
             self.placed.append((message.partition(), message.offset()))
 
     def flush(self) -> None:
-        """Wait for all of them. Raises KafkaException for one that was refused."""
+        """Wait for all deliveries. Raises KafkaException for a rejected record."""
         left = self._producer.flush(PATIENCE)
         if self._failures:
             raise KafkaException(self._failures[0])
@@ -67,7 +67,7 @@ class Deliveries:
 
 @contextlib.contextmanager
 def consumer(at: Where, **more: Setting) -> Iterator[Consumer]:
-    """In no group; closed at the end."""
+    """A consumer without a group, closed on exit."""
     opened = Consumer(settings(at, group_id=at.name("none"), enable_auto_commit=False, **more))
     try:
         yield opened

@@ -62,7 +62,7 @@ class GroupMember(Member):
 
 
 class Transactions(TransactionalProducer):
-    """Initialised."""
+    """An initialised transactional producer."""
 
     def __init__(self, at: Where, transactional_id: str) -> None:
         self._producer = Producer(settings(at, transactional_id=transactional_id))

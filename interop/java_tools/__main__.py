@@ -17,7 +17,7 @@ STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *topics.STEPS)
 
 
 def main() -> None:
-    """Walk."""
+    """Run all steps."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--prefix", required=True)

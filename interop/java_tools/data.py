@@ -16,7 +16,7 @@ _RECORD = re.compile(r"CreateTime:(\d+)\tPartition:(\d+)\tOffset:(\d+)\t(.*)\t(.
 
 
 def _wanted() -> dict[str, tuple[str, str]]:
-    """Headers and key, by value; some keys are null."""
+    """Expected headers and key for each value. Some keys are null."""
     return {
         f"value-{number}": (f"number:{number},other:x", "null" if number % 3 == 0 else f"key-{number}")
         for number in range(COUNT)
@@ -24,7 +24,7 @@ def _wanted() -> dict[str, tuple[str, str]]:
 
 
 def produce(tools: Tools) -> str:
-    """Keys, null keys and headers; the console producer gives records no timestamps of their own."""
+    """Produce keys, null keys and headers. The console producer cannot set timestamps."""
     topic = tools.create_topic("records", PARTITIONS)
     given = "".join(
         f"{headers}\t{'-' if key == 'null' else key}\t{value}\n"
@@ -37,7 +37,7 @@ def produce(tools: Tools) -> str:
 
 
 def consume(tools: Tools) -> str:
-    """Every partition by itself, and one segment file as kafka-dump-log reads it."""
+    """Consume each partition separately, and read one segment with kafka-dump-log."""
     began = now_ms() - 3600_000
     shown = [word for each in SHOWN for word in ("--formatter-property", each)]
     topic = tools.name("records")
@@ -75,7 +75,7 @@ def _dump(tools: Tools, topic: str) -> str:
 
 
 def produce_compressed(tools: Tools) -> str:
-    """With each codec."""
+    """Produce with each codec."""
     for codec in CODECS:
         topic = tools.create_topic(codec, 1)
         lines = [f"key-{number}\tvalue-{number}" for number in range(COUNT)]
@@ -85,7 +85,7 @@ def produce_compressed(tools: Tools) -> str:
 
 
 def idempotent_produce(tools: Tools) -> None:
-    """With sequences, in small batches."""
+    """Produce idempotently, in small batches."""
     topic = tools.create_topic("idempotent", 1)
     lines = [f"key-{number}\tvalue-{number}" for number in range(COUNT)]
     tools.produce(topic, lines, "enable.idempotence=true", "batch.size=100")
@@ -99,7 +99,7 @@ def _all_in_order(tools: Tools, topic: str) -> None:
 
 
 def consume_from_timestamp(tools: Tools) -> None:
-    """The offset for a time between two runs of the producer, and from there on."""
+    """Look up the offset for a time between two producer runs, and consume from it."""
     topic = tools.create_topic("timestamps", 1)
     tools.produce(topic, [f"early\t{number}" for number in range(5)])
     middle = now_ms()
@@ -112,14 +112,14 @@ def consume_from_timestamp(tools: Tools) -> None:
 
 
 def _offsets(tools: Tools, topic: str, of: str) -> dict[int, int]:
-    """What kafka-get-offsets says, by partition."""
+    """The output of kafka-get-offsets, by partition."""
     said = tools.run("get-offsets", "--topic", topic, "--time", of)
     found = re.findall(rf"^{re.escape(topic)}:(\d+):(\d+)$", said, re.MULTILINE)
     return {int(partition): int(offset) for partition, offset in found}
 
 
 def list_offsets(tools: Tools) -> str:
-    """Earliest, latest and that of the newest timestamp."""
+    """List the earliest, latest and max-timestamp offsets."""
     topic = tools.name("timestamps")
     for of, wanted in (("earliest", {0: 0}), ("latest", {0: 10}), ("earliest-local", {0: 0})):
         expect(of, _offsets(tools, topic, of), wanted)
@@ -128,7 +128,7 @@ def list_offsets(tools: Tools) -> str:
 
 
 def delete_records(tools: Tools) -> None:
-    """Up to the middle of those of `consume_from_timestamp`."""
+    """Delete the first half of the records of `consume_from_timestamp`."""
     topic = tools.name("timestamps")
     wanted = f'{{"partitions": [{{"topic": "{topic}", "partition": 0, "offset": 4}}], "version": 1}}'
     said = tools.run("delete-records", "--offset-json-file", tools.file(wanted))

@@ -1,4 +1,4 @@
-"""Groups of console consumers, and what kafka-consumer-groups makes of them."""
+"""Groups of console consumers, inspected with kafka-consumer-groups."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ class Group:
     topic: str
 
     def member(self, who: str, *settings: str) -> Running:
-        """Start one; `who` is its client id."""
+        """Start a member with client id `who`."""
         return self.tools.consumer(self.topic, "--group", self.name, settings=[f"client.id={who}", *settings])
 
     def assigned(self) -> Assigned:
-        """Who has what, as kafka-consumer-groups shows it."""
+        """The assignment as shown by kafka-consumer-groups."""
         said = self.tools.run("consumer-groups", "--describe", "--group", self.name, "--members", "--verbose")
         found = re.findall(rf"/\S+\s+(\w+)\s+\d+\s.*?{re.escape(self.topic)}:([\d,]+)", said)
         return {who: frozenset(map(int, partitions.split(","))) for who, partitions in found}
 
     def until(self, *wanted: int) -> Assigned:
-        """Wait until the members have so many partitions each, no two the same."""
+        """Wait until the members have the given partition counts, without overlap."""
         deadline = Deadline()
         while deadline.left(f"a share of {wanted}"):
             try:
@@ -47,14 +47,14 @@ class Group:
             except ToolError as error:
                 if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
                     raise
-                continue  # it is there when the first member has joined
+                continue  # the group exists once its first member has joined
             everything = frozenset().union(*found.values())
             if sorted(map(len, found.values())) == sorted(wanted) and len(everything) == sum(wanted):
                 return found
         raise AssertionError("the deadline raises")
 
     def arrive(self, of: str, *members: Running) -> None:
-        """Records that are written now arrive once, at whoever is there."""
+        """Check that new records reach the current members exactly once."""
         self.tools.produce(self.topic, [f"{of}-{number}\t{of}-{number}" for number in range(COUNT)])
 
         def arrived() -> list[str]:
@@ -89,7 +89,7 @@ def group_two_members(tools: Tools) -> None:
 
 
 def next_gen_group(tools: Tools) -> None:
-    """The same with KIP-848; kafka-groups tells that it is."""
+    """Two KIP-848 consumers; kafka-groups confirms the group type."""
     _two(tools, "next", ["group.protocol=consumer", "auto.offset.reset=earliest"])
 
 
@@ -116,12 +116,12 @@ def rebalance_on_leave(tools: Tools) -> str:
 
 
 def rebalance_on_close_without_leave(tools: Tools) -> str:
-    """SIGKILL."""
+    """SIGKILL: the console consumer dies without leaving."""
     return _goes(tools, "vanish", leaves=False)
 
 
 def static_membership(tools: Tools) -> None:
-    """One with an instance id goes and comes back to the same partitions."""
+    """A static member restarts and gets the same partitions."""
     group = _group(tools, "static")
     settings = ("session.timeout.ms=30000", *CLASSIC[1:])
     first = group.member("first", "group.instance.id=a", *settings)
@@ -138,7 +138,7 @@ def static_membership(tools: Tools) -> None:
 
 
 def cooperative_rebalance(tools: Tools) -> None:
-    """The first keeps two of its four."""
+    """The first member keeps two of its four partitions."""
     group = _group(tools, "cooperative")
     first = group.member("first", *CLASSIC, COOPERATIVE)
     with tools.cleaned(first):
@@ -150,7 +150,7 @@ def cooperative_rebalance(tools: Tools) -> None:
 
 
 def commit_and_resume(tools: Tools) -> str:
-    """A consumer reads some, the next one the others; a reset lets a third begin again."""
+    """One consumer reads some records and a second reads the rest. After a reset, a third starts over."""
     topic = tools.create_topic("resume-topic", 1)
     group = tools.name("resume")
     tools.produce(topic, [f"k\t{number}" for number in range(COUNT)])
@@ -198,14 +198,14 @@ def _with_member(tools: Tools, what: str) -> str:
 
 
 def list_groups(tools: Tools) -> None:
-    """The groups of before."""
+    """List the groups of the earlier steps."""
     said = tools.run("consumer-groups", "--list", "--state")
     found = re.findall(rf"^{re.escape(tools.name('resume'))}\s+(.*?)\s*$", said, re.MULTILINE)
     expect("the group's state", [each.split()[-1] for each in found], ["Empty"])
 
 
 def describe_group(tools: Tools) -> None:
-    """With one member: its partitions, offsets and lag."""
+    """Describe a group of one member: partitions, offsets and lag."""
     said = _with_member(tools, "--describe")
     topic = tools.name("two-topic")
     rows = re.findall(rf"{re.escape(topic)}\s+(\d)\s+\S+\s+\d+\s+\S+\s+\S+\s+/127\.0\.0\.1\s+someone", said)
@@ -213,25 +213,25 @@ def describe_group(tools: Tools) -> None:
 
 
 def describe_group_unknown(tools: Tools) -> None:
-    """Never made."""
+    """Describe a nonexistent group."""
     tools.run("consumer-groups", "--describe", "--group", tools.name("never-made"))
 
 
 def delete_group_nonempty(tools: Tools) -> None:
-    """While it has a member."""
+    """Try to delete a group that has a member."""
     _with_member(tools, "--delete")
     raise refused("a group with a member")
 
 
 def delete_group(tools: Tools) -> None:
-    """It is not listed any more."""
+    """Delete the group and check that it is no longer listed."""
     group = tools.name("resume")
     tools.run("consumer-groups", "--delete", "--group", group)
     expect("listed", group in tools.run("consumer-groups", "--list").split(), False)
 
 
 def delete_group_unknown(tools: Tools) -> None:
-    """Never made."""
+    """Delete a nonexistent group."""
     tools.run("consumer-groups", "--delete", "--group", tools.name("never-made"))
     raise refused("an unknown group")
 

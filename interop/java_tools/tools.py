@@ -1,4 +1,4 @@
-"""Running Apache Kafka's console tools, and reading what they say."""
+"""Runs Apache Kafka's console tools and parses their output."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ _CODES = {
     "UnsupportedVersion": ErrorCode.UNSUPPORTED_VERSION,
 }
 _SAYINGS = {
-    # Words of the tools' own for what the broker, or its silence about a topic, tells them.
+    # The tools' own messages for broker errors and missing topics.
     "for configuration retention.ms: Not a number": ErrorCode.INVALID_CONFIG,
     "does not exist as expected": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     "Valid replica already elected": ErrorCode.ELECTION_NOT_NEEDED,
@@ -68,7 +68,7 @@ _SAYINGS = {
 
 
 class ToolError(Exception):
-    """A tool told of an error of Kafka's, `code`."""
+    """A tool reported the Kafka error `code`."""
 
     def __init__(self, code: ErrorCode, said: str) -> None:
         super().__init__(said.strip().splitlines()[0] if said.strip() else code.name)
@@ -76,12 +76,12 @@ class ToolError(Exception):
 
 
 def code_of(error: BaseException) -> int | None:
-    """For `telling.tell`."""
+    """The Kafka error code of an exception, for `telling.tell`."""
     return error.code if isinstance(error, ToolError) else None
 
 
 def _judge(tool: str, status: int, said: str) -> None:
-    """Raises ToolError or Unexpected unless the tool did what it was asked for; some fail with status 0."""
+    """Raise ToolError or Unexpected if the tool failed. Some tools fail with status 0."""
     for saying, code in _SAYINGS.items():
         if saying in said:
             raise ToolError(code, next(line for line in said.splitlines() if saying in line))
@@ -89,14 +89,14 @@ def _judge(tool: str, status: int, said: str) -> None:
     if known := found & _CODES.keys():
         raise ToolError(_CODES[known.pop()], said)
     if tool == "console-consumer":
-        found.discard("Timeout")  # that is how it tells that nothing more came in --timeout-ms
+        found.discard("Timeout")  # the tool reports this when --timeout-ms passes without records
     if status != 0 or found:
         raise Unexpected(f"{tool} ended with {status}: {said.strip()[-300:]}")
 
 
 @dataclass(slots=True)
 class Running:
-    """A tool that runs: the lines that it has printed so far."""
+    """A running tool and its output so far."""
 
     tool: str
     process: subprocess.Popen[bytes]
@@ -105,7 +105,7 @@ class Running:
     _rest: bytes = b""
 
     def read(self, seconds: float = 0.2) -> list[str]:
-        """Wait so long for more lines; all of them."""
+        """Wait the given time for more output, and return all lines."""
         assert self.process.stdout is not None
         with selectors.DefaultSelector() as selector:
             selector.register(self.process.stdout, selectors.EVENT_READ)
@@ -117,7 +117,7 @@ class Running:
         return self.lines
 
     def finish(self, seconds: float = PATIENCE) -> str:
-        """What it printed to the end. Raises ToolError or Unexpected when it failed, or took too long."""
+        """Wait for the tool and return its output. Raises ToolError or Unexpected on failure or timeout."""
         try:
             rest, _ = self.process.communicate(timeout=seconds)
         except subprocess.TimeoutExpired:
@@ -153,7 +153,7 @@ class Tools:
         self._count = 0
 
     def name(self, of: str) -> str:
-        """A name that is this run's own."""
+        """A name unique to this run."""
         return f"{self.prefix}-{of}"
 
     def file(self, content: str) -> str:
@@ -167,7 +167,7 @@ class Tools:
         """Start a tool, with `given` on its standard input."""
         server = ["--bootstrap-server", self.bootstrap] if cluster else []
         if tool == "cluster":
-            server, arguments = [*arguments, *server], ()  # it alone wants its subcommand first
+            server, arguments = [*arguments, *server], ()  # only this tool needs its subcommand first
         said = Path(self.file(""))
         with open(self.file(given), "rb") as standard_input, open(said, "wb") as complaints:
             process = subprocess.Popen(
@@ -179,7 +179,7 @@ class Tools:
         return Running(tool, process, said)
 
     def run(self, tool: str, *arguments: str, given: str = "", cluster: bool = True) -> str:
-        """Run a tool to its end; what it printed. Raises ToolError or Unexpected."""
+        """Run a tool and return its output. Raises ToolError or Unexpected."""
         return self.start(tool, *arguments, given=given, cluster=cluster).finish()
 
     def create_topic(self, of: str, partitions: int, *configs: str) -> str:
@@ -204,7 +204,7 @@ class Tools:
 
     @contextlib.contextmanager
     def cleaned(self, *running: Running) -> Iterator[None]:
-        """Whatever happens within, these are gone afterwards."""
+        """End these tools when the block exits."""
         try:
             yield
         finally:
@@ -212,7 +212,7 @@ class Tools:
                 each.kill()
 
     def until(self, what: str, done: Sequence[Running], condition: object) -> None:
-        """Read what these print until the condition, a function without arguments, is true."""
+        """Read these tools' output until the condition, a function without arguments, is true."""
         assert callable(condition)
         deadline = Deadline()
         while not condition() and deadline.left(what):

@@ -11,13 +11,13 @@ WEEK = "604800000"
 
 
 def create_topic(tools: Tools) -> None:
-    """With a configuration of its own."""
+    """Create a topic with a config override."""
     topic = tools.create_topic("topic", 3, "max.message.bytes=123456")
     expect("listed", topic in tools.run("topics", "--list").split(), True)
 
 
 def create_topic_exists(tools: Tools) -> None:
-    """The same again."""
+    """Create the same topic again."""
     tools.create_topic("topic", 3)
     raise refused("a topic that is there")
 
@@ -29,26 +29,26 @@ def create_topic_bad_replication(tools: Tools) -> None:
 
 
 def create_topic_bad_name(tools: Tools) -> None:
-    """A character that names do not have."""
+    """Create a topic whose name has an illegal character."""
     tools.create_topic("a/b", 1)
     raise refused("a slash")
 
 
 def create_topic_bad_config(tools: Tools) -> None:
-    """Letters where a number is due; the tool looks at it before the broker does."""
+    """Use a non-numeric config value, which the tool rejects before the broker sees it."""
     tools.create_topic("bad", 1, "retention.ms=abc")
     raise refused("letters for a number")
 
 
 def create_partitions(tools: Tools) -> None:
-    """Two more."""
+    """Add two partitions."""
     topic = tools.name("topic")
     tools.run("topics", "--alter", "--topic", topic, "--partitions", "5")
     expect("partitions", "PartitionCount: 5" in tools.run("topics", "--describe", "--topic", topic), True)
 
 
 def create_partitions_fewer(tools: Tools) -> None:
-    """Less than there are."""
+    """Try to reduce the partition count."""
     tools.run("topics", "--alter", "--topic", tools.name("topic"), "--partitions", "2")
     raise refused("fewer partitions")
 
@@ -72,7 +72,7 @@ def describe_cluster(tools: Tools) -> str:
 
 
 def describe_topics(tools: Tools) -> str:
-    """Every partition led and in sync; the tool finds none under-replicated."""
+    """Check that every partition has a leader, is in sync and is not listed as under-replicated."""
     topic = tools.name("topic")
     said = tools.run("topics", "--describe", "--topic", topic)
     found = re.findall(r"Partition: (\d)\tLeader: (\d+)\tReplicas: (\S+)\tIsr: (\S+)", said)
@@ -88,7 +88,7 @@ def describe_topics(tools: Tools) -> str:
 
 
 def describe_topic_unknown(tools: Tools) -> None:
-    """Never made; the tool finds it missing in the list of topics."""
+    """Describe a nonexistent topic. The tool detects this from the topic list."""
     tools.run("topics", "--describe", "--topic", tools.name("never-made"))
 
 
@@ -97,7 +97,7 @@ def _config(tools: Tools, *more: str) -> str:
 
 
 def describe_configs(tools: Tools) -> str:
-    """What was set, with a default and with a broker's."""
+    """Describe an override, a default and a broker's config."""
     own = _config(tools, "--describe")
     expect("what was set", "max.message.bytes=123456" in own, True)
     everything = _config(tools, "--describe", "--all")
@@ -108,7 +108,7 @@ def describe_configs(tools: Tools) -> str:
 
 
 def alter_configs(tools: Tools) -> None:
-    """Set one, and back to its default; the other stays."""
+    """Set one config and reset it; the other override must remain."""
     _config(tools, "--alter", "--add-config", "retention.ms=7654321,cleanup.policy=[delete,compact]")
     changed = _config(tools, "--describe")
     for wanted in ("retention.ms=7654321", "cleanup.policy=delete,compact", "max.message.bytes=123456"):
@@ -119,49 +119,49 @@ def alter_configs(tools: Tools) -> None:
 
 
 def alter_configs_bad_value(tools: Tools) -> None:
-    """Letters where a number is due."""
+    """Set a numeric config to a non-numeric value."""
     _config(tools, "--alter", "--add-config", "retention.ms=abc")
     raise refused("letters for a number")
 
 
 def elect_leaders(tools: Tools) -> None:
-    """The preferred one, who leads already."""
+    """Elect the preferred leader, which already leads."""
     where = ["--topic", tools.name("topic"), "--partition", "0"]
     tools.run("leader-election", "--election-type", "preferred", *where)
 
 
 def list_reassignments(tools: Tools) -> None:
-    """None under way."""
+    """List reassignments while none is in progress."""
     said = tools.run("reassign-partitions", "--list")
     expect("what it says", said.strip(), "No partition reassignments found.")
 
 
 def acls(tools: Tools) -> None:
-    """All there are."""
+    """List all ACLs."""
     tools.run("acls", "--list")
 
 
 def quotas(tools: Tools) -> None:
-    """All there are."""
+    """List all quotas."""
     expect("quotas", tools.run("configs", "--describe", "--entity-type", "clients").strip(), "")
 
 
 def scram(tools: Tools) -> None:
-    """Of a user that is not there; the tool shows nothing then, as for one without credentials."""
+    """Describe an unknown user. The tool prints nothing, as for a user without credentials."""
     name = tools.name("user")
     said = tools.run("configs", "--describe", "--entity-type", "users", "--entity-name", name)
     expect("credentials", "SCRAM" in said and "iterations" in said, False)
 
 
 def delete_topic(tools: Tools) -> None:
-    """It is not listed any more."""
+    """Delete the topic and check that it is no longer listed."""
     topic = tools.name("topic")
     tools.run("topics", "--delete", "--topic", topic)
     expect("listed", topic in tools.run("topics", "--list").split(), False)
 
 
 def delete_topic_unknown(tools: Tools) -> None:
-    """Never made."""
+    """Delete a nonexistent topic."""
     tools.run("topics", "--delete", "--topic", tools.name("never-made"))
     raise refused("an unknown topic")
 

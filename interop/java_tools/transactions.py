@@ -1,4 +1,4 @@
-"""Transactions: the tools have one producer of them, kafka-producer-perf-test."""
+"""Transactions, using the tools' only transactional producer: kafka-producer-perf-test."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ COUNT = 160
 
 
 def transactions_copy(_: Tools) -> None:
-    """Not with these tools."""
+    """Unsupported by the console tools."""
     raise Unsupported("no tool copies in transactions")
 
 
 def transaction_abort(_: Tools) -> None:
-    """Not with these tools."""
+    """Unsupported by the console tools."""
     raise Unsupported("no tool ends a transaction of its own by aborting it")
 
 
 def fenced_producer(_: Tools) -> None:
-    """Not with these tools."""
+    """Unsupported by the console tools."""
     raise Unsupported("no tool tells what a fenced producer gets")
 
 
@@ -31,7 +31,7 @@ def _read(tools: Tools, isolation: str, *arguments: str) -> list[str]:
 
 
 def read_committed(tools: Tools) -> None:
-    """kafka-producer-perf-test in one transaction of some seconds, read in its middle and after its end."""
+    """Consume during and after a kafka-producer-perf-test transaction of several seconds."""
     topic = tools.create_topic("perf", 1)
     words = ["--topic", topic, "--num-records", str(COUNT), "--record-size", "100", "--throughput", "8"]
     words += ["--transactional-id", tools.name("perf-id"), "--transaction-duration-ms", "60000"]
@@ -53,12 +53,12 @@ def _states(tools: Tools) -> dict[str, str]:
 
 
 def list_transactions(tools: Tools) -> None:
-    """The one of `read_committed`."""
+    """List the transaction of `read_committed`."""
     expect("state", _states(tools).get(tools.name("perf-id")), "CompleteCommit")
 
 
 def describe_transactions(tools: Tools) -> str:
-    """The one of `read_committed`, its producer, and that none hangs."""
+    """Describe the transaction of `read_committed` and its producer; check that no transaction hangs."""
     said = tools.run("transactions", "describe", "--transactional-id", tools.name("perf-id"))
     expect("whether it is complete", "CompleteCommit" in said, True)
     where = ["--topic", tools.name("perf"), "--partition", "0"]
@@ -70,7 +70,7 @@ def describe_transactions(tools: Tools) -> str:
 
 
 def describe_transaction_unknown(tools: Tools) -> None:
-    """Never made."""
+    """Describe an unknown transactional id."""
     tools.run("transactions", "describe", "--transactional-id", tools.name("never-made"))
 
 

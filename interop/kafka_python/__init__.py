@@ -1,1 +1,1 @@
-"""kafka-python: Kafka's oldest client in Python alone."""
+"""kafka-python: the oldest pure-Python Kafka client."""

@@ -1,4 +1,4 @@
-"""kafka-python's calls for what the walk asks."""
+"""Implements `Client` with kafka-python."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _PREFERRED = 0
 
 
 def _raise_for(said: str | None) -> None:
-    """Raise the error that the library has made a text of, with its number or the name of its class."""
+    """Raise an error that the library returned as text, identified by its code or class name."""
     if said is None or said == "OK":
         return
     number = re.search(r"\[Error (-?\d+)\]", said)

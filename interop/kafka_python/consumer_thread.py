@@ -17,16 +17,16 @@ _SETTLED_MS, _JOINING_MS = 50, 1000
 
 
 class ConsumerThread:
-    """Polls, and does between the polls what is asked.
+    """Polls continuously and runs submitted calls between polls.
 
-    The library forgets what comes of a join or a sync that ends between two polls. Members that one thread
-    polls in turn find that in nearly every round, and on a slow machine never come to an end.
+    The library drops the result of a join or sync that completes between two polls. Members polled in turn by
+    one thread hit this in nearly every round, and never stabilise on a slow machine.
     """
 
     def __init__(self, consumer: KafkaConsumer) -> None:
-        """`consumer` has subscribed, and is asked for nothing but through this from now on."""
+        """`consumer` must be subscribed, and from now on used only through this object."""
         for topic in consumer.subscription():
-            # A leader that learns of the partitions after its first join joins again for their sake.
+            # A group leader that discovers partitions after its first join would rejoin.
             consumer.partitions_for_topic(topic)
         self._consumer = consumer
         self._asked: queue.SimpleQueue[Callable[[], bool]] = queue.SimpleQueue()
@@ -42,7 +42,7 @@ class ConsumerThread:
                 self._poll()
 
     def _poll(self) -> None:
-        # One without partitions is joining: nobody asks anything of it, and it is not to be broken off.
+        # A member without partitions is joining. No calls are waiting, and the join must not be interrupted.
         timeout_ms = _SETTLED_MS if self.partitions else _JOINING_MS
         try:
             for records in self._consumer.poll(timeout_ms=timeout_ms).values():
@@ -53,12 +53,12 @@ class ConsumerThread:
 
     @property
     def partitions(self) -> set[int]:
-        """Which ones of its topic it has."""
+        """The assigned partitions of the topic."""
         assigned: set[TopicPartition] = self._consumer.assignment()
         return {each.partition for each in assigned}
 
     def records(self, timeout: float) -> list[Any]:
-        """What has come, after waiting so many seconds for the first. Raises what a poll has raised."""
+        """Return the received records, waiting the given seconds for the first. Re-raises poll errors."""
         try:
             found = [self._arrived.get(timeout=timeout)]
         except queue.Empty:
@@ -71,7 +71,7 @@ class ConsumerThread:
         return found
 
     def do(self, ask: Callable[[KafkaConsumer], _T], goes_on: bool = True) -> _T:
-        """What it comes to in the thread, between two polls or as its end. Raises what that raises."""
+        """Run `ask` in the thread, between polls or as its last action. Returns its result or re-raises."""
         answer: Future[_T] = Future()
 
         def answered() -> bool:

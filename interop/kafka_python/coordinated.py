@@ -53,7 +53,7 @@ class GroupMember(Member):
         return -1 if found is None else int(found)
 
     def metadata(self) -> Any:
-        """What a transaction has to say of the member that it commits for."""
+        """The group metadata for a transactional offset commit."""
         return self._thread.do(lambda consumer: consumer.group_metadata())
 
     def close(self) -> None:
@@ -72,7 +72,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
 
 
 class Transactions(TransactionalProducer):
-    """Initialised."""
+    """An initialised transactional producer."""
 
     def __init__(self, at: Where, transactional_id: str) -> None:
         self._producer = KafkaProducer(bootstrap_servers=at.bootstrap, transactional_id=transactional_id)

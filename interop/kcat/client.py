@@ -1,4 +1,4 @@
-"""kcat's command lines for what the walk asks."""
+"""Implements `Client` with kcat command lines."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from interop.shared.groups import group_of, membership, poll_until
 from interop.shared.telling import Deadline, Unsupported, expect, refused
 
 _NOW = 0
-"""Stands for the time of sending, which is the only one that kcat knows."""
+"""Placeholder for the send time, the only timestamp that kcat can set."""
 
 
 def _rows() -> list[Row]:
-    """One line of input has no headers of its own: so records come in runs with the same ones."""
+    """Records in runs with equal headers, since kcat cannot set headers per input line."""
     keys = [None, b"", b"key", "schlüssel".encode()]
     values = [b"value", b"long" * 5000]
     headers = [[], [("a", b"1")], [("a", b"1"), ("a", b"2"), ("ü", "ö".encode())]]
@@ -50,7 +50,7 @@ def _placed(message: dict[str, Any]) -> Placed:
 
 
 class Kcat(Client):
-    """A topic of several partitions is as many topics here, since kcat can not make one."""
+    """Uses one topic per partition, since kcat cannot create multi-partition topics."""
 
     package = "interop.kcat"
     codecs = ("gzip", "snappy", "lz4", "zstd")
@@ -140,7 +140,7 @@ class Kcat(Client):
         return GroupMember(self.at, membership)
 
     def _static_membership(self) -> None:
-        """As the walk does it; the first record that the returned one reads is the earliest."""
+        """Like the shared step; the returning member starts at the earliest record."""
         how = membership(self, "static")
         first, second = (Membership(how.group, how.topic, instance) for instance in "ab")
         with group_of(self, first, second) as members:

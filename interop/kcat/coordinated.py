@@ -11,7 +11,7 @@ from interop.shared.telling import Unsupported
 
 
 def part(topic: str, partition: int) -> str:
-    """kcat makes topics of one partition only: partition 2 of a topic is the only one of this topic."""
+    """The topic that stands in for one partition, since kcat creates only single-partition topics."""
     return f"{topic}.{partition}"
 
 
@@ -22,7 +22,7 @@ class GroupMember(Member):
         super().__init__()
         if how.next_gen:
             raise Unsupported("this librdkafka speaks the classic group protocol only")
-        # Range would give the only partitions of all topics to one member.
+        # The range assignor would give all single-partition topics to one member.
         strategy = "cooperative-sticky" if how.cooperative else "roundrobin"
         options = settings(
             partition_assignment_strategy=strategy,

@@ -1,4 +1,4 @@
-"""Running kcat, once or for a while."""
+"""Runs kcat, to completion or in the background."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from kafkawire.errors import ErrorCode
 from kraft.process.parent_exit import die_with_parent
 
 SEPARATOR = "|"
-"""Between key and value, where records are given and taken as lines."""
+"""Separates key and value in input and output lines."""
 
 
 class KcatError(Exception):
-    """kcat ended badly; the text is what it complained about."""
+    """kcat failed. The message is its error output."""
 
     @property
     def code(self) -> int | None:
-        """Kafka's number, for the errors that the steps provoke."""
+        """The Kafka error code, for the errors that the steps provoke."""
         text = str(self)
         if "fenced" in text:
             return ErrorCode.PRODUCER_FENCED
@@ -38,12 +38,12 @@ def command(bootstrap: str, *words: str) -> list[str]:
 
 
 def settings(**more: object) -> list[str]:
-    """Underscores stand for dots."""
+    """Build kcat settings; underscores in keys become dots."""
     return [word for name, value in more.items() for word in ("-X", f"{name.replace('_', '.')}={value}")]
 
 
 def once(bootstrap: str, *words: str, given: str = "") -> str:
-    """What it prints. Raises KcatError."""
+    """Run kcat and return its output. Raises KcatError."""
     done = subprocess.run(
         command(bootstrap, *words), input=given, capture_output=True, text=True, timeout=PATIENCE, check=False
     )
@@ -58,7 +58,7 @@ def messages(printed: str) -> list[dict[str, Any]]:
 
 
 class Running:
-    """A kcat that runs for a while. What it prints and complains about is read as it comes."""
+    """A background kcat whose stdout and stderr are read continuously."""
 
     def __init__(self, bootstrap: str, *words: str) -> None:
         self._process = subprocess.Popen(
@@ -67,7 +67,7 @@ class Running:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
-            # It is to end with this process, also when that is killed.
+            # kcat must exit with this process, even if this process is killed.
             preexec_fn=partial(die_with_parent, os.getpid()),  # noqa: PLW1509 - it only calls prctl
         )
         self.lines: list[str] = []
@@ -92,12 +92,12 @@ class Running:
         self._wait()
 
     def terminate(self) -> None:
-        """Ask it to end, and wait. Twice is once."""
+        """Ask kcat to exit, and wait. Idempotent."""
         self._process.terminate()
         self._wait(expect_success=False)
 
     def kill(self) -> None:
-        """Without a word."""
+        """Kill kcat without a clean shutdown."""
         self._process.kill()
         self._wait(expect_success=False)
 
@@ -117,7 +117,7 @@ _TOPIC = re.compile(r"(\S+) \[\d+\]")
 
 
 def rebalances(complaints: list[str]) -> list[tuple[bool, bool, set[str]]]:
-    """Each rebalance that a member tells of: is it incremental, does it take away, and whose partitions."""
+    """Parse each logged rebalance into (incremental, revoking, topics)."""
     told = [line for line in list(complaints) if " rebalanced" in line]
     return [
         ("incremental" in line, "revoke" in line, set(_TOPIC.findall(line.rpartition("): ")[2])))

@@ -1,1 +1,1 @@
-"""What scripts of several clients share."""
+"""Code shared by the scripts of several clients."""

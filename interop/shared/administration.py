@@ -1,4 +1,4 @@
-"""The admin client. The topic of `create_topic` is there until `delete_topic`."""
+"""Admin client steps. The topic from `create_topic` exists until `delete_topic`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SIZE, DEFAULT_SIZE = "max.message.bytes", "1048588"
 
 
 def create_topic(client: Client) -> None:
-    """With a configuration of its own."""
+    """Create a topic with a config override."""
     name = client.at.name(TOPIC)
     client.create_topic(name, 2, client.at.replication_factor, {RETENTION: WEEK})
     deadline = Deadline()
@@ -26,7 +26,7 @@ def create_topic(client: Client) -> None:
 
 
 def create_topic_exists(client: Client) -> None:
-    """The same again."""
+    """Create the same topic again."""
     client.create_topic(client.at.name(TOPIC), 2, client.at.replication_factor, {})
     raise refused("a topic that is there")
 
@@ -38,19 +38,19 @@ def create_topic_bad_replication(client: Client) -> None:
 
 
 def create_topic_bad_name(client: Client) -> None:
-    """A character that names do not have."""
+    """Create a topic whose name has an illegal character."""
     client.create_topic(client.at.name("a/b"), 2, client.at.replication_factor, {})
     raise refused("a slash")
 
 
 def create_topic_bad_config(client: Client) -> None:
-    """Letters where a number is due."""
+    """Create a topic with a non-numeric value for a numeric config."""
     client.create_topic(client.at.name("config"), 2, client.at.replication_factor, {RETENTION: "abc"})
     raise refused("letters for a number")
 
 
 def create_partitions(client: Client) -> None:
-    """Two more."""
+    """Add two partitions."""
     name = client.at.name(TOPIC)
     client.create_partitions(name, 4)
     deadline = Deadline()
@@ -59,13 +59,13 @@ def create_partitions(client: Client) -> None:
 
 
 def create_partitions_fewer(client: Client) -> None:
-    """Less than there are."""
+    """Try to reduce the partition count."""
     client.create_partitions(client.at.name(TOPIC), 1)
     raise refused("fewer partitions")
 
 
 def describe_cluster(client: Client) -> None:
-    """As many brokers as were named."""
+    """Check that the cluster has the given number of brokers."""
     brokers, controller = client.brokers()
     expect("brokers", len(brokers), len(client.at.bootstrap.split(",")))
     expect("the controller is a broker", controller in brokers, True)
@@ -77,13 +77,13 @@ def describe_topics(client: Client) -> None:
 
 
 def describe_topic_unknown(client: Client) -> None:
-    """Never made."""
+    """Describe a nonexistent topic."""
     client.describe_topic(client.at.name(NEVER))
     raise refused("an unknown topic")
 
 
 def describe_configs(client: Client) -> None:
-    """What was set, and a default."""
+    """Describe an override and a default."""
     found = client.config(client.at.name(TOPIC))
     expect(RETENTION, found[RETENTION], (WEEK, False))
     expect(SIZE, found[SIZE], (DEFAULT_SIZE, True))
@@ -96,7 +96,7 @@ def _until_size(client: Client, wanted: str) -> None:
 
 
 def alter_configs(client: Client) -> None:
-    """Set one, and back to its default; the other stays."""
+    """Set one config and reset it; the other override must remain."""
     topic = client.at.name(TOPIC)
     client.set_config(topic, SIZE, "2000")
     _until_size(client, "2000")
@@ -106,7 +106,7 @@ def alter_configs(client: Client) -> None:
 
 
 def alter_configs_bad_value(client: Client) -> None:
-    """Letters where a number is due."""
+    """Set a numeric config to a non-numeric value."""
     client.set_config(client.at.name(TOPIC), RETENTION, "abc")
     raise refused("letters for a number")
 
@@ -119,7 +119,7 @@ def list_offsets(client: Client) -> None:
 
 
 def delete_records(client: Client) -> None:
-    """Up to the middle of those of `list_offsets`."""
+    """Delete the first half of the records of `list_offsets`."""
     topic = client.at.name(TOPIC)
     expect("low watermark", client.delete_records(topic, 4), 4)
     expect("offsets", client.offsets(topic), (4, 10))
@@ -134,7 +134,7 @@ def _group(client: Client, of: str) -> Iterator[str]:
 
 
 def list_groups(client: Client) -> None:
-    """One of this run."""
+    """Check that a group of this run is listed."""
     with _group(client, "listed") as group:
         found = client.groups()
     expect("listed", group in found, True)
@@ -143,28 +143,28 @@ def list_groups(client: Client) -> None:
 
 
 def describe_group(client: Client) -> None:
-    """With its member, and what that one has."""
+    """Describe a group, its member and the member's assignment."""
     with _group(client, "described") as group:
         found = client.group(group)
     expect("group", found, ("stable", "range", [{0, 1, 2, 3}]))
 
 
 def describe_group_unknown(client: Client) -> str:
-    """Never made."""
+    """Describe a nonexistent group."""
     found = client.group(client.at.name(NEVER))
     expect("state", found.state, "dead")
     return "state Dead"
 
 
 def delete_group_nonempty(client: Client) -> None:
-    """While it has a member."""
+    """Try to delete a group that has a member."""
     with _group(client, "occupied") as group:
         client.delete_group(group)
     raise refused("a group with a member")
 
 
 def delete_group(client: Client) -> None:
-    """After its member left; it is not listed any more."""
+    """Delete a group after its member left; check that it is no longer listed."""
     with _group(client, "deleted") as group:
         pass
     client.delete_group(group)
@@ -172,56 +172,56 @@ def delete_group(client: Client) -> None:
 
 
 def delete_group_unknown(client: Client) -> None:
-    """Never made."""
+    """Delete a nonexistent group."""
     client.delete_group(client.at.name(NEVER))
     raise refused("an unknown group")
 
 
 def list_transactions(client: Client) -> None:
-    """The one of `transactions_copy`."""
+    """List the transaction of `transactions_copy`."""
     expect("state", client.transactions().get(client.at.name(COPY)), "CompleteCommit")
 
 
 def describe_transactions(client: Client) -> None:
-    """The one of `transactions_copy`."""
+    """Describe the transaction of `transactions_copy`."""
     expect("state", client.transaction(client.at.name(COPY)), "CompleteCommit")
 
 
 def describe_transaction_unknown(client: Client) -> None:
-    """Never made."""
+    """Describe an unknown transactional id."""
     client.transaction(client.at.name(NEVER))
     raise refused("an unknown transactional id")
 
 
 def elect_leaders(client: Client) -> None:
-    """The preferred one, who leads already."""
+    """Elect the preferred leader, which already leads."""
     client.elect_leader(client.at.name(TOPIC))
     raise refused("an election that is not needed")
 
 
 def list_reassignments(client: Client) -> None:
-    """None under way."""
+    """List reassignments while none is in progress."""
     expect("reassignments", client.reassignments(), 0)
 
 
 def acls(client: Client) -> None:
-    """All there are."""
+    """List all ACLs."""
     expect("ACLs", client.acls(), 0)
 
 
 def quotas(client: Client) -> None:
-    """All there are."""
+    """List all quotas."""
     expect("quotas", client.quotas(), 0)
 
 
 def scram(client: Client) -> None:
-    """Of a user that is not there."""
+    """Describe the credentials of an unknown user."""
     client.scram(client.at.name("user"))
     raise refused("an unknown user")
 
 
 def delete_topic(client: Client) -> None:
-    """It is not listed any more."""
+    """Delete the topic and check that it is no longer listed."""
     name = client.at.name(TOPIC)
     client.delete_topic(name)
     deadline = Deadline()
@@ -230,8 +230,8 @@ def delete_topic(client: Client) -> None:
 
 
 def delete_topic_unknown(client: Client) -> None:
-    """Never made."""
-    # A library that describes a topic may make it by that.
+    """Delete a nonexistent topic."""
+    # Describing a topic may auto-create it in some libraries.
     client.delete_topic(client.at.name(NOR_THIS))
     raise refused("an unknown topic")
 

@@ -1,7 +1,7 @@
-"""What the walk asks of a client library: `Client`, which each Python client implements with its own calls.
+"""`Client`: the interface that the steps use, implemented once per Python library.
 
-A method that is not overridden is one that the library lacks, and its steps are reported as unsupported.
-Errors of the broker are raised as the library raises them; `Client.code` reads Kafka's number off them.
+A method that is not overridden makes its steps unsupported. Broker errors surface as the library's
+exceptions; `Client.code` extracts the Kafka error code.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Where:
     replication_factor: int
 
     def name(self, of: str) -> str:
-        """A name for a topic, a group or a transactional id that nobody else has."""
+        """A unique name for a topic, group or transactional id."""
         return f"{self.prefix}-{of}"
 
 
@@ -51,7 +51,7 @@ def every_kind_of_row() -> list[Row]:
 
 
 class Placed(NamedTuple):
-    """Where a record is, and the record."""
+    """A record with its partition and offset."""
 
     partition: int
     offset: int
@@ -60,7 +60,7 @@ class Placed(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """How to be in a group. The classic protocol with `range`, and sessions of 6 s, unless said otherwise."""
+    """Group settings. Defaults: classic protocol, `range` assignor, 6 s session timeout."""
 
     group: str
     topic: str
@@ -70,10 +70,10 @@ class Membership:
 
 
 class Member:
-    """A group's member: starts at the earliest offset, and commits only when it is told to.
+    """A group member that starts at the earliest offset and commits manually.
 
-    `values` are the numbers it has read so far, `rebalances` counts what was assigned to it, `given_up` are
-    the partitions that were revoked.
+    `values` holds the numbers read so far, `rebalances` counts assignments, and `given_up` holds the revoked
+    partitions.
     """
 
     def __init__(self) -> None:
@@ -83,19 +83,19 @@ class Member:
 
     @property
     def partitions(self) -> set[int]:
-        """Which ones it has now."""
+        """The currently assigned partitions."""
         raise Unsupported("no consumer groups")
 
     def poll(self) -> None:
-        """Let it do what it has to for about 50 ms, and take records if there are some."""
+        """Poll for about 50 ms and collect any records."""
         raise Unsupported("no consumer groups")
 
     def commit(self, offset: int) -> None:
-        """For partition 0."""
+        """Commit an offset for partition 0."""
         raise Unsupported("no commits")
 
     def committed(self) -> int:
-        """Of partition 0."""
+        """The committed offset of partition 0."""
         raise Unsupported("no committed offsets")
 
     def close(self) -> None:
@@ -104,7 +104,7 @@ class Member:
 
 
 class TransactionalProducer:
-    """A producer with a transactional id, initialised. What it sends goes to partition 0."""
+    """An initialised transactional producer that sends to partition 0."""
 
     def begin(self) -> None:
         """Start a transaction."""
@@ -115,19 +115,19 @@ class TransactionalProducer:
         raise Unsupported("no transactions")
 
     def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
-        """Partition 0's offset of the group becomes part of the transaction."""
+        """Add the group's offset for partition 0 to the transaction."""
         raise Unsupported("no offsets in transactions")
 
     def commit(self) -> None:
-        """End it well."""
+        """Commit the transaction."""
         raise Unsupported("no transactions")
 
     def abort(self) -> None:
-        """Take it back."""
+        """Abort the transaction."""
         raise Unsupported("no transactions")
 
     def close(self) -> None:
-        """Give back what it holds."""
+        """Release the producer's resources."""
 
 
 class SeenGroup(NamedTuple):
@@ -142,13 +142,13 @@ NO_CALL = "the library has no such call"
 
 
 class Client:
-    """The library at work on one cluster."""
+    """One client library connected to one cluster."""
 
     package: str
     """The module to run as a script."""
     codecs: Sequence[str] = ()
     rows: Sequence[Row] = every_kind_of_row()
-    """What it sends in `produce` and the like; the walk's own unless the library can not send them all."""
+    """Records for the produce steps: the shared set, unless the library cannot send them all."""
 
     def __init__(self, at: Where) -> None:
         self.at = at
@@ -162,10 +162,10 @@ class Client:
         raise NotImplementedError
 
     def close(self) -> None:
-        """Give back what is held."""
+        """Release the client's resources."""
 
     def own_steps(self) -> Mapping[str, Callable[[], str | None]]:
-        """Steps that this client has to walk in its own way."""
+        """Steps that this client overrides."""
         return {}
 
     def ready_topic(self, name: str, partitions: int) -> None:
@@ -182,25 +182,26 @@ class Client:
         codec: str | None = None,
         idempotent: bool = False,
     ) -> list[tuple[int, int]]:
-        """Round and round the partitions with `acks=all`; returns partition and offset of each."""
+        """Send round-robin with `acks=all`; return each record's partition and offset."""
         raise Unsupported(NO_CALL)
 
     def read(
         self, topic: str, positions: Mapping[int, int], count: int, committed: bool = False
     ) -> list[Placed]:
-        """By assignment, from these offsets: the first `count`, and one more if it comes within 0.2 s."""
+        """Read `count` records from these offsets by manual assignment, plus one more if it arrives in 0.2
+        s."""
         raise Unsupported(NO_CALL)
 
     def offset_for_time(self, topic: str, timestamp: int) -> int:
-        """The first offset of partition 0 that is not older."""
+        """The first offset of partition 0 at or after the timestamp."""
         raise Unsupported(NO_CALL)
 
     def offsets(self, topic: str) -> tuple[int, int]:
-        """Earliest and latest of partition 0."""
+        """The earliest and latest offsets of partition 0."""
         raise Unsupported(NO_CALL)
 
     def stable_offset(self, topic: str) -> int | None:
-        """The last stable one of partition 0; None if the library can not ask for it."""
+        """The last stable offset of partition 0; None if the library cannot query it."""
         return None
 
     # Groups and transactions
@@ -210,7 +211,7 @@ class Client:
         raise Unsupported("no consumer groups")
 
     def transactional(self, transactional_id: str) -> TransactionalProducer:
-        """Initialised."""
+        """Create an initialised transactional producer."""
         raise Unsupported("no transactions")
 
     # Administration
@@ -220,23 +221,23 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def create_topic(self, name: str, partitions: int, replicas: int, config: Mapping[str, str]) -> None:
-        """One topic."""
+        """Create one topic."""
         raise Unsupported(NO_CALL)
 
     def delete_topic(self, name: str) -> None:
-        """One topic."""
+        """Delete one topic."""
         raise Unsupported(NO_CALL)
 
     def describe_topic(self, name: str) -> Sequence[int]:
-        """How many replicas each partition has."""
+        """The replica count of each partition."""
         raise Unsupported(NO_CALL)
 
     def create_partitions(self, name: str, total: int) -> None:
-        """So many altogether."""
+        """Grow a topic to the given total of partitions."""
         raise Unsupported(NO_CALL)
 
     def brokers(self) -> tuple[set[int], int]:
-        """All ids, and the controller's as clients see it."""
+        """All broker ids, and the controller id that clients see."""
         raise Unsupported(NO_CALL)
 
     def config(self, topic: str) -> Mapping[str, tuple[str | None, bool]]:
@@ -244,15 +245,15 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def set_config(self, topic: str, key: str, value: str) -> None:
-        """Incrementally."""
+        """Set a config incrementally."""
         raise Unsupported(NO_CALL)
 
     def reset_config(self, topic: str, key: str) -> None:
-        """Back to the default."""
+        """Reset a config to its default."""
         raise Unsupported(NO_CALL)
 
     def delete_records(self, topic: str, offset: int) -> int:
-        """Of partition 0, up to the offset; returns the low watermark."""
+        """Delete partition 0's records up to the offset; return the low watermark."""
         raise Unsupported(NO_CALL)
 
     def groups(self) -> Mapping[str, str | None]:
@@ -260,11 +261,11 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def group(self, name: str) -> SeenGroup:
-        """One group."""
+        """Describe one group."""
         raise Unsupported(NO_CALL)
 
     def delete_group(self, name: str) -> None:
-        """One group."""
+        """Delete one group."""
         raise Unsupported(NO_CALL)
 
     def transactions(self) -> Mapping[str, str]:
@@ -272,23 +273,23 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def transaction(self, transactional_id: str) -> str:
-        """The state of one."""
+        """The state of one transaction."""
         raise Unsupported(NO_CALL)
 
     def elect_leader(self, topic: str) -> None:
-        """The preferred one of partition 0."""
+        """Elect the preferred leader of partition 0."""
         raise Unsupported(NO_CALL)
 
     def reassignments(self) -> int:
-        """How many partitions are on their way."""
+        """Number of partitions being reassigned."""
         raise Unsupported(NO_CALL)
 
     def acls(self) -> int:
-        """How many there are."""
+        """Number of ACLs."""
         raise Unsupported(NO_CALL)
 
     def quotas(self) -> int:
-        """How many entities have some."""
+        """Number of entities with quotas."""
         raise Unsupported(NO_CALL)
 
     def scram(self, user: str) -> None:

@@ -1,4 +1,4 @@
-"""Producing and consuming by assignment, and topics to do it with."""
+"""Steps that produce and consume with manual assignment, and their topics."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def make_topic(client: Client, of: str, partitions: int = 1) -> str:
 
 
 def send_numbers(client: Client, topic: str, numbers: Iterable[int], partitions: int = 1) -> None:
-    """Values 0, 1, … round and round the partitions."""
+    """Send the values 0, 1, … round-robin over the partitions."""
     now = time.time_ns() // 1_000_000
     client.send(topic, [Row(None, b"%d" % number, now, []) for number in numbers], partitions)
 
@@ -32,7 +32,7 @@ def send_numbers(client: Client, topic: str, numbers: Iterable[int], partitions:
 def read(
     client: Client, topic: str, positions: dict[int, int], count: int, committed: bool = False
 ) -> list[Placed]:
-    """Exactly so many. Raises Unexpected."""
+    """Read exactly the given number of records. Raises Unexpected."""
     found = client.read(topic, positions, count, committed)
     if len(found) > count:
         raise Unexpected(f"more than {count} records")
@@ -40,7 +40,7 @@ def read(
 
 
 def read_numbers(client: Client, topic: str, count: int, committed: bool) -> list[int]:
-    """All of partition 0."""
+    """Read all numbers in partition 0."""
     return [int(each.row.value or b"") for each in read(client, topic, {0: 0}, count, committed)]
 
 
@@ -74,7 +74,7 @@ def idempotent_produce(client: Client) -> None:
 
 
 def consume(client: Client) -> None:
-    """What `produce` wrote."""
+    """Read the records that `produce` wrote."""
     positions = dict.fromkeys(range(PARTITIONS), 0)
     found = read(client, client.at.name("data"), positions, len(client.rows))
     for partition in range(PARTITIONS):
@@ -87,7 +87,7 @@ def consume_from_timestamp(client: Client) -> None:
     """From the middle of partition 0."""
     topic, wanted = client.at.name("data"), client.rows[0::PARTITIONS]
     middle = len(wanted) // 2
-    # Between two records: the later one is the first that is not older.
+    # A timestamp between two records must select the later record.
     offset = client.offset_for_time(topic, wanted[middle].timestamp - 1)
     expect("offset", offset, middle)
     found = read(client, topic, {0: offset}, len(wanted) - middle)

@@ -15,11 +15,11 @@ from interop.shared.telling import Deadline, Unexpected, expect
 
 PARTITIONS = 4
 READY = "polling"
-"""What a member prints that is a process of its own, when it has partitions."""
+"""The line that a member subprocess prints once it has partitions."""
 
 
 def poll_until(members: Sequence[Member], condition: Callable[[], object], waiting_for: str) -> None:
-    """Poll them in turn until it is so. Raises Unexpected when that takes too long."""
+    """Poll the members in turn until the condition holds. Raises Unexpected on timeout."""
     deadline = Deadline()
     while not condition() and deadline.left(waiting_for):
         for member in members:
@@ -27,20 +27,20 @@ def poll_until(members: Sequence[Member], condition: Callable[[], object], waiti
 
 
 def shared_evenly(members: Sequence[Member]) -> bool:
-    """True if every one has as many partitions as the others."""
+    """Whether all members have equally many partitions."""
     return all(len(member.partitions) == PARTITIONS // len(members) for member in members)
 
 
 def has_all(member: Member) -> bool:
-    """True if it has every partition."""
+    """Whether the member has every partition."""
     return len(member.partitions) == PARTITIONS
 
 
 @contextlib.contextmanager
 def group_of(client: Client, *memberships: Membership) -> Iterator[list[Member]]:
-    """Members that share four partitions evenly, each having joined when those before were settled.
+    """Members that share four partitions evenly. Each joins after the group has stabilised.
 
-    All that are in the list at the end are closed.
+    Members in the list are closed on exit.
     """
     members: list[Member] = []
     try:
@@ -57,7 +57,7 @@ def group_of(client: Client, *memberships: Membership) -> Iterator[list[Member]]
 
 
 def membership(client: Client, of: str) -> Membership:
-    """Of a group with a new topic of four partitions."""
+    """Settings for a group with a new topic of four partitions."""
     return Membership(client.at.name(of), make_topic(client, of, PARTITIONS))
 
 
@@ -90,7 +90,7 @@ def next_gen_group(client: Client) -> None:
 
 
 def rebalance_on_leave(client: Client) -> None:
-    """The one that stays gets all."""
+    """The remaining member gets all partitions."""
     how = membership(client, "leave")
     with group_of(client, how, how) as members:
         members.pop().close()
@@ -100,7 +100,7 @@ def rebalance_on_leave(client: Client) -> None:
 
 
 def rebalance_on_close_without_leave(client: Client) -> None:
-    """A process that is killed leaves its partitions to the other after the session timeout."""
+    """A killed member's partitions move to the other member after the session timeout."""
     how = membership(client, "vanish")
     with group_of(client, how) as members, _other_process(client, how) as other:
         (stays,) = members
@@ -114,7 +114,7 @@ def rebalance_on_close_without_leave(client: Client) -> None:
 
 @contextlib.contextmanager
 def _other_process(client: Client, how: Membership) -> Iterator[subprocess.Popen[str]]:
-    """A member that goes without a word when it is killed; dead at the end, whatever happens."""
+    """A member subprocess that can be killed without leaving the group. Always killed on exit."""
     command = [sys.executable, "-P", "-m", client.package, "--bootstrap", client.at.bootstrap]
     command += ["--prefix", client.at.prefix, "--member", how.group, how.topic]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
@@ -134,7 +134,7 @@ def _wait_until_ready(process: subprocess.Popen[str]) -> None:
 
 
 def poll_until_killed(client: Client, group: str, topic: str) -> None:
-    """What the process of `_other_process` does."""
+    """The main loop of `_other_process`."""
     member = client.join(Membership(group, topic))
     poll_until([member], lambda: member.partitions, "partitions")
     print(READY, flush=True)
@@ -143,7 +143,7 @@ def poll_until_killed(client: Client, group: str, topic: str) -> None:
 
 
 def static_membership(client: Client) -> None:
-    """A static member comes back to what it had, and the other one is not disturbed."""
+    """A restarted static member regains its partitions without disturbing the other member."""
     how = membership(client, "static")
     with group_of(client, replace(how, instance="a"), replace(how, instance="b")) as members:
         first, second = members
@@ -164,7 +164,7 @@ def cooperative_rebalance(client: Client) -> None:
 
 
 def commit_and_resume(client: Client) -> None:
-    """The next member begins where the last one's commit says."""
+    """A new member resumes at the previous member's committed offset."""
     how = Membership(client.at.name("resume"), make_topic(client, "resume"))
     send_numbers(client, how.topic, range(20))
     for start, commits in ((0, 12), (12, 20)):

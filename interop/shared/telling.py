@@ -1,4 +1,4 @@
-"""How the Python scripts tell what came of their steps."""
+"""Reports the outcomes of steps from the Python scripts."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from collections.abc import Callable
 from kafkawire.errors import ErrorCode
 
 PATIENCE = 30.0
-"""Seconds that anything may take."""
+"""Timeout for any operation, in seconds."""
 
 
 class Unsupported(Exception):  # noqa: N818 - a fact about the library, not an error
-    """The library itself can not do it; the text says why."""
+    """The library does not support the step; the message says why."""
 
 
 class Unexpected(Exception):  # noqa: N818 - what a step is there to find, not an error of the script's
-    """Something is not as it should be; the text says what."""
+    """A check failed; the message says which."""
 
 
 def tell_library(name: str, version: str) -> None:
-    """The first line."""
+    """Print the first line, which names the library."""
     print(json.dumps({"library": name, "version": version}), flush=True)
 
 
 def tell(step: str, do: Callable[[], str | None], code: Callable[[BaseException], int | None]) -> None:
-    """Run a step and tell its outcome. `code` reads Kafka's error code off an exception of the library's."""
+    """Run a step and print its outcome. `code` extracts the Kafka error code from a library exception."""
     outcome, detail = _outcome(do, code)
     print(json.dumps({"step": step, "outcome": outcome, "detail": detail}), flush=True)
 
@@ -52,7 +52,7 @@ def expect(what: str, found: object, wanted: object) -> None:
 
 
 def refused(what: str) -> Unexpected:
-    """To raise where an error should have come, and none did."""
+    """The exception to raise when an expected error did not occur."""
     return Unexpected(f"{what} was not refused")
 
 

@@ -11,11 +11,11 @@ from interop.shared.telling import Deadline, expect, refused
 
 COUNT, BATCH = 30, 10
 COPY = "copy"
-"""The transactional id of `transactions_copy`, and the group."""
+"""The transactional id and group id of `transactions_copy`."""
 
 
 def transactions_copy(client: Client) -> None:
-    """Doubles what it reads; each batch and its offsets are one transaction. The second is aborted once."""
+    """Copy values doubled, with one transaction per batch and its offsets. Abort the second batch once."""
     how = Membership(client.at.name(COPY), make_topic(client, "source"))
     target = make_topic(client, "target")
     send_numbers(client, how.topic, range(COUNT))
@@ -33,7 +33,7 @@ def transactions_copy(client: Client) -> None:
                 producer.commit()
             else:
                 producer.abort()
-            # The answer to the end of a transaction does not wait for the markers.
+            # The EndTxn response does not wait for the markers.
             _wait_for_offset(reader, start + BATCH if good else start)
     doubled = [2 * number for number in range(COUNT)]
     expect("copy", read_numbers(client, target, COUNT, committed=True), doubled)
@@ -58,7 +58,7 @@ def transaction_abort(client: Client) -> None:
 
 
 def read_committed(client: Client) -> None:
-    """What stands behind an open transaction waits for its end."""
+    """Records after an open transaction stay invisible until it ends."""
     topic = make_topic(client, "open")
     with contextlib.closing(client.transactional(client.at.name("open"))) as producer:
         producer.begin()
@@ -73,7 +73,7 @@ def read_committed(client: Client) -> None:
 
 
 def fenced_producer(client: Client) -> None:
-    """The first of two with the same id."""
+    """A second producer with the same transactional id fences the first."""
     topic, name = make_topic(client, "fenced"), client.at.name("fenced")
     with contextlib.closing(client.transactional(name)) as first:
         first.begin()

@@ -1,4 +1,4 @@
-"""The walk of a Python client through all steps, from its command line on."""
+"""Parses a Python client's command line and runs all steps."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *administration.STEPS)
 
 
 def main(kind: type[Client]) -> None:
-    """What a client's `__main__` calls. With `--member` it is one member of a group, until it is killed."""
+    """Entry point for a client's `__main__`. With `--member`, runs one group member until killed."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--prefix", required=True)

@@ -1,4 +1,4 @@
-"""Record batches built from records: what producers do."""
+"""Builds record batches, as producers do."""
 
 from __future__ import annotations
 
@@ -44,11 +44,9 @@ def build_batch(
     control: bool = False,
     log_append_time_ms: int | None = None,
 ) -> bytes:
-    """One batch of `records`: (timestamp in ms, key, value) or (timestamp, key, value, headers), one at
-    least.
+    """Build a batch of one or more `records`: (timestamp in ms, key, value), optionally with headers.
 
-    Offsets follow each other from `base_offset`. With `log_append_time_ms` the batch says that a broker set
-    its time.
+    Offsets are consecutive from `base_offset`. `log_append_time_ms` marks the batch as LogAppendTime.
     """
     if not records:
         raise ValueError("a batch holds one record at least")

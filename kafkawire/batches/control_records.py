@@ -1,4 +1,4 @@
-"""Control batches: one record that is no data but says how a transaction ended (KIP-98)."""
+"""Control batches, whose single record marks the end of a transaction (KIP-98)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _CONTROL_VALUE = Struct(">hi")
 
 
 class ControlType(IntEnum):
-    """What a control record says (`ControlRecordType`). Only the first two stand in topic partitions."""
+    """Kafka's `ControlRecordType`. Only the first two types occur in topic partitions."""
 
     ABORT = 0
     COMMIT = 1
@@ -52,7 +52,7 @@ def build_control_batch(
 
 
 def parse_control_record(record: Record) -> ControlRecord:
-    """What the one record of a control batch says; raises KafkaError(INVALID_RECORD)."""
+    """Parse the record of a control batch. Raises KafkaError(INVALID_RECORD)."""
     key, value = record.key, record.value
     if key is None or len(key) < _CONTROL_KEY.size or value is None or len(value) < _CONTROL_VALUE.size:
         raise _invalid("a control record without its fields")

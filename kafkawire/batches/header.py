@@ -81,7 +81,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def compression(self) -> Compression:
-        """Raises KafkaError(UNSUPPORTED_COMPRESSION_TYPE) for the numbers 5 to 7, which mean nothing."""
+        """Raises KafkaError(UNSUPPORTED_COMPRESSION_TYPE) for the undefined codes 5 to 7."""
         number = self.attributes & COMPRESSION_MASK
         if number > Compression.ZSTD:
             raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {number}")
@@ -103,13 +103,15 @@ class BatchHeader(NamedTuple):
 
     @property
     def has_delete_horizon(self) -> bool:
-        """True if `base_timestamp` says when a tombstone or marker may go (KIP-534)."""
+        """True if `base_timestamp` is the time when tombstones and markers expire (KIP-534)."""
         return self.attributes & DELETE_HORIZON != 0
 
     @property
     def largest_timestamp(self) -> int:
-        """`max_timestamp`, or the first record's timestamp where that says more: some producers leave the
-        largest one out. -1 for a batch that compaction has emptied: no record is that young."""
+        """The larger of `max_timestamp` and the first record's timestamp.
+
+        Some producers omit `max_timestamp`. The result is -1 for a batch that compaction has emptied.
+        """
         if not self.record_count:
             return -1
         if self.max_timestamp >= self.base_timestamp or self.attributes & (DELETE_HORIZON | LOG_APPEND_TIME):
@@ -149,9 +151,7 @@ def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
 
 
 def is_zstd(buffer: Buffer) -> bool:
-    """True if the batch at the start of `buffer` says that it is compressed with zstd; False if there is
-    none.
-    """
+    """True if `buffer` starts with a batch that is marked as zstd."""
     if len(buffer) < BATCH_OVERHEAD:
         return False
     (attributes,) = _ATTRIBUTES.unpack_from(buffer, _AFTER_CRC_AT)
@@ -175,9 +175,7 @@ def headers(buffer: Buffer) -> Iterator[tuple[int, BatchHeader]]:
 
 
 def check_crc(buffer: Buffer, position: int, header: BatchHeader) -> bool:
-    """True if the whole batch is there and its bytes are those that its checksum was made of. Copies
-    nothing.
-    """
+    """True if the batch is complete and matches its checksum. Copies nothing."""
     end = position + LOG_OVERHEAD + header.batch_length
     if end > len(buffer):
         return False
@@ -195,7 +193,7 @@ def stamp(buffer: bytearray | memoryview, position: int, base_offset: int, leade
 def stamp_max_timestamp(
     buffer: bytearray | memoryview, position: int, header: BatchHeader, timestamp_ms: int
 ) -> None:
-    """Set the largest timestamp of the batch at `position`, and make its checksum good again."""
+    """Set the largest timestamp of the batch at `position`, and recompute its checksum."""
     _MAX_TIMESTAMP.pack_into(buffer, position + _MAX_TIMESTAMP_AT, timestamp_ms)
     covered = memoryview(buffer)[position + _AFTER_CRC_AT : position + header.size]
     _CRC.pack_into(buffer, position + _CRC_AT, crc32c(covered))
@@ -204,6 +202,6 @@ def stamp_max_timestamp(
 def stamp_log_append_time(
     buffer: bytearray | memoryview, position: int, header: BatchHeader, now_ms: int
 ) -> None:
-    """Turn the batch into one whose time the broker set, `now_ms`, and make its checksum good again."""
+    """Mark the batch as LogAppendTime with `now_ms`, and recompute its checksum."""
     _ATTRIBUTES.pack_into(buffer, position + _AFTER_CRC_AT, header.attributes | LOG_APPEND_TIME)
     stamp_max_timestamp(buffer, position, header, now_ms)

@@ -1,4 +1,4 @@
-"""The records of a batch, decompressed and decoded: what consumers do, and brokers hardly ever."""
+"""Decompresses and decodes the records of a batch. Consumers need this; brokers rarely do."""
 
 from __future__ import annotations
 

@@ -1,10 +1,8 @@
-"""Record batches made anew from others: with some of their records taken out, as log compaction does it, or
-compressed in another way.
+"""Rewrites record batches: removes records for log compaction, or changes the compression.
 
-A record is cut out of its batch as it stands, without a look at its value or headers. What is left keeps the
-batch's base offset, last offset and sequences, so that offsets and producers do not notice. Source:
-`MemoryRecords.filterTo` and KIP-534, which keeps the time at which tombstones may go (the delete horizon) in
-the base timestamp.
+Records are copied without decoding values or headers. A rewritten batch keeps its base offset, last offset
+and sequences, so offsets and producer state are unaffected. Source: `MemoryRecords.filterTo`, and KIP-534,
+which stores the delete horizon of tombstones in the base timestamp.
 """
 
 from __future__ import annotations
@@ -36,8 +34,10 @@ _NO_TIMESTAMP = -1
 
 
 class RawRecord(NamedTuple):
-    """A record as it stands in its batch: `encoded` begins with its length, and with the offset delta at
-    `rest`. `timestamp` is in ms, counted from the batch's base timestamp even where the broker set the time.
+    """An undecoded record.
+
+    `encoded` starts with the length, and has the offset delta at `rest`. `timestamp` (ms) derives from the
+    batch's base timestamp, even with LogAppendTime.
     """
 
     offset: int
@@ -110,9 +110,9 @@ def with_base_timestamp(record: RawRecord, base_timestamp: int) -> bytes:
 def rebuild_batch(
     header: BatchHeader, kept: Sequence[RawRecord], section: bytes, delete_horizon_ms: int | None = None
 ) -> bytes:
-    """The batch of `header` with `kept` alone, one record at least, which `section` holds, compressed.
+    """Rebuild the batch of `header` with only `kept`: one or more records, compressed in `section`.
 
-    `delete_horizon_ms`, if it is not None, is set; the records' timestamps then have to count from it.
+    If `delete_horizon_ms` is given, it is stored, and the records' timestamps must be relative to it.
     """
     largest = max(record.timestamp for record in kept)
     return shortened_batch(header, len(kept), largest, section, delete_horizon_ms)
@@ -133,8 +133,7 @@ def shortened_batch(
 def recompress_batch(
     header: BatchHeader, payload: bytes | memoryview, kind: Compression, level: int | None = None
 ) -> bytes:
-    """The batch of `header`, whose records section decompresses to `payload`, with that compressed as
-    `kind`."""
+    """Rebuild the batch of `header`, compressing its decompressed records `payload` as `kind`."""
     attributes = header.attributes & ~COMPRESSION_MASK | kind
     section = compress(kind, payload, level)
     count = header.record_count
@@ -142,19 +141,19 @@ def recompress_batch(
 
 
 def empty_batch(header: BatchHeader) -> bytes:
-    """The batch of `header` without records: it keeps a producer's last sequence."""
+    """The batch of `header` without records, which preserves the producer's last sequence."""
     attributes = header.attributes & (LOG_APPEND_TIME | TRANSACTIONAL | CONTROL)
     return _seal(header, attributes, _NO_TIMESTAMP, header.max_timestamp, 0, b"")
 
 
 def placeholder_batch(header: BatchHeader) -> bytes:
-    """A batch at the offsets of `header` and in its epoch that says nothing else."""
+    """An empty batch that keeps only the offsets and epoch of `header`."""
     anonymous = header._replace(producer_id=NO_PRODUCER_ID, producer_epoch=-1, base_sequence=NO_SEQUENCE)
     return _seal(anonymous, 0, _NO_TIMESTAMP, header.max_timestamp, 0, b"")
 
 
 def placeholder_at(offset: int, leader_epoch: int) -> bytes:
-    """A batch at one offset that says nothing, where none is that could tell more."""
+    """An empty batch at one offset, for use when no original header exists."""
     header = BatchHeader(
         offset,
         0,

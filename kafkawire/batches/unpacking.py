@@ -1,7 +1,7 @@
-"""Decompression of whole batches in a thread, while the event loop goes on.
+"""Decompresses whole batches in a thread, without blocking the event loop.
 
-Python's own buffers are filled and copied while the interpreter is locked: half a second for 128 MB. Here the
-codecs write into memory that is mapped for the purpose, in pieces, and the lock is free meanwhile.
+Python holds the GIL while it fills and copies its buffers: half a second for 128 MB. Here the codecs write
+into mapped memory in pieces, with the GIL released.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ _PIECE = 256 * 1024
 _INPUT = 64 * 1024
 _FREED_AT_ONCE = 1024 * 1024
 _NO_ROOM = "whole buffer"
-"""What the codecs say when the output does not fit."""
+"""The codecs' error text for a full output buffer."""
 
 
 def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memoryview:
-    """What `compress` was given, at most `limit` bytes; `data` itself if it is not compressed.
+    """Decompress `data` to at most `limit` bytes. Uncompressed data is returned as is.
 
     Raises KafkaError: CORRUPT_MESSAGE if `data` is damaged, MESSAGE_TOO_LARGE past `limit`.
     """
@@ -46,8 +46,10 @@ def unpack(kind: Compression, data: Buffer, limit: int = DEFAULT_LIMIT) -> memor
 
 
 def give_back(unpacked: memoryview) -> None:
-    """Free the memory of what `unpack` returned, which is zeros from now on. To leave that to the interpreter
-    would hold it up for a tenth of a second after 128 MB."""
+    """Free a result of `unpack`, which reads as zeros afterwards.
+
+    Freeing 128 MB implicitly would block the interpreter for a tenth of a second.
+    """
     memory = unpacked.obj
     if isinstance(memory, mmap.mmap):
         for start in range(0, len(unpacked), _FREED_AT_ONCE):

@@ -1,7 +1,7 @@
-"""What requests and responses share: names with their length, unsigned varints, tagged fields (KIP-482).
+"""Primitives of requests and responses: strings, unsigned varints, tagged fields (KIP-482).
 
-The readers raise IndexError at the end of the data; decoders turn it, with struct.error, into
-INVALID_REQUEST in one place instead of comparing positions at every field.
+The readers raise IndexError at the end of the data. Decoders convert IndexError and struct.error to
+INVALID_REQUEST in one place, which saves a bounds check per field.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ MAX_SKIPPED_TAGS = 8
 
 _INT16 = Struct(">h")
 
-# More topic names than a busy cluster has in use; what is beyond is encoded again. Longer ones than any topic
-# has are not kept: a client chooses how long.
+# More topic names than a busy cluster uses; further names are encoded again. Names longer than a valid topic
+# name are not cached, since clients control their length.
 _CACHED_NAMES = 16_384
 _LONGEST_CACHED = 512
 
@@ -34,7 +34,7 @@ def invalid(reason: str) -> KafkaError:
 
 
 class _Encodings(dict[str, bytes]):
-    """Encodings of names, each made when it is first asked for. Nothing is asked as fast as a dictionary."""
+    """A lazily filled cache of encoded names. A dict gives the fastest lookup."""
 
     def __init__(self, encode: Callable[[bytes], bytes]) -> None:
         super().__init__()
@@ -58,14 +58,14 @@ def _compact(encoded: bytes) -> bytes:
 
 
 plain_string: Callable[[str], bytes] = _Encodings(_plain).__getitem__
-"""A text after its length as int16. Encodings are kept, so this is for names that come back."""
+"""Encode a string after its length as int16. Cached, so use it for recurring names."""
 
 compact_string: Callable[[str], bytes] = _Encodings(_compact).__getitem__
-"""A text after its length + 1 as a varint. Encodings are kept, so this is for names that come back."""
+"""Encode a string after its length + 1 as a varint. Cached, so use it for recurring names."""
 
 
 def plain_nullable(text: str | None) -> bytes:
-    """A text that will hardly come back, such as an error message; not kept."""
+    """Encode a one-off string, such as an error message, without caching."""
     if text is None:
         return b"\xff\xff"
     encoded = text.encode()[:32_767]
@@ -73,7 +73,7 @@ def plain_nullable(text: str | None) -> bytes:
 
 
 def compact_nullable(text: str | None) -> bytes:
-    """A text that will hardly come back, such as an error message; not kept."""
+    """Encode a one-off string, such as an error message, without caching."""
     if text is None:
         return b"\x00"
     encoded = text.encode()
@@ -99,9 +99,9 @@ def read_unsigned(data: Buffer, position: int) -> tuple[int, int]:
 
 
 def skip_tags(data: Buffer, position: int) -> int:
-    """The position after the tagged fields at `position`; what they say is for versions yet to come.
+    """Skip the tagged fields at `position`, and return the next position.
 
-    Raises KafkaError(INVALID_REQUEST) where they do not fit, IndexError at the end of the data.
+    Raises KafkaError(INVALID_REQUEST) for invalid lengths, IndexError at the end of the data.
     """
     count, position = read_unsigned(data, position)
     # A tagged field takes two bytes at least, so a hostile count ends here and not in a long loop.

@@ -1,6 +1,6 @@
 """A cursor over the fields of one message.
 
-Produce and Fetch requests, which have one field more than anything else, are read without it.
+Produce and Fetch requests are decoded without this cursor.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Reader:
     """Reads fields in order, in the plain or the compact encoding (KIP-482).
 
     Every method raises IndexError or struct.error at the end of the data, KafkaError(INVALID_REQUEST) for
-    lengths that do not fit, and UnicodeDecodeError for text that is none.
+    invalid lengths, and UnicodeDecodeError for invalid UTF-8.
     """
 
     __slots__ = ("_compact", "_data", "position")
@@ -96,11 +96,11 @@ class Reader:
         return str(data[position:end], "utf-8")
 
     def nullable_bytes(self) -> memoryview | None:
-        """A view, not a copy."""
+        """Read nullable bytes as a view, without copying."""
         return self._content(self._count())
 
     def int32s(self) -> tuple[int, ...]:
-        """A whole array of them; null counts as empty."""
+        """Read an int32 array. Null counts as empty."""
         count = self._count()
         if count <= 0:
             if count < -1:
@@ -124,7 +124,7 @@ class Reader:
         return None if count < 0 else range(count)
 
     def required_items(self, most: int) -> range:
-        """Like `items`, where null is refused, and more than `most`."""
+        """Like `items`, but rejects null and more than `most` items."""
         if self._compact:
             count, self.position = read_unsigned(self._data, self.position)
             count -= 1
@@ -136,7 +136,7 @@ class Reader:
         return range(count)
 
     def skip_tags(self) -> None:
-        """Go on after the tagged fields at this place, whatever they say."""
+        """Skip the tagged fields at the cursor."""
         if self._compact:
             if self._data[self.position] == 0:
                 self.position += 1

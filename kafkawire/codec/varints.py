@@ -40,7 +40,7 @@ def read_varint(data: bytes, position: int) -> tuple[int, int]:
     if byte < 0x80:
         return (byte >> 1) ^ -(byte & 1), position + 1
     second = data[position + 1]
-    if second < 0x80:  # up to 8191: most records, and most of what is in them
+    if second < 0x80:  # up to 8191: covers most records and their fields
         return ((byte & 0x7F | second << 7) >> 1) ^ -(byte & 1), position + 2
     return _read_long(data, position, 32)
 

@@ -1,7 +1,7 @@
-"""Requests and responses as clients send and read them: by hand what is frequent, by `messages` the rest.
+"""Encodes requests and decodes responses for clients.
 
-The tables say for which APIs the values are those of the modules beside this one; for all others they are the
-classes that `messages.request_class` and `messages.response_class` give.
+The tables list the frequent APIs, which use this package's hand-written codecs and types. Other APIs use the
+classes from `messages.request_class` and `messages.response_class`.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _DECODERS: Mapping[int, Callable[[int, memoryview], Any]] = MappingProxyType(
 def encode_client_request(
     key: int, version: int, correlation_id: int, request: Any, client_id: str | None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     encode = _ENCODERS.get(key)
     if encode is None:
         return messages.encode_request(key, version, correlation_id, request, client_id)
@@ -66,7 +66,7 @@ def encode_client_request(
 
 
 def decode_client_response(key: int, version: int, payload: memoryview) -> Any:
-    """The response in a frame's payload, which may be overwritten afterwards: nothing points into it.
+    """Decode a response. The result does not reference the payload, which may be overwritten.
 
     Raises KafkaError(INVALID_REQUEST) for malformed bytes.
     """

@@ -24,7 +24,7 @@ _FINALIZED_FEATURES = 2
 
 
 class ApiVersionsRequest(NamedTuple):
-    """What software asks."""
+    """Identifies the client software."""
 
     software_name: str
     software_version: str
@@ -55,7 +55,7 @@ def decode_versions_response(version: int, payload: memoryview) -> ApiVersionsRe
 
 @lru_cache(64)
 def _decode(version: int, body: bytes) -> ApiVersionsResponse:
-    """All brokers of a cluster say the same, again and again."""
+    """Cached, because all brokers of a cluster keep sending the same response."""
     try:
         return _read(version, body)
     except (IndexError, struct_error):

@@ -1,4 +1,4 @@
-"""Where brokers are reached, as Produce and Fetch tell it a client that asked the wrong one (KIP-951)."""
+"""Leader addresses in Produce and Fetch responses, for clients with stale metadata (KIP-951)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _INT32 = Struct(">i")
 
 
 class NodeEndpoint(NamedTuple):
-    """Where a leader that a result names can be reached."""
+    """The address of a leader named in a result."""
 
     node_id: int
     host: str
@@ -23,7 +23,7 @@ class NodeEndpoint(NamedTuple):
 
 
 def encode_endpoints(endpoints: Sequence[NodeEndpoint]) -> bytes:
-    """The tagged fields of a response: these as number 0."""
+    """Encode a response's tagged fields, with the endpoints as tag 0."""
     parts = [unsigned(len(endpoints) + 1)]
     for node_id, host, port, rack in endpoints:
         parts += (
@@ -38,7 +38,7 @@ def encode_endpoints(endpoints: Sequence[NodeEndpoint]) -> bytes:
 
 
 def read_endpoints(field: Reader | None) -> list[NodeEndpoint]:
-    """What the tagged field holds; nothing if there is none."""
+    """Decode the endpoints in the tagged field; empty if the field is absent."""
     endpoints: list[NodeEndpoint] = []
     if field is not None:
         for _ in field.items():

@@ -1,4 +1,4 @@
-"""The client's half of Fetch: the request written, the response read. Versions 4 to 18."""
+"""Encodes Fetch requests and decodes their responses, versions 4 to 18."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _PARTITION_12 = Struct(">iiqiqiB")
 
 
 class Received(NamedTuple):
-    """Records as they came: a view into the frame, valid as long as the frame is."""
+    """Undecoded records: a view that is valid as long as its frame."""
 
     view: memoryview
 
@@ -39,7 +39,7 @@ class Received(NamedTuple):
 
 
 class FetchResponse(NamedTuple):
-    """The records of each result are `Received`; `endpoints` tells where the leaders are that it names."""
+    """Each result's records are `Received`. `endpoints` has the addresses of the named leaders."""
 
     throttle_ms: int
     error_code: int
@@ -51,7 +51,7 @@ class FetchResponse(NamedTuple):
 def encode_fetch_request(
     version: int, correlation_id: int, request: FetchRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame. Partitions of one topic that follow each other share its entry."""
+    """Encode the whole frame. Consecutive partitions of a topic share one topic entry."""
     compact = _API.is_flexible(version)
     string = compact_string if compact else plain_string
     parts = [encode_request_header(ApiKey.FETCH, version, correlation_id, client_id)]
@@ -94,7 +94,7 @@ def _encode_partition(version: int, partition: FetchPartition) -> bytes:
 
 
 def _by_topic(compact: bool, items: list[tuple[TopicRef, bytes]]) -> bytes:
-    """An array of topics, each with an array of those of its items that follow each other."""
+    """Encode an array of topics, grouping consecutive items of the same topic."""
     string = compact_string if compact else plain_string
     runs: list[tuple[TopicRef, list[bytes]]] = []
     for topic, item in items:

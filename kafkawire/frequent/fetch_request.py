@@ -12,7 +12,7 @@ from kafkawire.codec.reader import Reader
 from kafkawire.errors import ErrorCode, KafkaError
 
 MAX_PARTITIONS = 30_000
-"""Most partitions that one request may name or forget; each costs far more memory than bytes on the wire."""
+"""Limit of fetched or forgotten partitions per request. Each takes far more memory than wire bytes."""
 
 _VERSIONS = range(APIS[ApiKey.FETCH].min_version, APIS[ApiKey.FETCH].max_version + 1)
 _FLEXIBLE = 12
@@ -33,9 +33,7 @@ _PARTITION_12 = Struct(">iiqiqi")
 
 
 class FetchPartition(NamedTuple):
-    """What is wanted of one partition. Epochs and `log_start_offset` are -1 where the client does not know
-    or say.
-    """
+    """The request for one partition. Epochs and `log_start_offset` are -1 if unknown or omitted."""
 
     topic: TopicRef
     partition: int
@@ -67,10 +65,10 @@ class FetchRequest(NamedTuple):
 
 
 def decode_fetch_request(version: int, body: memoryview) -> FetchRequest:
-    """The request, partitions in the order in which they came, whatever topic they are of.
+    """Decode a request, with the partitions of all topics in wire order.
 
-    Raises KafkaError: INVALID_REQUEST if lengths and counts do not fit the body, UNSUPPORTED_VERSION. Bytes
-    after the request are ignored.
+    Raises KafkaError: INVALID_REQUEST for invalid lengths or counts, UNSUPPORTED_VERSION. Trailing bytes are
+    ignored.
     """
     if version not in _VERSIONS:
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"Fetch version {version}")
@@ -132,7 +130,7 @@ def _end_flexible(
     fixed: tuple[int, ...],
     partitions: list[FetchPartition],
 ) -> FetchRequest:
-    """What comes after the partitions, and the request as a whole."""
+    """Read the fields after the partitions, and build the request."""
     forgotten: list[tuple[TopicRef, int]] = []
     if body[position] == 1:
         position += 1
@@ -151,7 +149,7 @@ def _end_flexible(
 
 
 def _read_replica_id(body: memoryview, position: int) -> int:
-    """What the tagged replica state says, which followers send; -1 without one."""
+    """The replica id from a follower's tagged replica state; -1 if absent."""
     state = Reader(body, compact=True, position=position).tags().get(_REPLICA_STATE_TAG)
     return -1 if state is None else state.int32()
 

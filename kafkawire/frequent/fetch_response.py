@@ -35,12 +35,11 @@ class Payload(Protocol):
 
 
 class FetchResult(NamedTuple):
-    """What one partition gives.
+    """The result for one partition.
 
-    `aborted` lists (producer id, first offset) of aborted transactions; None unless the client reads
-    committed records.
-    `preferred_read_replica` is -1 without one. `leader` is (leader id, leader epoch) for a client that
-    asked the wrong broker; versions before 12 leave it out.
+    `aborted` lists (producer id, first offset) of aborted transactions; None unless the client uses
+    read_committed. `preferred_read_replica` is -1 if unset. `leader` is (leader id, leader epoch) for a
+    client that asked the wrong broker; versions before 12 omit it.
     """
 
     topic: TopicRef
@@ -65,11 +64,11 @@ def encode_fetch_response(
     session_id: int = 0,
     endpoints: Sequence[NodeEndpoint] = (),
 ) -> list[bytes | Payload]:
-    """The segments of the whole frame in order; the first starts with the frame's size.
+    """Encode a frame as a list of segments. The first segment starts with the frame's size.
 
-    A payload stands where its bytes belong; one of size 0 does not appear. Results of one topic that follow
-    each other share its entry. A frame holds less than 2 GiB: to keep to that is up to the caller. Versions
-    before 7 leave out `error_code` and `session_id`, those before 16 `endpoints`.
+    Payload objects take the place of their bytes; empty payloads are omitted. Consecutive results of a topic
+    share one topic entry. The caller must keep the frame below 2 GiB. Versions before 7 omit `error_code` and
+    `session_id`; versions before 16 omit `endpoints`.
     """
     if version >= _FLEXIBLE:
         if len(results) == 1:
@@ -110,7 +109,7 @@ def encode_fetch_response(
 
 
 class _Segments:
-    """Bytes and payloads in order, bytes that follow each other as one segment."""
+    """Collects bytes and payloads in order. Adjacent bytes merge into one segment."""
 
     def __init__(self, head: bytes) -> None:
         self.parts = [head]  # of the segment under construction; the head has room for the frame's size
@@ -139,7 +138,7 @@ class _Segments:
 
 
 def _runs(results: Sequence[FetchResult]) -> list[tuple[TopicRef, list[FetchResult]]]:
-    """Results by topic, as long as those of one topic follow each other."""
+    """Group consecutive results of the same topic."""
     runs: list[tuple[TopicRef, list[FetchResult]]] = []
     topic = None
     for result in results:

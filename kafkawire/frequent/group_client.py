@@ -1,6 +1,6 @@
-"""The client's half of Heartbeat and OffsetCommit, which members of groups send all the time.
+"""Client codecs for Heartbeat and OffsetCommit, the most frequent group requests.
 
-Versions are those of `kafkawire.frequent.group_traffic`, whose request types these are.
+Versions and request types come from `kafkawire.frequent.group_traffic`.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ _NO_ID = bytes(16)
 
 
 class HeartbeatResponse(NamedTuple):
-    """Whether the member is one still."""
+    """Reports whether the member is still in its group."""
 
     error_code: int
 
 
 class CommitResult(NamedTuple):
-    """What came of one partition; the topic's name is empty where it is referred to by id."""
+    """The result for one partition. The topic name is empty in versions with topic ids."""
 
     topic: str
     topic_id: UUID | None
@@ -53,7 +53,7 @@ class OffsetCommitResponse(NamedTuple):
 def encode_heartbeat_request(
     version: int, correlation_id: int, request: HeartbeatRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     compact = APIS[ApiKey.HEARTBEAT].is_flexible(version)
     header = encode_request_header(ApiKey.HEARTBEAT, version, correlation_id, client_id)
     parts = [header, *_member(version >= 3, compact, request[:4])]
@@ -65,7 +65,7 @@ def encode_heartbeat_request(
 def encode_offset_commit_request(
     version: int, correlation_id: int, request: OffsetCommitRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     compact = APIS[ApiKey.OFFSET_COMMIT].is_flexible(version)
     header = encode_request_header(ApiKey.OFFSET_COMMIT, version, correlation_id, client_id)
     parts = [header, *_member(version >= 7, compact, request[:4])]

@@ -1,9 +1,8 @@
-"""Heartbeat and OffsetCommit, by hand: what members of consumer groups send all the time, and a coordinator
-reads for thousands of them.
+"""Hand-written codecs for Heartbeat and OffsetCommit, which thousands of members send constantly.
 
-Source: `HeartbeatRequest.json`, `OffsetCommitRequest.json` and their responses of Kafka 4.2. Heartbeat
-3 adds the instance id, 4 is flexible. OffsetCommit has a retention time from 2 to 4 only; 6 adds the leader
-epoch, 7 the instance id, 8 is flexible, 9 may be of a KIP-848 group, 10 names topics by id.
+Source: `HeartbeatRequest.json`, `OffsetCommitRequest.json` and their responses of Kafka 4.2. Heartbeat 3 adds
+the instance id, 4 is flexible. OffsetCommit has a retention time from 2 to 4 only. Version 6 adds the leader
+epoch, 7 the instance id, 8 is flexible, 9 supports KIP-848 groups, 10 uses topic ids.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
 MAX_COMMITTED_PARTITIONS = 100_000
-"""Most partitions that one OffsetCommit may name; each costs far more memory than bytes on the wire."""
+"""Limit of the partitions in one OffsetCommit. Each takes far more memory than wire bytes."""
 
 _HEARTBEAT = APIS[ApiKey.HEARTBEAT]
 _OFFSET_COMMIT = APIS[ApiKey.OFFSET_COMMIT]
@@ -40,7 +39,7 @@ R = TypeVar("R")
 
 
 class HeartbeatRequest(NamedTuple):
-    """A member lives. `instance_id` is that of a static member (KIP-345)."""
+    """A member's heartbeat. `instance_id` identifies a static member (KIP-345)."""
 
     group_id: str
     generation: int
@@ -49,7 +48,7 @@ class HeartbeatRequest(NamedTuple):
 
 
 class CommittedPartition(NamedTuple):
-    """How far one partition has been read; `leader_epoch` is -1 and `metadata` None where nothing is said."""
+    """A partition's committed offset. If omitted, `leader_epoch` is -1 and `metadata` is None."""
 
     partition: int
     offset: int
@@ -66,7 +65,7 @@ class CommittedTopic(NamedTuple):
 
 
 class OffsetCommitRequest(NamedTuple):
-    """`generation` is the member epoch in a KIP-848 group; `retention_ms` is -1 where nothing is said."""
+    """`generation` is the member epoch in a KIP-848 group. `retention_ms` is -1 if omitted."""
 
     group_id: str
     generation: int
@@ -89,7 +88,7 @@ def decode_offset_commit_request(version: int, body: memoryview) -> OffsetCommit
 
 
 def encode_heartbeat_response(version: int, correlation_id: int, error_code: int) -> bytes:
-    """The whole frame."""
+    """Encode the whole response frame."""
     if version >= 4:
         return _FLEXIBLE_HEARTBEAT.pack(12, correlation_id, 0, 0, error_code, 0)
     if version >= 1:

@@ -1,8 +1,8 @@
-"""The client's half of Metadata: what is asked whenever a leader is looked for. Versions 1 to 13.
+"""The client codec for Metadata, used for every leader lookup. Versions 1 to 13.
 
-Source: `MetadataRequest.json` and `MetadataResponse.json` of Kafka 4.2. Version 4 adds the choice to create
-topics, 5 offline replicas, 7 leader epochs (KIP-320), 8 authorized operations (not asked for), 10 topic ids
-(KIP-516), 13 an error of the whole; 9 is flexible.
+Source: `MetadataRequest.json` and `MetadataResponse.json` of Kafka 4.2. Version 4 adds the auto-creation
+flag, 5 offline replicas, 7 leader epochs (KIP-320), 8 authorized operations (not requested). Version 9 is
+flexible, 10 adds topic ids (KIP-516), 13 a top-level error.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class MetadataRequest(NamedTuple):
 
 
 class PartitionMetadata(NamedTuple):
-    """One partition; `leader` is -1 while it has none, `leader_epoch` -1 where the version has none."""
+    """A partition. `leader` is -1 if leaderless; `leader_epoch` is -1 in versions without epochs."""
 
     error_code: int
     partition: int
@@ -67,7 +67,7 @@ class MetadataResponse(NamedTuple):
 def encode_metadata_request(
     version: int, correlation_id: int, request: MetadataRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     compact = _API.is_flexible(version)
     parts = [encode_request_header(ApiKey.METADATA, version, correlation_id, client_id)]
     if request.topics is None:

@@ -1,4 +1,4 @@
-"""The client's half of Produce: the request written, the response read. Versions 3 to 13."""
+"""Encodes Produce requests and decodes their responses, versions 3 to 13."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _RESULT_5 = Struct(">ihqqq")
 
 
 class ProduceResponse(NamedTuple):
-    """`endpoints` tells where the leaders that the results name can be reached."""
+    """`endpoints` has the addresses of the leaders named in the results."""
 
     results: list[ProduceResult]
     throttle_ms: int
@@ -39,7 +39,7 @@ class ProduceResponse(NamedTuple):
 def encode_produce_request(
     version: int, correlation_id: int, request: ProduceRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame. Partitions of one topic that follow each other share its entry."""
+    """Encode the whole frame. Consecutive partitions of a topic share one topic entry."""
     compact = _API.is_flexible(version)
     string = compact_string if compact else plain_string
     parts = [

@@ -11,7 +11,7 @@ from kafkawire.codec.primitives import TopicRef, invalid, read_unsigned, skip_ta
 from kafkawire.errors import ErrorCode, KafkaError
 
 MAX_PARTITIONS = 100_000
-"""Most partitions that one request may name; each costs far more memory than bytes on the wire."""
+"""Limit of the partitions in one request. Each takes far more memory than wire bytes."""
 
 _VERSIONS = range(APIS[ApiKey.PRODUCE].min_version, APIS[ApiKey.PRODUCE].max_version + 1)
 _ZSTD = 7
@@ -47,10 +47,10 @@ def knows_zstd(version: int) -> bool:
 
 
 def decode_produce_request(version: int, body: memoryview) -> ProduceRequest:
-    """The request, partitions in the order in which they came, whatever topic they are of.
+    """Decode a request, with the partitions of all topics in wire order.
 
-    Raises KafkaError: INVALID_REQUEST if lengths and counts do not fit the body, UNSUPPORTED_VERSION. Bytes
-    after the request are ignored.
+    Raises KafkaError: INVALID_REQUEST for invalid lengths or counts, UNSUPPORTED_VERSION. Trailing bytes are
+    ignored.
     """
     if version not in _VERSIONS:
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"Produce version {version}")

@@ -35,10 +35,10 @@ _LEADER = Struct(">BBBiiB")  # one tag, number 0, 9 bytes: leader id, epoch, no 
 
 
 class ProduceResult(NamedTuple):
-    """What became of one partition's records.
+    """The result for one partition.
 
-    `base_offset` is -1 on an error, `log_append_time_ms` -1 unless the broker set the time. `leader` is
-    (leader id, leader epoch) for a client that asked the wrong broker; versions before 10 leave it out.
+    `base_offset` is -1 on an error. `log_append_time_ms` is -1 without LogAppendTime. `leader` is (leader id,
+    leader epoch) for a client that asked the wrong broker; versions before 10 omit it.
     """
 
     topic: TopicRef
@@ -60,9 +60,9 @@ def encode_produce_response(
     throttle_ms: int = 0,
     endpoints: Sequence[NodeEndpoint] = (),
 ) -> bytes:
-    """The whole frame. Results of one topic that follow each other share its entry.
+    """Encode the whole frame. Consecutive results of a topic share one topic entry.
 
-    `endpoints` goes out from version 10 on.
+    `endpoints` is sent from version 10 on.
     """
     if len(results) == 1 and not endpoints:
         topic, partition, error, base, append_time, log_start, message, leader, invalid = results[0]
@@ -96,7 +96,7 @@ def _encode_single_plain(version: int, correlation_id: int, result: ProduceResul
 
 
 def _runs(results: Sequence[ProduceResult]) -> list[tuple[TopicRef, list[ProduceResult]]]:
-    """Results by topic, as long as those of one topic follow each other."""
+    """Group consecutive results of the same topic."""
     runs: list[tuple[TopicRef, list[ProduceResult]]] = []
     topic = None
     for result in results:

@@ -25,7 +25,7 @@ _INDEX_ERROR = Struct(">ih")
 
 
 class EndTxnRequest(NamedTuple):
-    """Commit, or abort."""
+    """Commits or aborts a transaction."""
 
     transactional_id: str
     producer_id: int
@@ -34,7 +34,7 @@ class EndTxnRequest(NamedTuple):
 
 
 class EndTxnResponse(NamedTuple):
-    """Who the producer is in its next transaction; -1 and -1 where the version does not say."""
+    """The producer id and epoch for the next transaction; both -1 in versions without them."""
 
     error_code: int
     producer_id: int
@@ -42,7 +42,7 @@ class EndTxnResponse(NamedTuple):
 
 
 class TxnOffset(NamedTuple):
-    """How far one partition has been read; `leader_epoch` is -1 where nothing is known."""
+    """A partition's offset to commit. `leader_epoch` is -1 if unknown."""
 
     topic: str
     partition: int
@@ -51,8 +51,10 @@ class TxnOffset(NamedTuple):
 
 
 class TxnOffsetCommitRequest(NamedTuple):
-    """Offsets of a group that count once the transaction is committed. Offsets of one topic that follow each
-    other share its entry."""
+    """Group offsets that take effect when the transaction commits.
+
+    Consecutive offsets of a topic share one topic entry.
+    """
 
     transactional_id: str
     group_id: str
@@ -73,7 +75,7 @@ class TxnOffsetCommitResponse(NamedTuple):
 def encode_end_txn_request(
     version: int, correlation_id: int, request: EndTxnRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     compact = APIS[ApiKey.END_TXN].is_flexible(version)
     payload = (
         encode_request_header(ApiKey.END_TXN, version, correlation_id, client_id)
@@ -102,7 +104,7 @@ def decode_end_txn_response(version: int, payload: memoryview) -> EndTxnResponse
 def encode_txn_offsets_request(
     version: int, correlation_id: int, request: TxnOffsetCommitRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame."""
+    """Encode the whole request frame."""
     compact = APIS[ApiKey.TXN_OFFSET_COMMIT].is_flexible(version)
     string = compact_string if compact else plain_string
     parts = [

@@ -1,4 +1,4 @@
-"""Where versions of the admin APIs differ in more than their fields, so that no handler has to know."""
+"""Differences in behaviour between versions of the admin APIs, kept out of the handlers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ CLIENT_METRICS: Final = 16
 
 
 _METADATA_BY_ID: Final = 12
-"""Two versions earlier requests have the field, and answers no topic without a name."""
+"""Requests have topic ids two versions earlier, but those responses require a topic name."""
 
 
 def metadata_by_id(version: int) -> bool:
@@ -19,7 +19,7 @@ def metadata_by_id(version: int) -> bool:
 
 
 class UpgradeType(IntEnum):
-    """What an update of a feature is allowed to do (KIP-584)."""
+    """The kind of change that a feature update allows (KIP-584)."""
 
     UPGRADE = 1
     SAFE_DOWNGRADE = 2

@@ -1,14 +1,10 @@
-"""Where versions of the group APIs differ in more than their fields, so that no handler has to know.
-
-`complete_request` and `reduce_response` are what `messages` does for them; the other functions tell what a
-client of a version understands.
-"""
+"""Differences in behaviour between versions of the group APIs, kept out of the handlers."""
 
 from __future__ import annotations
 
 
 def requires_member_id(version: int) -> bool:
-    """Whether a client that sends JoinGroup of this version comes again with the id it is given (KIP-394)."""
+    """Whether clients of this JoinGroup version rejoin with an assigned member id (KIP-394)."""
     return version >= 4
 
 
@@ -18,7 +14,7 @@ def skips_assignment(version: int) -> bool:
 
 
 def names_protocol(version: int) -> bool:
-    """Whether SyncGroup says which protocol the member takes the group's for (KIP-559)."""
+    """Whether SyncGroup names the protocol that the member expects (KIP-559)."""
     return version >= 5
 
 
@@ -33,15 +29,15 @@ def names_topics_by_id(version: int) -> bool:
 
 
 def describes_missing_group(version: int) -> bool:
-    """Whether DescribeGroups tells a group that is not there from one that is dead (KIP-1043)."""
+    """Whether DescribeGroups distinguishes a missing group from a dead group (KIP-1043)."""
     return version >= 6
 
 
 def names_itself(version: int) -> bool:
-    """Whether clients that send ConsumerGroupHeartbeat of this version make their member ids (KIP-1082)."""
+    """Whether clients of this ConsumerGroupHeartbeat version generate their member ids (KIP-1082)."""
     return version >= 1
 
 
 def has_group_error(version: int) -> bool:
-    """Whether OffsetFetch's reply has a place for an error of the whole group; else each partition has it."""
+    """Whether OffsetFetch responses have a group-level error. Otherwise each partition repeats it."""
     return version >= 2

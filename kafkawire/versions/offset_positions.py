@@ -1,5 +1,4 @@
-"""What a negative timestamp asks ListOffsets for (Kafka's `ListOffsetsRequest`), and what an old client does
-not know of the answers."""
+"""The special timestamps of ListOffsets (Kafka's `ListOffsetsRequest`), and errors for old clients."""
 
 from __future__ import annotations
 
@@ -30,12 +29,12 @@ _KNOWS_NOT_AVAILABLE: Final = 5
 
 
 def means_something(version: int, timestamp: int) -> bool:
-    """Whether a request of this version may ask for `timestamp`: any time, or a position that it knows."""
+    """Whether `timestamp` is a real time, or a special value that this version supports."""
     return timestamp >= 0 or version >= _FIRST_VERSION.get(timestamp, version + 1)
 
 
 def known_code(version: int, code: ErrorCode) -> ErrorCode:
-    """The error as a client of this version knows it: OFFSET_NOT_AVAILABLE is of version 5 (KIP-207)."""
+    """Translate an error for this version. OFFSET_NOT_AVAILABLE needs version 5 (KIP-207)."""
     if code is ErrorCode.OFFSET_NOT_AVAILABLE and version < _KNOWS_NOT_AVAILABLE:
         return ErrorCode.LEADER_NOT_AVAILABLE
     return code

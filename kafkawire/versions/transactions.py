@@ -1,4 +1,4 @@
-"""Where versions of the transaction APIs differ in more than their fields, so that no handler has to know."""
+"""Differences in behaviour between versions of the transaction APIs, kept out of the handlers."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _KNOWS_FENCED: Mapping[int, int] = MappingProxyType(
 
 
 def abortable_produce(version: int) -> ErrorCode:
-    """What a client of this Produce version takes as a reason to abort its transaction (KIP-890)."""
+    """The error that makes a client of this Produce version abort its transaction (KIP-890)."""
     return ErrorCode.TRANSACTION_ABORTABLE if version >= 11 else ErrorCode.INVALID_TXN_STATE
 
 
 def abortable_offset_commit(version: int) -> ErrorCode:
-    """The same for TxnOffsetCommit."""
+    """The error that makes a client of this TxnOffsetCommit version abort its transaction."""
     return ErrorCode.TRANSACTION_ABORTABLE if version >= 4 else ErrorCode.INVALID_TXN_STATE
 
 
@@ -35,7 +35,7 @@ def produce_adds_partitions(version: int) -> bool:
 
 
 def offset_commit_adds_offsets(version: int) -> bool:
-    """The same for TxnOffsetCommit and the group's offsets."""
+    """Whether TxnOffsetCommit itself adds the group's offsets to the transaction."""
     return version >= 5
 
 
@@ -45,8 +45,10 @@ def offset_commit_has_topic_ids(version: int) -> bool:
 
 
 def known_offset_commit_code(version: int, code: ErrorCode) -> ErrorCode:
-    """The error as a client of this TxnOffsetCommit version knows it: those of the first ones may break at a
-    coordinator that is loading (KAFKA-7296)."""
+    """Translate an error for this TxnOffsetCommit version.
+
+    Early clients may fail on a loading coordinator (KAFKA-7296).
+    """
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < 2:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
     return code
@@ -58,7 +60,7 @@ def end_bumps_epoch(version: int) -> bool:
 
 
 def known_code(key: int, version: int, code: ErrorCode) -> ErrorCode:
-    """The error as a client of this version knows it: PRODUCER_FENCED was INVALID_PRODUCER_EPOCH once."""
+    """Translate an error for this version. Old clients get INVALID_PRODUCER_EPOCH for PRODUCER_FENCED."""
     if code is ErrorCode.PRODUCER_FENCED and version < _KNOWS_FENCED[key]:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     return code

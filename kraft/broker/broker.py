@@ -1,5 +1,4 @@
-"""One broker, put together: what listens, what follows, what leads, and in which order it comes up and goes
-down."""
+"""Assembles a broker from its parts, and starts and stops the parts in order."""
 
 from __future__ import annotations
 
@@ -62,13 +61,12 @@ from replication.outbox import PendingWork
 from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
-"""Seconds between two looks at partitions' deadlines."""
+"""Seconds between checks of the partitions' deadlines."""
 HEARTBEATS_PER_SESSION = 3
-"""So often an unanswered heartbeat is given up before the session ends: whoever was asked may be paused, and
-another controller active."""
+"""Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
 STALL_BOUND = 3.0
 STALL_REST = 10.0
-"""Seconds: after a disk operation that hung for longer than the bound, others lead for so long."""
+"""Seconds for which other brokers lead after a disk operation has hung longer than STALL_BOUND."""
 
 
 def _bulk_from() -> int | None:
@@ -77,8 +75,11 @@ def _bulk_from() -> int | None:
 
 
 class BrokerServer:
-    """`controllers` says where all controllers are; `make_peer` makes a link to one of them, or to another
-    broker. Whoever made the broker closes the links to controllers."""
+    """The broker role of a node.
+
+    `controllers` has the controllers' addresses; `make_peer` creates a link to a node. The caller closes the
+    links to controllers.
+    """
 
     def __init__(
         self,
@@ -260,7 +261,7 @@ class BrokerServer:
         )
 
     def register(self, handlers: Handlers) -> None:
-        """Add what this broker answers to other brokers."""
+        """Register the handlers of other brokers' calls."""
         own = Handlers(handlers.limits, handlers.on_mistake)
         own.handle(FETCH, self._fetch_server.fetch)
         own.handle(COPY, self._copy_server.copy)
@@ -334,7 +335,7 @@ class BrokerServer:
         self._apply_latest()
 
     def _apply_latest(self) -> None:
-        # What the metadata says of this broker before its registration concerns an earlier process.
+        # Metadata about this broker from before its registration describe an earlier incarnation.
         image = self._latest
         if image is None or self._registered_epoch < 0 or image.offset < self._registered_epoch:
             return
@@ -352,7 +353,7 @@ class BrokerServer:
         self.transactions.coordinator.reconcile()
 
     def _show(self, image: MetadataImage) -> None:
-        """Tell clients, and everybody who works for them, of this image."""
+        """Publish an image to clients, handlers and coordinators."""
         first = self.metadata.image.offset < self._registered_epoch
         delta = MetadataDelta(self.metadata.image, image)
         self.metadata.publish(image)
@@ -368,7 +369,7 @@ class BrokerServer:
             self._lifecycle.nudge()
 
     def _controller_is_there(self) -> None:
-        # A link that broke is missed until the next heartbeat, and the controller does not wait for long.
+        # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         self._lifecycle.nudge()
 
     def _outbox_filled(self) -> None:

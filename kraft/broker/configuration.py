@@ -1,5 +1,4 @@
-"""What the configuration says, in the parts' own terms: the node's file below, dynamic values from the
-metadata above."""
+"""Resolves a broker's settings: dynamic values from the metadata override the node's static values."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ _BROKER_ONLY = {
 """Fields of LogConfig that no topic key sets."""
 
 _FEW = 64
-"""So many topics that are gone are not worth an effort."""
+"""Deleted topics that may stay in the cache before it is pruned."""
 
 
 class _Resolved(msgspec.Struct, frozen=True):
@@ -46,9 +45,9 @@ class BrokerConfiguration:
         self._node_id = node_id
         self._static = static
         self._topics: dict[str | None, _Resolved] = {}
-        """By name; None stands for all that have no settings of their own."""
+        """Settings by topic name; the key None covers all topics without overrides."""
         self._last: tuple[ConfigsImage, str, _Resolved] | None = None
-        """Thousands of partitions of one topic are asked for one after the other."""
+        """The last result, since the partitions of one topic are resolved in a row."""
         self.auto_create_topics = bool(self.value("auto.create.topics.enable"))
 
     def value(self, name: str) -> ConfigValue:
@@ -56,27 +55,27 @@ class BrokerConfiguration:
         return value_of(broker_key(name), ConfigLayers(static=self._static))
 
     def number(self, name: str) -> int:
-        """As `value`, of a key that has a whole number."""
+        """The static value of an integer key."""
         value = self.value(name)
         assert isinstance(value, int), name
         return value
 
     def current(self, image: MetadataImage, name: str) -> int:
-        """As `number`, of a key that may also be changed while the node runs."""
+        """The current value of a dynamic integer key."""
         value = self.current_value(image, name)
         assert isinstance(value, int), name
         return value
 
     def current_value(self, image: MetadataImage, name: str) -> ConfigValue:
-        """As `value`, of a key that may also be changed while the node runs."""
+        """The current value of a dynamic key."""
         return value_of(broker_key(name), self.layers(image))
 
     def seconds(self, name: str) -> float:
-        """As `number`, of a key in milliseconds."""
+        """The static value of a millisecond key, in seconds."""
         return self.number(name) / 1000
 
     def layers(self, image: MetadataImage, topic: str | None = None) -> ConfigLayers:
-        """Every place where a value may come from, for DescribeConfigs."""
+        """All sources of configuration values, for DescribeConfigs."""
         configs = image.configs
         return ConfigLayers(
             topic=configs.topic(topic) if topic is not None else {},
@@ -86,11 +85,11 @@ class BrokerConfiguration:
         )
 
     def group_layers(self, image: MetadataImage, group_id: str) -> ConfigLayers:
-        """As `layers`, of a group."""
+        """All sources of a group's configuration values."""
         return self.layers(image)._replace(topic=image.configs.group(group_id))
 
     def group_number(self, image: MetadataImage, group_id: str, name: str) -> int:
-        """The value of a group's key that has a whole number."""
+        """The value of a group's integer key."""
         value = value_of(group_key(name), self.group_layers(image, group_id))
         assert isinstance(value, int), name
         return value

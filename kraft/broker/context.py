@@ -1,5 +1,4 @@
-"""What the handlers of one broker share. Values and narrow parts, so that a handler says what it needs of
-whom."""
+"""The parts of a broker that its handlers share."""
 
 from __future__ import annotations
 

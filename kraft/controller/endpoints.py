@@ -1,8 +1,7 @@
-"""What a controller answers to other nodes: commands, the metadata feed, the quorum's state; and which
-broker is there.
+"""Serves commands, the metadata feed and the quorum state to other nodes, and tracks broker links.
 
-A broker's link to the active controller is its sign of life: when it closes the broker is fenced after a
-short grace (`broker.disconnect.grace.ms`), unless it comes back.
+A broker's link to the active controller shows that it is alive. When the link closes, the broker is fenced
+unless it reconnects within `broker.disconnect.grace.ms`.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from metadata.log import CommittedBatch
 from metadata.serde import from_wire, to_wire
 
 FEED_ITEM = 64 * 1024
-"""Bytes of records, or of a snapshot, with which an item of the metadata feed is large enough."""
+"""The target size of a metadata feed item, in bytes of records or snapshot."""
 
 
 class ControllerEndpoints:
@@ -42,10 +41,10 @@ class ControllerEndpoints:
         self._service = service
         self._describe_quorum = describe_quorum
         self._links: dict[Link, int] = {}
-        """All that are open, oldest first, with their numbers."""
+        """All open links with their sequence numbers, oldest first."""
         self._opened = 0
         self._lost: dict[int, int] = {}
-        """Brokers whose last link has closed, and how many links had been opened until then."""
+        """Brokers whose last link has closed, each with the count of links opened before the loss."""
         self._broker_epochs: dict[Link, int] = {}
         service.observe(self._leadership_may_have_changed)
         self._was_active = False
@@ -98,12 +97,12 @@ class ControllerEndpoints:
             self._lost[link.peer_id] = self._opened
 
     def _take_over_links(self) -> None:
-        """Links that were made while another controller was active count from now, and so do losses.
+        """Apply the link openings and losses from before this controller became active.
 
-        A broker is linked to every controller, and may need seconds to notice that the one it talks to has
-        fallen silent: its link says that it lives. One that lost its link may have died together with that
-        controller. But if this process was paused, or cut off, it has lost every link: a loss is believed
-        where a link of another node has outlived it.
+        A broker has a link to every controller. It may need seconds to notice a silent active controller, so
+        its open link counts as proof of life. A broker without a link may have died with that controller.
+        However, a pause or isolation of this process also breaks all links. So a loss counts only if another
+        node's link survived it.
         """
         for link, broker_epoch in tuple(self._broker_epochs.items()):
             self._observe(BrokerConnected(link.peer_id, broker_epoch))
@@ -148,8 +147,7 @@ class ControllerEndpoints:
     # -- the feed ---------------------------------------------------------------------------------
 
     async def _feed(self, _link: Link, value: Any) -> AsyncIterator[CallResult]:
-        """Committed batches from offset `value` on, a snapshot first where that is too far back; and who
-        leads."""
+        """Stream leader changes and batches from offset `value`. A snapshot comes first if it is too old."""
         if not isinstance(value, int) or value < 0:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a metadata feed begins at an offset")
         offset = value
@@ -176,7 +174,7 @@ class ControllerEndpoints:
 
 
 def _in_items(batches: Sequence[CommittedBatch]) -> Iterator[Sequence[CommittedBatch]]:
-    """Whoever is far behind gets many batches with each item, up to so many that it is large enough."""
+    """Group batches into feed items of the target size, for brokers that are far behind."""
     first = size = 0
     for number, batch in enumerate(batches, 1):
         size += sum(map(len, batch.records))
@@ -186,7 +184,7 @@ def _in_items(batches: Sequence[CommittedBatch]) -> Iterator[Sequence[CommittedB
 
 
 def _in_pieces(snapshot: bytes, next_offset: int) -> Iterator[CallResult]:
-    """A snapshot may be larger than any message; each piece says whether more of it follow."""
+    """Split a snapshot, which may exceed the message limit. Each piece says whether more follow."""
     for end in range(FEED_ITEM, len(snapshot) + FEED_ITEM, FEED_ITEM):
         piece = snapshot[end - FEED_ITEM : end]
         yield CallResult({"snapshot": piece, "next_offset": next_offset, "more": end < len(snapshot)})

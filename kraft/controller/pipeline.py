@@ -1,7 +1,7 @@
-"""Decisions of one leadership on their way through the metadata log, in the order in which they were made.
+"""Proposes one term's decisions to the metadata log, in order.
 
-What was decided in one turn of the event loop shares a proposal, as far as its size allows. The log is given
-only so much at a time: it refuses what exceeds its memory, and all later decisions would be void then.
+Decisions from one event loop turn share a proposal, up to its size limit. The bytes in flight are bounded,
+because the log rejects proposals beyond its memory limit. A rejection would invalidate all later decisions.
 """
 
 from __future__ import annotations
@@ -17,12 +17,11 @@ from metadata.log import MetadataLog, Outcome
 
 MAX_RECORDS_PER_PROPOSAL = 2000
 MAX_BYTES_IN_LOG = 8 * 1024 * 1024
-"""Bytes of proposals that wait for their commit; further ones wait here. A proposal that is alone may be
-larger."""
+"""Limit of uncommitted proposal bytes; further proposals queue here. A single proposal may exceed it."""
 
 
 class DecidedCommand(msgspec.Struct, frozen=True):
-    """A command that is being decided, and whom to answer."""
+    """A command in progress, and the recipient of its reply."""
 
     name: str
     deciding: Deciding
@@ -32,7 +31,7 @@ class DecidedCommand(msgspec.Struct, frozen=True):
 
 
 class EncodedStep(msgspec.Struct, frozen=True):
-    """The records of a step as bytes, and what it is a step of. `size` is what it takes of a proposal."""
+    """A step's encoded records and its command. `size` is the step's share of a proposal."""
 
     command: DecidedCommand
     reply: Reply | None
@@ -41,7 +40,7 @@ class EncodedStep(msgspec.Struct, frozen=True):
 
 
 class _Proposal(msgspec.Struct, eq=False):
-    """What shares the outcome of one proposal."""
+    """The steps that share one proposal's outcome."""
 
     decided: list[EncodedStep]
     size: int
@@ -51,7 +50,7 @@ Settled = Callable[[Outcome, Sequence[EncodedStep]], None]
 
 
 class Pipeline:
-    """Proposes in `term`, the first record at `next_offset`. `settled` is told of each outcome."""
+    """Proposes in `term`, starting at `next_offset`. Calls `settled` with each outcome."""
 
     def __init__(self, log: MetadataLog, term: int, next_offset: int, settled: Settled) -> None:
         self._log = log
@@ -65,7 +64,7 @@ class Pipeline:
         self.count = 0
         """Steps that have no outcome yet."""
         self.size = 0
-        """Their bytes."""
+        """The bytes of the steps without an outcome."""
 
     @property
     def is_in_log(self) -> bool:
@@ -73,7 +72,7 @@ class Pipeline:
         return self._in_log > 0
 
     def add(self, decided: EncodedStep) -> None:
-        """Propose this with the others of this turn of the event loop."""
+        """Queue a step for the proposal of this event loop turn."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._propose)
         self._waiting.append(decided)
@@ -81,7 +80,7 @@ class Pipeline:
         self.size += decided.size
 
     def stop(self) -> list[EncodedStep]:
-        """Propose no more; what was not proposed yet."""
+        """Stop proposing, and return the steps that are still queued."""
         waiting, self._waiting = self._waiting, []
         self._forget(waiting)
         return waiting
@@ -95,7 +94,7 @@ class Pipeline:
             self._propose_share(share.decided, share.size)
 
     def _next_share(self) -> _Proposal:
-        """As much as fits into one proposal."""
+        """Take the steps that fit into one proposal."""
         count = records = size = 0
         for decided in self._waiting:
             larger = size + decided.size
@@ -115,8 +114,7 @@ class Pipeline:
             offset, self._offset = self._offset, self._offset + len(records)
             self._log.propose(self._term, offset, records, lambda outcome: self._done(proposal, outcome))
         elif self._last is not None:
-            # A reply that changes nothing still waits for its turn: it may rest on what is in flight before
-            # it.
+            # A reply without records still waits, since it may depend on earlier in-flight records.
             self._last.decided += share
         else:
             self._forget(share)

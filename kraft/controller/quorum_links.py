@@ -1,8 +1,7 @@
 """The quorum's connections over the node-to-node transport (see `kraft.quorum.links`).
 
-Each voter keeps a link to every other and sends on its own; what a voter receives comes on the other's. A
-peer counts as connected while our link to it stands, so a cut in one direction is seen by the side that can
-no longer send.
+Each voter sends on its outgoing links and receives on its incoming links. A peer counts as connected while
+the outgoing link is open. So the sending side detects a one-way network failure.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ def is_another_process(one: Link, other: Link) -> bool:
 
 
 def _ignore_peer(peer_id: int) -> None:
-    """Before a driver has taken the links over."""
+    """The default callback until a driver is attached."""
 
 
 def _ignore_message(peer_id: int, message: RaftMessage) -> None:
-    """Before a driver has taken the links over."""
+    """The default callback until a driver is attached."""
 
 
 class TransportLinks:
@@ -45,18 +44,18 @@ class TransportLinks:
         self.peers: dict[int, Peer] = {}
         self._incoming: dict[int, Link] = {}
         self._left: set[Link] = set()
-        """Links that their peers have left for another, not closed yet."""
+        """Superseded links that are not closed yet."""
 
     def register(self, handlers: Handlers) -> None:
-        """Take what other voters send."""
+        """Register the handler for messages from other voters."""
         handlers.handle_notify(RAFT, self._received)
 
     def opened(self, peer_id: int) -> None:
-        """Our link to a peer stands."""
+        """Report that the outgoing link to a peer opened."""
         self.on_connected(peer_id)
 
     def closed(self, peer_id: int) -> None:
-        """Our link to a peer is gone."""
+        """Report that the outgoing link to a peer closed."""
         self.on_disconnected(peer_id)
 
     def send(self, peer_id: int, message: RaftMessage) -> bool:
@@ -79,13 +78,12 @@ class TransportLinks:
         known = self._incoming.get(link.peer_id)
         if known is not link:
             if known is not None and not known.closed and is_another_process(known, link):
-                # Two processes with one vote would break the quorum: a restored copy, most likely.
+                # Two processes that share a vote would break the quorum. The likely cause is a restored copy.
                 self._left.add(link)
                 link.on_close(partial(self._left.discard, link))
                 link.close()
                 return
-            # A peer that dialled anew speaks on its new link; whatever is left in the old one is out of
-            # order.
+            # A reconnected peer uses its new link. Messages left on the old link would be out of order.
             if known is not None and not known.closed:
                 self._left.add(known)
                 known.on_close(partial(self._left.discard, known))

@@ -1,5 +1,4 @@
-"""One controller node, put together: the quorum's driver, the controller on top of it, and what others may
-ask of it."""
+"""Assembles a controller node: the quorum driver, the controller and its endpoints."""
 
 from __future__ import annotations
 
@@ -30,8 +29,10 @@ from metadata.image import BrokerImage
 
 
 class QuorumPlace(msgspec.Struct, frozen=True):
-    """Where this voter stands. `voters` are the addresses of all, this one's among them; `disk` writes to
-    `directory`, and is closed with the voter."""
+    """A voter's addresses and storage.
+
+    `voters` includes this voter. `disk` writes to `directory`, and is closed with the voter.
+    """
 
     quorum: QuorumConfig
     voters: Mapping[int, tuple[str, int]]
@@ -79,7 +80,7 @@ class QuorumMember:
             )
 
     def register(self, handlers: Handlers) -> None:
-        """Add what this controller answers."""
+        """Register this controller's handlers."""
         self._links.register(handlers)
         self.endpoints.register(handlers)
         voters = [[node_id, *address] for node_id, address in self._place.voters.items()]
@@ -104,16 +105,14 @@ class QuorumMember:
         self._store.close()
 
     async def hand_over(self) -> None:
-        """Before a planned stop: let another voter lead, so that nobody has to notice that this one is
-        gone."""
+        """Transfer leadership before a planned stop, so that the quorum need not detect a failure."""
         if self.driver.resign():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._place.quorum.election_timeout_max):
                     await self.service.resigned.wait()
 
     def _reschedule(self) -> None:
-        # A deadline that moved further away, as it does with each message, finds the timer as it is: that
-        # looks again when it fires.
+        # Each message postpones the deadline. The timer stays as it is, and rechecks when it fires.
         deadline = self.driver.next_deadline
         if deadline < self._fires_at:
             self._cancel_timer()
@@ -162,7 +161,7 @@ class QuorumMember:
         return QuorumDescription(leader_id, status.term, status.high_watermark, voters, observers)
 
     def _observer(self, broker: BrokerImage) -> QuorumReplica:
-        """A broker as of its last heartbeat. It counts records, where voters count entries."""
+        """A broker's position at its last heartbeat. Brokers count records; voters count entries."""
         applied, endpoint = self.service.metadata_offset(broker.broker_id), broker.node_endpoint
         log_end = -1 if applied < 0 else self.driver.log_end_of(applied + 1)
         return QuorumReplica(broker.broker_id, log_end, host=endpoint.host, port=endpoint.port)

@@ -1,4 +1,4 @@
-"""One line for people when a controller is without a quorum, and one when it has found it again."""
+"""Logs once when a controller loses its quorum, and once when the quorum is back."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Collection
 from kraft.events import Events
 
 PATIENCE = 2.0
-"""Seconds without a leader that are not worth a word: elections take less."""
+"""Seconds without a leader before the loss is logged. Elections take less."""
 
 
 class QuorumWatch:
-    """What one of `voters` sees. Times are seconds of a monotonic clock; `now` is when it starts."""
+    """Watches the quorum from one of `voters`. Times are monotonic seconds, starting at `now`."""
 
     def __init__(self, node_id: int, voters: int, now: float) -> None:
         self._node_id = node_id
@@ -21,7 +21,7 @@ class QuorumWatch:
         self._events = Events("quorum")
 
     def look(self, leader_id: int | None, connected: Collection[int], now: float) -> None:
-        """Who led when this voter last heard of it, and which others it can talk to."""
+        """Check the quorum, given the last known leader and the reachable voters."""
         if leader_id == self._node_id or leader_id in connected:
             if self._told:
                 self._events.info("quorum.found", leader=leader_id)

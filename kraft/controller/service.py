@@ -1,9 +1,8 @@
-"""The controller's shell: commands in, records through the quorum, replies out when they are committed.
+"""Runs the controller: takes commands, proposes their records, and replies after the commit.
 
-While this node leads the quorum a `Controller` decides on a speculative image: the committed one with
-everything that is in flight applied. So a command need not wait for the ones before it; what was decided in
-one turn of the event loop shares one proposal. A proposal names the term and the offset it was decided for,
-and is void anywhere else.
+On the quorum leader, a `Controller` decides on a speculative image: the committed image plus all in-flight
+records. So a command need not wait for earlier commits. Decisions from one event loop turn share a proposal.
+A proposal is valid only in the term and at the offset that it names.
 """
 
 from __future__ import annotations
@@ -45,18 +44,18 @@ from metadata.replay import replay
 from metadata.serde import MAX_RECORD_BYTES, encode_record
 
 MAX_IN_FLIGHT = 2000
-"""Commands that wait for their commit; more are refused until some are through."""
+"""Limit of uncommitted commands. Further commands are rejected."""
 MAX_BYTES_IN_FLIGHT = 64 * 1024 * 1024
-"""Bytes of their records, likewise."""
+"""Limit of the record bytes of uncommitted commands."""
 _SIGNS_OF_LIFE = (BrokerHeartbeat, BrokerConnected, BrokerDisconnected, RegisterBroker, Tick)
-"""Commands that are taken all the same: brokers that are not heard would be fenced."""
+"""Commands exempt from the limits, since rejecting them would get brokers fenced."""
 SHORTEST_WAIT = 0.005
-"""Seconds between two looks at what time alone brings about."""
+"""Minimum seconds between two ticks."""
 LATE = 0.05
-"""Seconds after which a look comes so late that brokers may have been heard, had this process run."""
+"""A tick this many seconds late means that this process was paused, and may have missed heartbeats."""
 MAX_RECENT_BATCHES = 10_000
 MAX_RECENT_BYTES = 16 * 1024 * 1024
-"""What is kept in memory for brokers that are behind; who is further behind gets a snapshot."""
+"""Bytes of recent batches kept for lagging brokers. Brokers further behind get a snapshot."""
 
 
 class _Active(msgspec.Struct):
@@ -70,7 +69,7 @@ class _Active(msgspec.Struct):
 
 
 class _Standby(msgspec.Struct, frozen=True):
-    """Somebody else leads, or nobody."""
+    """This node does not lead the quorum."""
 
 
 class ControllerService:
@@ -96,7 +95,7 @@ class ControllerService:
         self._mistakes = MistakeLog(self._events)
 
     def attach(self, log: MetadataLog) -> None:
-        """The log whose listener this is."""
+        """Attach the log that this service listens to."""
         self._log = log
 
     @property
@@ -106,7 +105,7 @@ class ControllerService:
 
     @property
     def node_id(self) -> int:
-        """This controller's."""
+        """This controller's node id."""
         assert self._log is not None
         return self._log.node_id
 
@@ -115,12 +114,12 @@ class ControllerService:
         return isinstance(self._state, _Active)
 
     def metadata_offset(self, broker_id: int) -> int:
-        """The last metadata offset that the broker said to have applied, -1 where this node does not know."""
+        """The last applied metadata offset that the broker reported; -1 if unknown here."""
         state = self._state
         return state.controller.metadata_offset(broker_id) if isinstance(state, _Active) else -1
 
     def observe(self, changed: Callable[[], None]) -> None:
-        """Be told of every change of `image` or `leadership`."""
+        """Subscribe to changes of `image` and `leadership`."""
         self._observers.append(changed)
 
     def batches_from(self, offset: int) -> list[CommittedBatch] | None:
@@ -182,7 +181,7 @@ class ControllerService:
                 self._events.info("broker.is", broker=broker_id, state=broker.state.value, epoch=broker.epoch)
 
     def _tell(self) -> None:
-        for changed in tuple(self._observers):  # some have seen what they waited for, and leave
+        for changed in tuple(self._observers):  # observers may unsubscribe during the loop
             changed()
 
     def _activate(self) -> None:
@@ -219,11 +218,11 @@ class ControllerService:
     # -- commands ---------------------------------------------------------------------------------
 
     def execute(self, command: Command) -> asyncio.Future[Reply]:
-        """Begin to decide, or queue the command; the future has the reply when all records are committed.
+        """Start or queue a command. The future gets the reply when all records are committed.
 
-        It fails with KafkaError NOT_CONTROLLER where another node has to be asked, also when leadership was
-        lost before the commit: the command may then still come into effect. What is too large for the log is
-        refused here: the log would take it for lost, and everything in flight with it.
+        The future fails with KafkaError(NOT_CONTROLLER) if this node is not active. If leadership was lost
+        before the commit, the command may still take effect. Oversized decisions are rejected here, because a
+        rejection by the log would invalidate everything in flight.
         """
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         state = self._state
@@ -256,8 +255,10 @@ class ControllerService:
         asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.run, step))
 
     def _go_on(self, state: _Active, command: DecidedCommand) -> None:
-        """Have the next step of a command decided. The one after it waits until this one is committed, so
-        that whatever else has to be decided gets its turn."""
+        """Decide a command's next step.
+
+        The following step waits for this step's commit, so that other commands get their turn.
+        """
         if self._state is not state:
             self._give_up(command, self.not_active())
             return
@@ -276,7 +277,7 @@ class ControllerService:
         self._look_at(state.controller, self._clock.monotonic())
 
     def _fitting(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
-        """The step for the log. Raises KafkaError(POLICY_VIOLATION) if that can not take it."""
+        """Encode a step. Raises KafkaError(POLICY_VIOLATION) if it is too large for the log."""
         assert self._log is not None
         encoded = [encode_record(record) for record in records]
         size = batch_bytes(encoded)
@@ -300,7 +301,7 @@ class ControllerService:
             future.set_result(decided.reply)
 
     def _settled(self, state: _Active, outcome: Outcome, share: Sequence[EncodedStep]) -> None:
-        """The log tells what became of a proposal."""
+        """Handle the outcome of a proposal."""
         if outcome is Outcome.COMMITTED:
             for decided in share:
                 self._committed(state, decided)
@@ -311,17 +312,17 @@ class ControllerService:
         self._begin_again(state)
 
     def _void(self, state: _Active, outcome: Outcome) -> None:
-        """A proposal was lost, so what was decided on top of it is void as well."""
+        """Invalidate all decisions that depend on a lost proposal."""
         if self._state is state:
             self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)
             self._resign()
             self._tell()
 
     def _begin_again(self, state: _Active) -> None:
-        """If this node still leads after a proposal was lost: decide again, on what is committed.
+        """Restart from the committed image after a lost proposal, if this node still leads.
 
-        Not before all earlier proposals have their outcome. They may still be committed, and a decision that
-        knows nothing of them could land behind them, at the very offset that it expects.
+        All earlier proposals must have an outcome first, since they may still commit. Otherwise a new
+        decision that ignores them could be appended after them, exactly at its expected offset.
         """
         assert self._log is not None
         if isinstance(self._state, _Active) or state.pipeline.is_in_log:
@@ -345,12 +346,11 @@ class ControllerService:
 
     def _look_at(self, controller: Controller, now: float) -> None:
         if controller.next_deadline(now) < self._wakes_at:
-            self._wakes_at = -math.inf  # once is enough until `run` has looked
+            self._wakes_at = -math.inf  # one wake-up suffices until `run` resumes
             self._wake.set()
 
     def _tick(self, due: float) -> float:
-        """Have the controller do what is due, which was to be looked at when it was `due`; returns when to
-        look again."""
+        """Run the controller's tick that was scheduled for `due`. Returns the time of the next tick."""
         match self._state:
             case _Active(controller=controller):
                 now = self._clock.monotonic()
@@ -365,7 +365,7 @@ class ControllerService:
                 assert_never(self._state)
 
     def _note_mistake(self, future: asyncio.Future[Reply]) -> None:
-        """Nobody waits for this command: only a failure that was not foreseen is worth a line."""
+        """Log an unexpected failure of a command that has no waiting caller."""
         error = None if future.cancelled() else future.exception()
         if error is not None and not isinstance(error, KafkaError):
             self._mistakes(error)
@@ -374,5 +374,5 @@ class ControllerService:
 def _fail(future: asyncio.Future[Reply], error: Exception) -> None:
     if not future.done():
         future.set_exception(error)
-        # Whoever asked may be gone; the failure is then nobody's.
+        # Mark the exception as retrieved, since the caller may be gone.
         future.exception()

@@ -1,4 +1,4 @@
-"""Snapshots for brokers that are far behind: encoded on a thread, once for all who ask at the same time."""
+"""Encodes snapshots for lagging brokers on a thread. Concurrent requests share one encoding."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from metadata.snapshot import encode_snapshot
 
 
 class Snapshots:
-    """The newest snapshot that somebody asked for."""
+    """Caches the most recently requested snapshot."""
 
     def __init__(self) -> None:
         self._image = EMPTY_IMAGE

@@ -1,7 +1,7 @@
-"""Puts what a start leaves in memory together in huge pages, where the kernel offers them (Linux 6.1).
+"""Moves the startup heap into huge pages, if the kernel supports it (Linux 6.1).
 
-A node with little to do finds nothing of itself in the processor's caches when a request comes, and half of
-what a lone request costs is finding the pages that its objects lie on. Source: madvise(2), MADV_COLLAPSE.
+On a mostly idle node, the CPU caches are cold when a request arrives. Page lookups then take half of the
+request's time. Source: madvise(2), MADV_COLLAPSE.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ _MOSTLY: Final = 0.9
 
 
 def gather_heap() -> int:
-    """Ask for huge pages under the heap as it is now; returns how many bytes lie on such pages through it.
+    """Move the current heap into huge pages, and return the number of bytes covered.
 
-    Takes about two milliseconds for each. Where it cannot be done nothing happens.
+    Takes about two milliseconds per huge page. Does nothing where unsupported.
     """
     try:
         mappings = _MAPPINGS.read_text(errors="replace")
@@ -36,8 +36,10 @@ def gather_heap() -> int:
 
 
 def _full_ranges(smaps: str) -> Iterator[tuple[int, int]]:
-    """From the text of /proc/<pid>/smaps, the addresses of private memory that is in use almost to the last
-    page, in whole huge pages: in others they would make the process larger."""
+    """Find almost fully used private memory in /proc/<pid>/smaps, in whole huge pages.
+
+    Collapsing sparser ranges would enlarge the process.
+    """
     start = end = 0
     for line in smaps.splitlines():
         name, *values = line.split()

@@ -1,9 +1,9 @@
-"""Spares the garbage collector what it has seen to live long.
+"""Exempts long-lived objects from garbage collection.
 
-Python's full collections go through every container of the process: thousands of partitions take a quarter of
-a second, for which the event loop is held. What has survived a long one is therefore left out of the next
-(`gc.freeze`). It is still freed when nobody refers to it; only cycles of it stay. So that these do not gather
-forever, the collector looks at everything again after many such exemptions.
+A full collection visits every container. With thousands of partitions, it blocks the event loop for a quarter
+of a second. So the survivors of a long collection are frozen (`gc.freeze`). Reference counting still frees
+frozen objects, except for cycles. After many freezes, all objects are collected again, so that cycles do not
+accumulate.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 LONG: Final = 0.01
-"""Seconds of the processor from which on a full collection is long: some twenty thousand containers."""
+"""CPU seconds from which a full collection counts as long: about twenty thousand containers."""
 MOST_EXEMPTIONS: Final = 100
-"""After so many everything is looked at once more. Ten thousand new partitions take about ten."""
+"""Freezes before all objects are collected again. Ten thousand new partitions cause about ten."""
 FULL: Final = 2
 FULL_COLLECTION_AFTER: Final = 4
 """Collections of the middle generation, each of up to eight thousand new containers, before a full one."""
 
 
 class LongLived:
-    """Counts the exemptions. `processor_time` tells how many seconds this thread has computed."""
+    """Counts the exemptions. `processor_time` returns this thread's CPU seconds."""
 
     def __init__(self, processor_time: Callable[[], float] = time.thread_time) -> None:
         self.exemptions = 0
@@ -31,7 +31,7 @@ class LongLived:
         self._began = 0.0
 
     def spare(self) -> None:
-        """Begin, for as long as the process runs."""
+        """Enable the exemptions for the life of the process."""
         young, middle, _ = gc.get_threshold()
         gc.set_threshold(young, middle, FULL_COLLECTION_AFTER)
         gc.callbacks.append(self.collected)

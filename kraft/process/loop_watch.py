@@ -1,4 +1,4 @@
-"""Measures how long the event loop was held, so that work which keeps timers waiting is seen."""
+"""Measures event loop stalls, to reveal work that delays timers."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ import asyncio
 from kraft.events import Events
 
 TICK = 0.05
-"""Seconds between two looks. A hold that falls between them is measured up to this much too short."""
+"""Seconds between checks. A stall may be underestimated by up to this much."""
 
 LONG_HOLD = 0.5
-"""Seconds from which on a hold is logged: clients and other nodes notice one of that length."""
+"""Stalls of at least this many seconds are logged, since clients and other nodes notice them."""
 
 MINUTE = 60.0
 
 
 class LoopWatch:
-    """Compares when a timer should have fired with when it did. `start` it within the loop."""
+    """Measures how late a timer fires. Call `start` from within the loop."""
 
     def __init__(self) -> None:
         self.longest = 0.0
@@ -29,7 +29,7 @@ class LoopWatch:
 
     @property
     def recent(self) -> float:
-        """The longest hold of the last one to two minutes, in seconds."""
+        """The longest stall of the last one to two minutes, in seconds."""
         return max(self._this_minute, self._last_minute)
 
     def start(self) -> None:
@@ -39,7 +39,7 @@ class LoopWatch:
         self._wait(now)
 
     def stop(self) -> None:
-        """Measure no more."""
+        """Stop measuring."""
         if self._timer is not None:
             self._timer.cancel()
 

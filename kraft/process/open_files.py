@@ -1,7 +1,7 @@
-"""Shares this process's open files between logs and clients.
+"""Divides this process's open-file limit between logs and clients.
 
-A broker has a file for each segment of its logs and one for each connection. Without a file for its logs it
-has to stop, as for a disk that fails, so clients leave some of what the system allows.
+Each log segment and each connection needs a descriptor. A broker that cannot open a log file must stop, as on
+a disk failure. So clients may use only part of the limit.
 """
 
 from __future__ import annotations
@@ -24,8 +24,7 @@ _MACOS_OPEN_MAX: Final = 10240
 
 
 def raise_limit() -> None:
-    """Raise the limit to the one above which only the system's administrator may raise it. Java's virtual
-    machine does the same for Kafka (`MaxFDLimit`)."""
+    """Raise the soft limit to the hard limit, as the JVM does for Kafka (`MaxFDLimit`)."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     for wanted in (most, max(limit(), _MACOS_OPEN_MAX)):
         with contextlib.suppress(OSError, ValueError):
@@ -40,13 +39,12 @@ def limit() -> int:
 
 
 def count() -> int:
-    """Files, sockets and the like that this process has open. Raises OSError when not even one more can
-    be."""
+    """The number of open descriptors. Raises OSError if no descriptor is free."""
     # Linux 6.2 and later report the count as a size. Listing 10,000 descriptors takes 10 ms and more.
     with contextlib.suppress(FileNotFoundError):
         if size := Path("/proc/self/fd").stat().st_size:
             return size
-    return len(os.listdir("/dev/fd")) - 1  # without the one for listing
+    return len(os.listdir("/dev/fd")) - 1  # exclude the listing's own descriptor
 
 
 def duplicate_for_client(descriptor: int) -> int:
@@ -68,8 +66,7 @@ def _limit_for_clients() -> int:
 
 
 class FilesForClients:
-    """Says whether one more connection leaves enough files to everybody else. `now` gives monotonic
-    seconds."""
+    """Admits connections while enough descriptors remain for other uses. `now` gives monotonic seconds."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
@@ -77,7 +74,7 @@ class FilesForClients:
         self._counted_at = float("-inf")
 
     def take(self) -> bool:
-        """Take a file for a connection; False if clients have to wait until others have closed some."""
+        """Reserve a descriptor for a connection; False if the client must wait for a free descriptor."""
         now = self._now()
         if self._left <= 0 or now - self._counted_at >= COUNTED_FOR:
             self._counted_at = now

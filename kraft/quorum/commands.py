@@ -1,5 +1,4 @@
-"""What an entry of the Raft log carries: a batch of metadata records, and where its proposer meant it to
-land.
+"""The payload of a Raft entry: a batch of metadata records, with its expected term and offset.
 
 Bytes, big endian: kind (uint8, pysyncobj's command type), then for a batch term (int64), expected offset
 (int64), count (uint32) and for each record its size (uint32) and bytes. No entry holds pickled data.
@@ -18,7 +17,7 @@ _SIZE = Struct(">I")
 
 
 class CommandKind(IntEnum):
-    """The first byte of an entry; pysyncobj's other kinds (membership, version) hold pickles: refused."""
+    """An entry's first byte. pysyncobj's membership and version kinds hold pickles, and are rejected."""
 
     BATCH = 0
     NO_OP = 1
@@ -28,7 +27,7 @@ NO_OP = bytes([CommandKind.NO_OP])
 
 
 class ProposedBatch(msgspec.Struct, frozen=True):
-    """Records, the term of the leader that proposed them, and the offset they must land at."""
+    """Records with their proposer's term and their expected offset."""
 
     term: int
     expected_offset: int

@@ -1,4 +1,4 @@
-"""How a quorum is tuned: one frozen value, checked once."""
+"""The quorum's settings: one frozen value, validated once."""
 
 from __future__ import annotations
 
@@ -8,41 +8,38 @@ from msgspec.structs import replace
 MIB = 1024 * 1024
 
 MAX_CARRIED_BYTES = 4 * MIB
-"""What one message may carry, in entries or in bytes of a snapshot; the same on all nodes, whatever they are
-tuned to.
-"""
+"""Limit of the entry or snapshot bytes in one message. Equal on all nodes, regardless of settings."""
 
 
 class QuorumConfig(msgspec.Struct, frozen=True):
-    """Times are seconds, sizes are bytes. Raises ValueError for settings that cannot work together.
+    """Times are seconds, sizes are bytes. Raises ValueError for conflicting settings.
 
-    A quorum is safe whatever the times are; they decide how fast a dead leader is replaced and how much a
-    busy machine may stutter before that happens for nothing.
+    Timeouts never affect safety. They trade failover speed against needless elections on a busy machine.
     """
 
     node_id: int
     voters: tuple[int, ...]
 
     election_timeout_min: float = 0.3
-    """A follower that has heard nothing for so long, or up to `election_timeout_max`, asks for votes."""
+    """A follower requests votes after a silence between this and `election_timeout_max`."""
     election_timeout_max: float = 0.6
     heartbeat_interval: float = 0.075
     check_quorum_timeout: float = 0.25
-    """A leader that a majority has not answered for so long steps down (below the election timeout)."""
+    """A leader steps down after this time without a majority. Below the election timeout."""
     link_grace_min: float = 0.05
-    """After the link to the leader closed, ask for votes this much later, or up to `link_grace_max`."""
+    """After losing the leader's link, wait between this and `link_grace_max` to request votes."""
     link_grace_max: float = 0.15
     resend_interval: float = 0.02
-    """A follower that refused entries is sent others at once, but not more often than this."""
+    """Minimum time between immediate retries to a follower that rejected entries."""
     disk_stall_timeout: float = 1.0
-    """A leader whose disk has not finished a write for so long hands over; it could commit nothing."""
+    """A leader resigns when a disk write takes this long, since it cannot commit."""
 
     max_entry_bytes: int = MIB
     """The largest proposal, encoded."""
     max_append_bytes: int = MIB
-    """Entries of one message add up to this, and one entry more."""
+    """Limit of the entry bytes in one message. The last entry may exceed it."""
     max_pending_proposals: int = 10_000
-    """Proposals that wait for their commit; further ones are rejected."""
+    """Limit of uncommitted proposals. Further proposals are rejected."""
     max_pending_bytes: int = 16 * MIB
     snapshot_interval_records: int = 10_000
     """A snapshot is taken after so many records ..."""
@@ -98,8 +95,11 @@ class QuorumConfig(msgspec.Struct, frozen=True):
         majority_timeout: float,
         **limits: int,
     ) -> QuorumConfig:
-        """With these times, and the others at their defaults where they fit in, else as much shorter as that
-        takes. `majority_timeout` is the most that a leader goes on without a majority in touch."""
+        """A config with these times.
+
+        Other times keep their defaults, or are shortened to fit. `majority_timeout` limits how long a leader
+        continues without a majority.
+        """
         usual = cls(node_id, voters, **limits)
         patience = min(usual.check_quorum_timeout, majority_timeout, election_timeout)
         return replace(
@@ -117,5 +117,5 @@ class QuorumConfig(msgspec.Struct, frozen=True):
 
     @property
     def majority(self) -> int:
-        """How many voters decide."""
+        """The number of voters that form a majority."""
         return len(self.voters) // 2 + 1

@@ -1,7 +1,7 @@
-"""One voter of the quorum: `metadata.log.MetadataLog` on pysyncobj, as a machine without a clock or a thread.
+"""One voter: implements `metadata.log.MetadataLog` on pysyncobj, without its own clock or thread.
 
-Whoever owns a driver feeds it events (a tick, a message, a link that opened or closed) and calls `tick` again
-at `next_deadline`. All of that happens on one thread; the disk alone works aside.
+The owner feeds the driver events (ticks, messages, link changes), and calls `tick` at `next_deadline`.
+Everything runs on one thread, except for disk work.
 """
 
 from __future__ import annotations
@@ -34,10 +34,11 @@ _TICK = 1e-6
 
 
 class QuorumDriver:
-    """See the module. `clock` returns seconds that never go back; `rng` draws election timeouts.
+    """Drives one voter. `clock` returns monotonic seconds; `rng` draws election timeouts.
 
-    `on_reschedule` is called when `next_deadline` may have changed, `on_failure` when the disk, the listener
-    or the driver failed: that has stopped, half done with an event, and the node has to stop as well.
+    `on_reschedule` is called when `next_deadline` may have changed. `on_failure` is called when the disk, the
+    listener or the driver fails. The driver has then stopped in the middle of an event, and the node must
+    stop too.
     """
 
     def __init__(
@@ -91,7 +92,7 @@ class QuorumDriver:
         self._flight_began = math.inf
         self._now = self._last_tick = clock()
 
-    # The port.
+    # The MetadataLog interface.
 
     @property
     def node_id(self) -> int:
@@ -110,7 +111,7 @@ class QuorumDriver:
         return self._config.max_entry_bytes - 1 - len(encode_batch(0, 0, []))
 
     def propose(self, term: int, expected_offset: int, records: Sequence[bytes], done: ProposalDone) -> None:
-        """See `metadata.log.MetadataLog`. Too large, or too many at once: REJECTED, nothing is appended."""
+        """See `metadata.log.MetadataLog`. A proposal beyond the size or count limit is REJECTED."""
         command = encode_batch(term, expected_offset, records)
         proposal = Proposal(term, command, done)
         leading = None if self._stopped else self.leading_term
@@ -120,10 +121,10 @@ class QuorumDriver:
         if not self._inside:
             self.on_reschedule()
 
-    # What the owner calls.
+    # Methods for the owner.
 
     def start(self) -> None:
-        """Deliver the snapshot that is on disk and take the links over. Call once, before anything else."""
+        """Deliver the stored snapshot and attach to the links. Call once, before any other method."""
         self._compaction.start(self._raft, self._transport)
         self._links.on_connected = self.link_opened
         self._links.on_disconnected = self.link_closed
@@ -135,7 +136,7 @@ class QuorumDriver:
         self.tick()
 
     def stop(self) -> None:
-        """Take no more events; proposals under way are UNKNOWN. The disk may still finish what it began."""
+        """Stop handling events. Pending proposals become UNKNOWN. Started disk writes may still finish."""
         if not self._stopped:
             self._stopped = True
             self._notices.extend(resolved.tell for resolved in self._proposals.abandon())
@@ -153,7 +154,7 @@ class QuorumDriver:
 
     @property
     def log(self) -> Journal:
-        """The entries that are here, to be looked at."""
+        """The local entries, for reading only."""
         return self._journal
 
     @property
@@ -184,11 +185,11 @@ class QuorumDriver:
         return min(self._raft.heartbeat_due, self._flight_began + self._config.disk_stall_timeout) + _TICK
 
     def tick(self) -> None:
-        """Do what the time asks for."""
-        self._handle(lambda: None)  # it has no event of its own
+        """Handle expired deadlines."""
+        self._handle(lambda: None)  # a tick has no event of its own
 
     def receive(self, peer: int, message: RaftMessage) -> None:
-        """A message came in. What breaks the rules is dropped and counted, and its link closed."""
+        """Handle a message. An invalid message is dropped and counted, and its link is closed."""
         self._handle(partial(self._received, peer, message))
 
     def link_opened(self, peer: int) -> None:
@@ -196,17 +197,15 @@ class QuorumDriver:
         self._handle(partial(self._link_opened, peer))
 
     def link_closed(self, peer: int) -> None:
-        """The link to `peer` is gone, and what was under way on it."""
+        """The link to `peer` closed, and its in-flight messages are lost."""
         self._handle(partial(self._link_closed, peer))
 
     def resign(self) -> bool:
-        """Hand leadership to the follower that has everything; False if there is none, or this node does not
-        lead.
-        """
+        """Transfer leadership to a caught-up follower. False if there is none, or this is no leader."""
         return not self._stopped and self._raft.hand_over()
 
     def status(self) -> QuorumStatus:
-        """What this node knows of the quorum."""
+        """This node's view of the quorum."""
         raft, own = self._raft, self._config.node_id
         now = self._clock()
         voters = [VoterStatus(own, self._journal.last_index + 1, now, now)]
@@ -307,7 +306,7 @@ class QuorumDriver:
         self._transport.release()
 
     def _excuse_own_absence(self, now: float) -> None:
-        """A leader that did not run for a while lets its followers' answers come in before it counts them."""
+        """After a pause of the leader, give follower responses time to arrive before counting them."""
         absence = now - self._last_tick
         self._last_tick = now
         if self._raft.is_leader and absence > 2 * self._config.heartbeat_interval:
@@ -379,7 +378,7 @@ class QuorumDriver:
         self._reception.count_acknowledgements()
 
     def _compact(self) -> None:
-        """Have a snapshot encoded or stored, if there is one."""
+        """Start encoding or storing a pending snapshot."""
         job = self._compaction.next_job()
         if job is not None:
             run = self._disk.compute if job.computes else self._disk.run

@@ -1,8 +1,8 @@
-"""The port to the network: what a quorum needs of the connections to its peers.
+"""The quorum's interface to the network.
 
-Messages are dicts of plain values that CBOR knows (dict, list, int, str, bytes, bool, None). A link delivers
-them in order and at most once; what was under way when it closed is lost. Every callback is called from the
-event loop that the driver lives on, and may be called while the driver is inside `send`.
+Messages are dicts of plain CBOR values (dict, list, int, str, bytes, bool, None). A link delivers them in
+order and at most once. In-flight messages are lost when the link closes. Callbacks run on the driver's event
+loop, possibly while the driver is inside `send`.
 """
 
 from __future__ import annotations
@@ -14,12 +14,10 @@ RaftMessage = dict[str, Any]
 
 
 class QuorumLinks(Protocol):
-    """Connections to the other voters, opened and reopened by whoever implements this."""
+    """Connections to the other voters. The implementation opens and reopens them."""
 
     on_connected: Callable[[int], None]
-    """Set by the driver; called with a peer's id when messages can be sent to it and will be received from
-    it.
-    """
+    """Set by the driver. Called with a peer's id once messages can flow in both directions."""
     on_disconnected: Callable[[int], None]
     on_message: Callable[[int, RaftMessage], None]
 
@@ -30,4 +28,4 @@ class QuorumLinks(Protocol):
         """The peers that are connected now."""
 
     def disconnect(self, peer_id: int) -> None:
-        """Close the link to a peer that broke the rules; it may be opened again later."""
+        """Close the link to a peer that violated the protocol. The link may reopen later."""

@@ -1,4 +1,4 @@
-"""Proposals on their way: queued for the log, then waiting for their commit."""
+"""Tracks pending proposals: first queued for the log, then awaiting their commit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ProposalDone = Callable[[Outcome], None]
 
 
 class Proposal(NamedTuple):
-    """An encoded batch, the term it was decided in, and whom to tell."""
+    """An encoded batch, its term, and the callback for its outcome."""
 
     term: int
     command: bytes
@@ -26,12 +26,12 @@ class ResolvedProposal(NamedTuple):
     outcome: Outcome
 
     def tell(self) -> None:
-        """Tell whoever proposed it."""
+        """Notify the proposer."""
         self.done(self.outcome)
 
 
 class Proposals:
-    """Every proposal that is taken comes out of here exactly once, with its outcome."""
+    """Resolves every accepted proposal exactly once."""
 
     def __init__(self, max_count: int, max_bytes: int) -> None:
         self._max_count = max_count
@@ -45,11 +45,11 @@ class Proposals:
 
     @property
     def has_queued(self) -> bool:
-        """Whether any waits to be appended."""
+        """Whether a proposal waits to be appended."""
         return bool(self._queued)
 
     def queue(self, proposal: Proposal) -> bool:
-        """False if that would be too many, or too many bytes."""
+        """Queue a proposal; False if it would exceed the count or byte limit."""
         if len(self) >= self._max_count or self._bytes + len(proposal.command) > self._max_bytes:
             return False
         self._bytes += len(proposal.command)
@@ -57,29 +57,29 @@ class Proposals:
         return True
 
     def take_queued(self) -> list[Proposal]:
-        """All that wait to be appended; each must go to `appended` or `forget`."""
+        """Take all queued proposals. Each must be passed to `appended` or `forget`."""
         taken = list(self._queued)
         self._queued.clear()
         return taken
 
     def appended(self, index: int, proposal: Proposal) -> None:
-        """The log has it at `index`."""
+        """Record that the proposal was appended at `index`."""
         self._appended[index] = proposal
 
     def forget(self, proposal: Proposal, outcome: Outcome) -> ResolvedProposal:
-        """It will not be waited for."""
+        """Stop tracking a proposal."""
         self._bytes -= len(proposal.command)
         return ResolvedProposal(proposal.done, outcome)
 
     def applied(self, index: int, term: int, outcome: Outcome) -> ResolvedProposal | None:
-        """The entry at `index` was applied: what came of the proposal that waited for it, if one did."""
+        """Resolve the proposal, if any, that waited for the applied entry at `index`."""
         proposal = self._appended.pop(index, None)
         if proposal is None:
             return None
         return self.forget(proposal, outcome if proposal.term == term else Outcome.REJECTED)
 
     def abandon(self) -> list[ResolvedProposal]:
-        """Leadership is lost: what is in the log may commit or not, what is not in it never will."""
+        """Resolve all proposals after losing leadership. Only appended proposals may still commit."""
         resolved = [self.forget(proposal, Outcome.UNKNOWN) for _, proposal in sorted(self._appended.items())]
         self._appended.clear()
         resolved += [self.forget(proposal, Outcome.REJECTED) for proposal in self.take_queued()]

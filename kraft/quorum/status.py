@@ -1,4 +1,4 @@
-"""What a node knows of its quorum, as DescribeQuorum and a status page show it."""
+"""A node's view of its quorum, for DescribeQuorum and the status page."""
 
 from __future__ import annotations
 
@@ -8,17 +8,18 @@ import msgspec
 
 
 def in_sight(leader: int | None, own: int, connected: Container[int]) -> int | None:
-    """The leader, if it is this node or one that this node is connected to. Another one may be long dead,
-    while nobody could replace it."""
+    """The leader, if it is this node or a connected peer.
+
+    A disconnected leader may be long dead, with no successor elected.
+    """
     return leader if leader is not None and (leader == own or leader in connected) else None
 
 
 class VoterStatus(msgspec.Struct, frozen=True):
-    """One voter as the leader sees it; a node that does not lead knows only itself.
+    """One voter as the leader sees it. Other nodes know only their own status.
 
-    `log_end_offset` counts Raft entries, like `QuorumStatus.high_watermark`. The times are the driver's
-    clock, in seconds; None while nothing was heard. It was caught up when it last had everything that was
-    committed.
+    `log_end_offset` counts Raft entries, like `QuorumStatus.high_watermark`. Times are seconds on the
+    driver's clock, or None before any contact. Caught up means having all committed entries.
     """
 
     node_id: int
@@ -28,7 +29,7 @@ class VoterStatus(msgspec.Struct, frozen=True):
 
 
 class QuorumStatus(msgspec.Struct, frozen=True):
-    """`next_offset` counts metadata records that are committed here, apart from Raft's indexes."""
+    """`next_offset` counts locally committed metadata records, not Raft entries."""
 
     node_id: int
     leader_id: int | None
@@ -40,7 +41,7 @@ class QuorumStatus(msgspec.Struct, frozen=True):
 
 
 class Counters(msgspec.Struct):
-    """What went wrong, or was refused, since the start."""
+    """Counts of failures and rejections since the start."""
 
     malformed_messages: int = 0
     refused_messages: int = 0

@@ -1,7 +1,7 @@
-"""One node talks to another: calls, streams and notifications over one HTTP port (aiohttp, CBOR).
+"""Node-to-node calls, streams and notifications over one HTTP port (aiohttp, CBOR).
 
-`Peer` is the side that dials, `NodeServer` the side that answers, `Link` how it sees a peer.
-`handshake` says how the two trust each other, `messages` what they send.
+`Peer` is the client, `NodeServer` the server, and `Link` the server's view of a client. `handshake` describes
+authentication, `messages` the wire format.
 """
 
 from kraft.transport.client.client import Peer, PeerOptions

@@ -1,4 +1,4 @@
-"""The body of a bulk call's answer: written straight from the file on one side, joined on the other."""
+"""Sends bulk response bodies straight from files, and reassembles them at the receiver."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ async def write_payload(
         if isinstance(part, bytes):
             await response.write(part)
         elif part.size == 0:
-            continue  # which sendfile would refuse
+            continue  # sendfile rejects an empty slice
         elif part.file.fileno() < 0 or not await _send_file(request, part):
             await _copy(response, part)
 
 
 async def _send_file(request: web.Request, part: FileSlice) -> bool:
-    """Let the kernel send the slice; False, and nothing sent, where loop or transport (TLS) cannot."""
+    """Send the slice with sendfile. Returns False, sending nothing, if the loop or TLS prevents it."""
     transport = request.transport
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the peer has gone")

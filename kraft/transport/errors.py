@@ -1,4 +1,4 @@
-"""What can go wrong between two nodes. All of it is the peer's or the world's doing, never a bug of ours."""
+"""Errors between nodes. They come from the peer or the environment, never from a local bug."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ class PeerTimeout(PeerError):  # noqa: N818 - as TimeoutError's short form
 
 
 class AuthenticationError(PeerError):
-    """The two sides do not belong together: another secret, cluster id or node id than expected."""
+    """The peer's secret, cluster id or node id does not match."""
 
 
 class ProtocolError(PeerError):
-    """The other side sent what the protocol does not allow; the connection is closed."""
+    """The peer violated the protocol. The connection is closed."""

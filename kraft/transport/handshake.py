@@ -1,4 +1,4 @@
-"""How two nodes prove to each other that they hold the cluster's secret.
+"""Mutual authentication: two nodes prove that they hold the cluster's secret.
 
 Before the link there is only HTTP with bodies of at most `Limits.handshake_bytes`, all of them CBOR lists. C
 dials, S accepts; H is HMAC-SHA256 under the key before the semicolon, over parts that each carry their
@@ -29,8 +29,7 @@ Each counter is accepted once (`ReplayWindow`; bulk calls on several connections
 little), and the answer to a bulk call carries `X-Kraft-Proof: H(session key; "reply", counter, header)`; the
 payload that follows it is record batches with checksums of their own. A session ends with its link.
 
-What this does not give: secrecy, or integrity of the bytes on an established connection against someone who
-can rewrite them. That is TLS's part.
+The handshake neither encrypts an established connection nor protects it against tampering. Both require TLS.
 """
 
 from __future__ import annotations
@@ -71,21 +70,21 @@ SAME_SECRET: Final = "Give all nodes the same cluster.secret."
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Who a node says it is."""
+    """A node's claimed identity."""
 
     node_id: int
     cluster_id: str
     role: str = "node"
     incarnation: str = ""
-    """The process, in hexadecimal; empty where that is not known."""
+    """Identifies the process, in hexadecimal; empty if unknown."""
 
     @property
     def signature(self) -> str:
-        """Role and incarnation as they travel."""
+        """Role and incarnation in wire format."""
         return f"{self.role}/{self.incarnation}" if self.incarnation else self.role
 
     def may_be(self, incarnation: str) -> bool:
-        """Whether this can be the process with that incarnation; unknown ones can be any."""
+        """Whether the incarnation matches. An unknown incarnation matches any other."""
         return not self.incarnation or not incarnation or self.incarnation == incarnation
 
     def __str__(self) -> str:
@@ -102,7 +101,7 @@ def mac(key: bytes, label: str, *parts: Buffer) -> bytes:
 
 
 class ReplayWindow:
-    """Accepts each counter once; one that is `size` or more behind the largest seen counts as seen."""
+    """Accepts each counter once. Rejects counters that are `size` or more below the highest seen."""
 
     __slots__ = ("_highest", "_seen", "_size")
 
@@ -126,7 +125,7 @@ class ReplayWindow:
 
 
 class Transcript(msgspec.Struct, frozen=True):
-    """What step 1 said, as one side knows it."""
+    """One side's record of step 1."""
 
     client: Identity
     server: Identity
@@ -144,15 +143,15 @@ class Transcript(msgspec.Struct, frozen=True):
         )
 
     def client_proof(self, secret: bytes) -> bytes:
-        """What shows that the client holds the secret."""
+        """The proof that the client holds the secret."""
         return mac(secret, "client", self._encoded())
 
     def server_proof(self, secret: bytes, session_id: bytes) -> bytes:
-        """What shows that the server holds the secret."""
+        """The proof that the server holds the secret."""
         return mac(secret, "server", self._encoded(), session_id)
 
     def session_key(self, secret: bytes) -> bytes:
-        """The key of the session that follows; it never travels."""
+        """The session key, which is never transmitted."""
         return mac(secret, "session", self._encoded())
 
 
@@ -163,7 +162,7 @@ def sign_request(session_id: bytes, key: bytes, path: str, counter: int, body: B
 
 
 def reply_proof(key: bytes, counter: int, header: Buffer) -> bytes:
-    """What shows that the answer to request `counter` comes from the server; `header` includes its length."""
+    """The server's signature for the reply to request `counter`. `header` includes its length."""
     return mac(key, "reply", counter.to_bytes(8, "big"), header)
 
 
@@ -176,7 +175,7 @@ class PeerSession(msgspec.Struct):
     window: ReplayWindow = msgspec.field(default_factory=ReplayWindow)
 
     def verify(self, path: str, counter: int, proof: bytes, body: Buffer) -> None:
-        """AuthenticationError unless the client signed this request and it is the first of its counter."""
+        """Raise AuthenticationError unless the signature is valid and the counter is unused."""
         expected = mac(self.key, "request", path.encode(), counter.to_bytes(8, "big"), body)
         if not hmac.compare_digest(expected, proof):
             raise AuthenticationError(f"{self.client}: a request whose signature is wrong")
@@ -210,10 +209,10 @@ class Gatekeeper:
         self._waiting: OrderedDict[bytes, tuple[float, PeerSession]] = OrderedDict()
 
     def hello(self, body: bytes, now: float) -> tuple[bytes, AuthenticationError | None]:
-        """Answer step 1: the bytes to send, and what is wrong with the client's expectation if something is.
+        """Answer step 1. Returns the response, and any mismatch with the client's expectation.
 
-        The answer names this node either way, so that the client can say what it found. ProtocolError when
-        the body is no hello.
+        The response always names this node, so that the client can report the mismatch. Raises ProtocolError
+        for an invalid body.
         """
         client, expected, client_nonce = _parse_hello(body)
         mine = self._identity
@@ -249,7 +248,7 @@ class Gatekeeper:
         return cbor2.dumps([session_id, transcript.server_proof(self._secret, session_id)])
 
     def open(self, authorization: str, now: float) -> PeerSession:
-        """Step 3: the session whose link this signed request opens; AuthenticationError."""
+        """Step 3: return the session that this signed request opens. Raises AuthenticationError."""
         session_id, counter, proof = parse_authorization(authorization)
         deadline, session = self._waiting.get(session_id, (now, None))
         if session is None or now > deadline:
@@ -265,7 +264,7 @@ class Gatekeeper:
         value: Transcript | PeerSession,
         now: float,
     ) -> None:
-        """Remember until the deadline; what is over the limit or past its own deadline goes."""
+        """Store an entry until its deadline. Evict expired entries and entries over the limit."""
         table[key] = (now + self._limits.handshake_seconds, value)
         while table:
             deadline, _ = next(iter(table.values()))
@@ -285,7 +284,7 @@ def _advice(sought: Identity, found: Identity) -> str:
 
 
 def _parse_hello(body: bytes) -> tuple[Identity, int, bytes]:
-    """Who the client is, which node id it expects here, and its nonce; ProtocolError."""
+    """The client's identity, the node id that it expects, and its nonce. Raises ProtocolError."""
     match decode_value(body):
         case [int(version), *_] if version != VERSION:
             raise ProtocolError(f"handshake version {version}, and this node speaks {VERSION}")
@@ -321,8 +320,9 @@ class Introduction:
         )
 
     def challenged(self, body: bytes) -> tuple[Transcript, bytes]:
-        """Read the answer to step 1: the transcript and the body of step 2. AuthenticationError,
-        ProtocolError, PeerUnavailable for another process than the one that is looked for.
+        """Read the response to step 1; return the transcript and the body of step 2.
+
+        Raises AuthenticationError, ProtocolError, or PeerUnavailable for an unexpected incarnation.
         """
         match decode_value(body):
             case [str(cluster_id), int(node_id), bytes(nonce)] if len(nonce) == NONCE_SIZE:
@@ -338,13 +338,13 @@ class Introduction:
                 f"{self._identity} expects {expected} there and found {found}. {_advice(expected, found)}"
             )
         if not found.may_be(self._peer_incarnation):
-            # It has restarted, and its registration is not known here yet. Or it belongs to a restored copy.
+            # The peer has restarted and its registration is still unknown here, or it is a restored copy.
             raise PeerUnavailable(f"{found} runs there as another process than the one that is registered")
         transcript = Transcript(self._identity, found, self._nonce, nonce)
         return transcript, cbor2.dumps([nonce, transcript.client_proof(self._secret)])
 
     def accepted(self, transcript: Transcript, body: bytes) -> Signer:
-        """Read the answer to step 2: what to sign requests with. AuthenticationError, ProtocolError."""
+        """Read the response to step 2; return the signer. Raises AuthenticationError, ProtocolError."""
         match decode_value(body):
             case [bytes(session_id), bytes(proof)] if len(session_id) == SESSION_ID_SIZE:
                 pass

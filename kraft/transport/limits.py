@@ -10,7 +10,7 @@ INT_MAX = (1 << 31) - 1
 """The largest request of a client, and the largest record batch, that a configuration can allow."""
 
 WITHOUT_PARTS = 4 + 80 * MIB
-"""The largest message of releases before 0.2. They send and take it whole, and have no incarnation."""
+"""The message limit of releases before 0.2, which support neither parts nor incarnations."""
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -19,28 +19,25 @@ class Limits(msgspec.Struct, frozen=True):
     """
 
     max_header: int = INT_MAX
-    """The CBOR header of one message: as large as the request of a client that it carries on."""
+    """Limit of a message's CBOR header, which may hold a forwarded client request."""
 
     max_payload: int = INT_MAX
-    """The raw bytes after the header: record batches, of which a single one may be as large."""
+    """Limit of the record batches after the header. A single batch may reach it."""
 
     whole: int = MIB + 64 * KIB
-    """A larger call or reply goes in parts. A usual replica fetch is answered with a MiB, and goes whole."""
+    """Larger calls and replies are split into parts. A usual 1 MiB replica fetch is not split."""
 
     part: int = 256 * KIB
-    """The bytes of a large message that travel at once, before others have their turn."""
+    """The size of one part. Other messages may be sent between parts."""
 
     max_frame: int = 16 * MIB
-    """One WebSocket message, or the request of a bulk call. Notifications and items of streams fit in."""
+    """Limit of a WebSocket message or bulk request. Notifications and stream items must fit."""
 
     outgoing_bytes: int = 64 * MIB
-    """Bytes that wait to be written on one link. A message that finds more than this waiting closes the link.
-    """
+    """Limit of a link's queued bytes. Sending while the queue exceeds it closes the link."""
 
     stream_window: int = 1 * MIB
-    """Bytes of one stream that its consumer has not taken yet; one item may lie beyond. Each item counts 512
-    more.
-    """
+    """Limit of a stream's unconsumed bytes; one item may exceed it. Each item counts 512 extra."""
 
     calls_per_link: int = 4096
     """Calls and streams that one peer may have unanswered on one link; one more closes the link."""
@@ -49,14 +46,13 @@ class Limits(msgspec.Struct, frozen=True):
     """HTTP connections that one peer opens to another for bulk calls, beside the link."""
 
     handshake_bytes: int = 1024
-    """The body of a handshake request or answer; nothing else is read from a side that is not authenticated.
-    """
+    """Limit of a handshake body. Nothing else is read from an unauthenticated peer."""
 
     handshake_seconds: float = 5.0
-    """From a connection's first byte, or a challenge, to what has to follow."""
+    """Timeout for the next handshake step, from a connection's first byte or from a challenge."""
 
     pending_handshakes: int = 1024
-    """Challenges and sessions that wait for their next step. The oldest gives way to a new one."""
+    """Limit of challenges and sessions that await their next step. The oldest is evicted."""
 
     anonymous_connections: int = 1024
     """Connections that have not authenticated, such as health checks; at most a sixteenth of the open-file
@@ -66,16 +62,16 @@ class Limits(msgspec.Struct, frozen=True):
     """Silence after which a link is closed. Bytes that arrive are a sign of life, whole messages or not."""
 
     def whole_for(self, incarnation: str) -> int:
-        """`whole` for a peer with this incarnation; the empty one is that of a release without parts."""
+        """`whole` for a peer. An empty incarnation means a release that does not support parts."""
         return self.whole if incarnation else WITHOUT_PARTS
 
     def frame_for(self, incarnation: str) -> int:
-        """`max_frame` for what comes from such a peer."""
+        """`max_frame` for messages from a peer with this incarnation."""
         return self.max_frame if incarnation else max(self.max_frame, WITHOUT_PARTS)
 
     @property
     def max_message(self) -> int:
-        """A message of any kind, with its parts put together: size, header and payload."""
+        """Limit of a reassembled message: size, header and payload."""
         return 4 + self.max_header + self.max_payload
 
 

@@ -38,7 +38,7 @@ ITEM_OVERHEAD: Final = 512
 
 
 class Kind:
-    """What a message is. Plain integers: they are compared for every message."""
+    """The message types. Plain integers, because they are compared for every message."""
 
     CALL: Final = 0
     REPLY: Final = 1
@@ -52,14 +52,14 @@ class Kind:
 
 
 class TooLargeError(KafkaError, ValueError):
-    """A message that exceeds a limit: whoever wanted to send it gets INVALID_REQUEST."""
+    """A message exceeds a limit. The sender gets INVALID_REQUEST."""
 
     def __init__(self, message: str) -> None:
         super().__init__(ErrorCode.INVALID_REQUEST, message)
 
 
 class ReadableFile(Protocol):
-    """What a payload needs of a file; `logstore.disk.storage.File` is one."""
+    """The file interface for payloads, implemented by `logstore.disk.storage.File`."""
 
     def fileno(self) -> int:
         """The descriptor for sendfile, or -1 where there is none."""
@@ -68,9 +68,7 @@ class ReadableFile(Protocol):
 
 
 class FileSlice(Protocol):
-    """A range of a file, in bytes; `logstore`'s `LogSlice` is one. The file stays open until it has been
-    sent.
-    """
+    """A byte range of a file, such as `logstore`'s `LogSlice`. The file stays open until it is sent."""
 
     @property
     def file(self) -> ReadableFile: ...
@@ -88,9 +86,9 @@ Attachment = bytes | FileSlice
 
 
 class CallResult(NamedTuple):
-    """What a handler answers: a value that CBOR can carry, and raw bytes to follow it in this order.
+    """A handler's result: a CBOR value, followed by raw payload parts in order.
 
-    A `memoryview` inside `value` is not bytes to CBOR but a list of numbers: convert it.
+    Convert any `memoryview` inside `value` to bytes, or CBOR encodes it as a list of numbers.
     """
 
     value: Any
@@ -98,9 +96,7 @@ class CallResult(NamedTuple):
 
 
 class Response(NamedTuple):
-    """What a caller gets: the reply's value and its payload, joined. The payload may be a view; it is the
-    caller's.
-    """
+    """A reply's value and joined payload. The payload may be a view, and belongs to the caller."""
 
     value: Any
     payload: Buffer = b""
@@ -136,7 +132,7 @@ def encode(
 
 
 def encode_value(name: str, value: Any, limits: Limits) -> bytes:
-    """Just a value, as the body of a bulk call; TooLargeError when it exceeds a header's limit."""
+    """Encode a bare value for a bulk call. Raises TooLargeError beyond the header limit."""
     body = cbor2.dumps(value)
     if len(body) > limits.max_header:
         raise TooLargeError(f"{name!r}: {len(body)} bytes exceed the limit of {limits.max_header}")
@@ -144,13 +140,13 @@ def encode_value(name: str, value: Any, limits: Limits) -> bytes:
 
 
 def check_payload_size(name: str | int, size: int, limits: Limits) -> None:
-    """TooLargeError when `size` bytes are more than a payload may have."""
+    """Raise TooLargeError if `size` exceeds the payload limit."""
     if size > limits.max_payload:
         raise TooLargeError(f"{name!r}: a payload of {size} bytes exceeds the limit of {limits.max_payload}")
 
 
 def check_frame_size(name: str, data: bytes, limits: Limits) -> None:
-    """TooLargeError when a message that has to go whole exceeds a frame."""
+    """Raise TooLargeError if an unsplittable message exceeds the frame limit."""
     if len(data) > limits.max_frame:
         raise TooLargeError(
             f"{name!r}: a message of {len(data)} bytes exceeds the limit of {limits.max_frame}"
@@ -158,7 +154,7 @@ def check_frame_size(name: str, data: bytes, limits: Limits) -> None:
 
 
 def decode(data: Buffer, limits: Limits) -> Message:
-    """The message in `data`, its payload not copied; ProtocolError when it is none or exceeds a limit."""
+    """Decode a message without copying its payload. Raises ProtocolError if malformed or too large."""
     size = int.from_bytes(data[:LENGTH_SIZE], "big")
     end = LENGTH_SIZE + size
     if len(data) < LENGTH_SIZE or end > len(data):
@@ -168,7 +164,7 @@ def decode(data: Buffer, limits: Limits) -> Message:
             f"a message of {size} header and {len(data) - end} payload bytes exceeds the limit"
         )
     header = decode_value(data[LENGTH_SIZE:end])
-    if type(header) is list and len(header) == 4:  # not a `match`, which costs as much as all the rest
+    if type(header) is list and len(header) == 4:  # `match` would double the decoding time
         kind, id_, name, value = header
         if isinstance(kind, int) and isinstance(id_, int) and isinstance(name, int | str):
             return Message(kind, id_, name, value, memoryview(data)[end:] if end < len(data) else b"")
@@ -176,7 +172,7 @@ def decode(data: Buffer, limits: Limits) -> Message:
 
 
 def decode_value(data: Buffer) -> Any:
-    """The CBOR value in `data`; ProtocolError when there is none."""
+    """Decode a CBOR value. Raises ProtocolError if it is malformed."""
     try:
         return cbor2.loads(data)
     except Exception as error:
@@ -184,10 +180,10 @@ def decode_value(data: Buffer) -> Any:
 
 
 def item_cost(data: Buffer) -> int:
-    """What one item of a stream takes of its window: small ones cost memory too, beyond their bytes."""
+    """An item's share of the stream window: its bytes plus a fixed memory overhead."""
     return len(data) + ITEM_OVERHEAD
 
 
 def header_end(data: Buffer) -> int:
-    """Where the header of the message in `data` ends, for whoever signs or checks just that much."""
+    """The end position of the header in `data`, for signing or verifying only the header."""
     return LENGTH_SIZE + int.from_bytes(data[:LENGTH_SIZE], "big")

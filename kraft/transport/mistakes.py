@@ -1,4 +1,4 @@
-"""Exceptions that nobody foresaw: logged, and the node goes on."""
+"""Logs unexpected exceptions while the node keeps running."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from kraft.events import Events
 
 
 class MistakeLog:
-    """Logs each mistake with its traceback, and a repeated one ever more rarely.
+    """Logs unexpected exceptions with their tracebacks, backing off on repeats.
 
-    A peer that is refused tries again, up to fifty times a second. So the same mistake is logged at its 1st,
-    2nd, 4th, 8th … occurrence. `REMEMBERED` different ones are told apart.
+    A rejected peer retries up to fifty times a second. So an exception is logged at its 1st, 2nd, 4th, 8th …
+    occurrence. Up to `REMEMBERED` distinct exceptions are tracked.
     """
 
     REMEMBERED = 1000
@@ -21,7 +21,7 @@ class MistakeLog:
         self._counts: Counter[str] = Counter()
 
     def __call__(self, error: BaseException) -> None:
-        """Log `error`, unless it has to wait for its turn."""
+        """Log `error`, unless this repeat is suppressed."""
         place = error.__traceback__
         while place is not None and place.tb_next is not None:
             place = place.tb_next

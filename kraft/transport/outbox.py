@@ -1,6 +1,4 @@
-"""What waits to be written on one WebSocket: written at once while the socket takes it, bounded when it does
-not.
-"""
+"""A WebSocket's bounded send queue. Messages queue only while the socket is full."""
 
 from __future__ import annotations
 
@@ -13,12 +11,11 @@ from typing import Any
 
 
 class SendQueue:
-    """Messages on their way out, in order; `post` never waits.
+    """Sends messages in order. `post` never waits.
 
-    `send` is the WebSocket's own `send_bytes`: it writes before it waits for the socket, if it waits at all.
-    So the common case is one call without a task. Only when it does wait does a task take over, and further
-    messages queue behind it. A message that finds more than `limit` bytes queued calls `overflow`, which is
-    to close the link.
+    `send` is the WebSocket's `send_bytes`, which writes first and then may wait for the socket. So the common
+    case needs no task. If `send` waits, a task takes over and later messages queue. Posting with more than
+    `limit` bytes queued calls `overflow`, which must close the link.
     """
 
     def __init__(
@@ -38,7 +35,7 @@ class SendQueue:
         return self._queued
 
     def post(self, data: bytes) -> bool:
-        """Write or queue one message; False when the link is closed or this closes it."""
+        """Write or queue a message; False if the link is closed or overflows."""
         if self._closed:
             return False
         if self._draining is None:
@@ -57,7 +54,7 @@ class SendQueue:
             await asyncio.wait((self._draining,))
 
     def close(self) -> None:
-        """Forget what is queued; nothing is written from here on."""
+        """Discard queued messages, and stop writing."""
         self._closed = True
         self._queue.clear()
         self._queued = 0
@@ -98,7 +95,7 @@ class SendQueue:
 
 @types.coroutine
 def _resume(sending: Coroutine[Any, Any, None], waiting_for: Any) -> Generator[Any, Any, None]:
-    """Go on with a coroutine that was run up to its first wait, which the awaiting task takes over."""
+    """Continue, in the awaiting task, a coroutine that is suspended at its first wait."""
     while True:
         try:
             received = yield waiting_for

@@ -28,7 +28,7 @@ class ShortFileError(Exception):
 
 
 class Parts:
-    """One large message on its way out: its first bytes, then a payload that is read as it is sent."""
+    """A large outgoing message: its first bytes, then a payload that is read during sending."""
 
     def __init__(self, id_: int, head: bytes, payload: Sequence[Attachment], limits: Limits) -> None:
         self.id = id_
@@ -59,9 +59,9 @@ class Parts:
 
 
 class PartsSender:
-    """Sends the large messages of one side of a link, their parts in turn, behind everything that is small.
+    """Sends the parts of a link's large messages round-robin. Small messages go first.
 
-    `on_failure` is called with what went wrong when a message cannot be completed; it is to close the link.
+    `on_failure` receives the error if a message cannot be completed, and must close the link.
     """
 
     def __init__(self, outbox: SendQueue, on_failure: Callable[[Exception], None]) -> None:
@@ -71,17 +71,17 @@ class PartsSender:
         self._sending: asyncio.Task[None] | None = None
 
     def post(self, parts: Parts) -> None:
-        """Send a message as the socket takes it."""
+        """Queue a message, to be sent at the socket's pace."""
         self._waiting[parts.id] = parts
         if self._sending is None:
             self._sending = asyncio.get_running_loop().create_task(self._send())
 
     def forget(self, id_: int) -> None:
-        """Nobody waits for the rest of this message."""
+        """Drop the unsent parts of a message."""
         self._waiting.pop(id_, None)
 
     def close(self) -> None:
-        """Send no more."""
+        """Stop sending."""
         self._waiting.clear()
         if self._sending is not None:
             self._sending.cancel()
@@ -108,7 +108,7 @@ class PartsSender:
 
 
 class _Growing:
-    """A message of which parts have come."""
+    """A partly received message."""
 
     __slots__ = ("buffer", "moved", "size")
 
@@ -119,7 +119,7 @@ class _Growing:
 
 
 class Assembly:
-    """The large messages that one side of a link is receiving, by the call that they belong to."""
+    """Reassembles a link's large incoming messages, by call id."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -146,7 +146,7 @@ class Assembly:
         return growing.buffer
 
     def has_moved(self, id_: int) -> bool:
-        """Whether a part of this message has come since the last time that this was asked."""
+        """Whether a part of this message has arrived since the last check."""
         growing = self._growing.get(id_)
         if growing is None or not growing.moved:
             return False
@@ -154,5 +154,5 @@ class Assembly:
         return True
 
     def forget(self, id_: int) -> None:
-        """The rest will not come, or nobody waits for the message."""
+        """Discard a partly received message."""
         self._growing.pop(id_, None)

@@ -1,8 +1,8 @@
-"""Signs of life on a link.
+"""Detects dead links.
 
-Every byte that arrives is one, also in the middle of a large message on a slow wire. Each side sends a ping
-when it has sent nothing for a while, so that the other side hears from it even while it only receives. The
-kernel knows when the last byte came and went (TCP_INFO): no message costs anything.
+Every received byte counts as a sign of life, even within a large message on a slow network. Each side sends a
+ping when it has sent nothing for a while. The kernel tracks the last send and receive times (TCP_INFO), so
+there is no cost per message.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import aiohttp
 
 LOOKS: Final = 4
-"""Looks at a link in the time after which silence means death."""
+"""Checks of a link per `dead_after` period."""
 
 _TCP_INFO: Final = Struct("<44xI4xI")
 
@@ -31,13 +31,13 @@ class Silence(NamedTuple):
 
 
 class Socket(Protocol):
-    """What is needed of a transport's socket."""
+    """The required part of a transport's socket."""
 
     def getsockopt(self, level: int, option: int, size: int, /) -> bytes: ...
 
 
 def silence_of(link: Socket) -> Silence:
-    """What the kernel knows of a TCP connection; OSError when it is closed."""
+    """A TCP connection's idle times, from the kernel. Raises OSError if it is closed."""
     if not hasattr(socket, "TCP_INFO"):
         # macOS: always ping. Calls, sessions and Raft notice a silent peer by their own timeouts.
         return Silence(sent=math.inf, received=0.0)
@@ -47,9 +47,9 @@ def silence_of(link: Socket) -> Silence:
 
 
 class Pulse:
-    """Looks at one link from time to time. `dead` is called once, after `dead_after` seconds of silence.
+    """Checks a link periodically. Calls `dead` once, after `dead_after` seconds of silence.
 
-    `find` returns the link's socket, or None when it is closed; `ping` sends a ping.
+    `find` returns the link's socket, or None if it is closed. `ping` sends a ping.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class Pulse:
         self._look_later(self._interval)
 
     def stop(self) -> None:
-        """Look no more."""
+        """Stop checking."""
         self._timer.cancel()
         if self._pinging is not None:
             self._pinging.cancel()
@@ -85,8 +85,8 @@ class Pulse:
         try:
             silence = silence_of(found)
         except OSError:
-            return  # closed in this moment, which its reader will notice
-        # A busy process may have left no room for what the peer sent. That is no silence of the peer.
+            return  # the link just closed; its reader will notice
+        # While this process was busy, a full receive buffer may have blocked the peer.
         was_busy = self._loop.time() - self._due > self._interval
         if silence.received >= self._dead_after and not was_busy:
             self._dead()

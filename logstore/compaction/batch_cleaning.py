@@ -1,11 +1,11 @@
-"""What compaction leaves of one batch. Source: `Cleaner.cleanInto` of Kafka's `LogCleaner`, KIP-534.
+"""Compacts one batch. Source: `Cleaner.cleanInto` of Kafka's `LogCleaner`, KIP-534.
 
-A record goes when a later one has its key, when its transaction was aborted, or when it has no key. A
-tombstone, a record without value, stays for `delete.retention.ms` after the first cleaning that removes what
-it replaces, so that readers learn of it; so does a transaction's marker once the transaction's records are
-gone. The batch that holds the last sequence of a producer stays, without records if need be. A marker that
-tells a producer's epoch stays whole, unlike Kafka's, for an empty one would keep nothing, and not every
-client reads it.
+- A record is removed if a later record has its key, its transaction was aborted, or it has no key.
+- A tombstone stays for `delete.retention.ms` after the cleaning that removes its predecessors. A transaction
+  marker stays as long after its transaction's records are gone.
+- The batch with a producer's last sequence stays, even without records.
+- A marker that holds a producer's epoch stays whole. Kafka empties it, but not every client reads empty
+  markers.
 """
 
 from __future__ import annotations
@@ -54,24 +54,24 @@ def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
 
 
 class Stay(Enum):
-    """Why a batch may not vanish."""
+    """The reason to keep a batch without records."""
 
     NOT = auto()
     PLACE = auto()
-    """It is the last one of a segment, and shows where that ends."""
+    """The batch is the last of its segment, and marks the segment's end."""
     PRODUCER = auto()
-    """It is the last one of a producer that is known."""
+    """The batch is the last of an active producer."""
 
 
 class CleanedBatch(NamedTuple):
-    """What is left of a batch, None if nothing; `aborted` if it is the marker of an aborted transaction."""
+    """The remainder of a batch, or None. `aborted` is set for an abort marker."""
 
     data: bytes | None
     aborted: AbortedTransaction | None = None
 
 
 class BatchCleaner:
-    """Judges batches in the order of the log. `now_ms` is when the cleaning began."""
+    """Cleans batches in log order. `now_ms` is the start of the cleaning."""
 
     __slots__ = ("_horizon_ms", "_keys", "_now_ms", "_transactions")
 
@@ -84,7 +84,7 @@ class BatchCleaner:
         self._horizon_ms = min(now_ms + delete_retention_ms, MAX_TIMESTAMP)
 
     def clean(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
-        """What is left of the batch, at least what `stay` asks for; raises KafkaError."""
+        """Clean a batch, keeping at least the parts that `stay` requires; raises KafkaError."""
         if header.is_control:
             return (yield from self._clean_marker(header, data, stay))
         kept = _KeptRecords()
@@ -103,8 +103,10 @@ class BatchCleaner:
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon)))
 
     def _begins_their_time(self, header: BatchHeader) -> bool:
-        """Whether the time of its tombstones begins now. It does not while what they replace is still there,
-        for whose keys memory had no room."""
+        """Whether the retention of the batch's tombstones starts now.
+
+        It does not if their keys did not fit into the key map, because their predecessors then remain.
+        """
         return not header.has_delete_horizon and header.next_offset <= self._keys.end
 
     def _stays(self, record: RawRecord, header: BatchHeader) -> bool:
@@ -144,7 +146,7 @@ class BatchCleaner:
 
 
 def _remainder(header: BatchHeader, stay: Stay) -> bytes | None:
-    """What is left of a batch of which no record is."""
+    """The remainder of a batch without surviving records."""
     match stay:
         case Stay.NOT:
             return None

@@ -1,4 +1,4 @@
-"""Which part of a log compaction may touch, whether that is worth it, and which segments become one.
+"""Finds the cleanable range of a log, and groups its segments for merging.
 
 Source: Kafka's `LogCleanerManager.cleanableOffsets` and `Cleaner.groupSegmentsBySize`.
 """
@@ -18,10 +18,8 @@ _MOST_TOGETHER = 32
 
 
 class Dirt(NamedTuple):
-    """What a cleaning would look at: `clean` bytes before, `dirty` bytes of whole segments between
-    `first_offset`, up to which the log is clean, and `end`. `overdue` if some of them are older than
-    `max.compaction.lag.ms`.
-    """
+    """The cleanable range: `clean` bytes below `first_offset`, and `dirty` bytes of whole segments up to
+    `end`. `overdue` is whether dirty records are older than `max.compaction.lag.ms`."""
 
     first_offset: int
     end: int
@@ -31,19 +29,21 @@ class Dirt(NamedTuple):
 
     @property
     def ratio(self) -> float:
-        """Which share is dirty, from 0 to 1."""
+        """The dirty ratio, from 0 to 1."""
         return self.dirty / (self.clean + self.dirty) if self.dirty else 0.0
 
     def is_due(self, config: LogConfig) -> bool:
-        """Whether it should be cleaned by the topic's settings."""
+        """Whether the topic's settings call for a cleaning."""
         return self.dirty > 0 and (self.overdue or self.ratio > config.min_cleanable_dirty_ratio)
 
 
 def find_dirt(
     segments: Sequence[Segment], config: LogConfig, *, first_dirty: int, up_to: int, now_ms: int
 ) -> Dirt:
-    """Look at a log that is clean before `first_dirty`; nothing of a segment that reaches past `up_to` or is
-    the last one may be cleaned. Raises StorageError, KafkaError."""
+    """Measure the dirty range from `first_dirty`.
+
+    The active segment and segments that reach past `up_to` are excluded. Raises StorageError, KafkaError.
+    """
     clean = dirty = 0
     overdue = False
     end = segments[0].base_offset
@@ -71,7 +71,7 @@ def _is_overdue(segment: Segment, config: LogConfig, now_ms: int) -> bool:
 
 
 def groups(segments: Sequence[Segment], config: LogConfig) -> list[list[Segment]]:
-    """The segments in order, those together that make one which keeps the limits of a segment."""
+    """Group consecutive segments so that each group fits the limits of one segment."""
     grouped: list[list[Segment]] = []
     size = 0
     for segment in segments:
@@ -92,5 +92,5 @@ def groups(segments: Sequence[Segment], config: LogConfig) -> list[list[Segment]
 
 
 def _index_bytes(size: int, config: LogConfig) -> int:
-    """The most that an index of so many bytes of batches takes."""
+    """Upper bound of the index size for this many bytes of batches."""
     return max(OFFSET_ENTRY, TIME_ENTRY) * (size // max(config.index_interval_bytes, 61) + 2)

@@ -1,4 +1,4 @@
-"""Reading the batches of closed segments and writing what is left of them, a chunk at a time."""
+"""Reads closed segments and writes their replacement, a chunk at a time."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class BatchReader:
 
 
 class CleanedSegment:
-    """A segment in the making, under names that end in `.cleaned`. Times are those of its batches."""
+    """A segment being written under names that end in `.cleaned`. Its timestamps come from its batches."""
 
     __slots__ = (
         "_aborted",
@@ -78,8 +78,10 @@ class CleanedSegment:
     def __init__(
         self, storage: Storage, directory: str, base_offset: int, *, interval: int, chunk: int
     ) -> None:
-        """Begin it. `interval` is `index.interval.bytes`, `chunk` how many bytes are written at once. Raises
-        StorageError, FileNotFoundError (the log was deleted)."""
+        """`interval` is `index.interval.bytes`, and `chunk` is the bytes per write.
+
+        Raises StorageError, or FileNotFoundError if the log was deleted.
+        """
         self._storage = storage
         self._directory = directory
         self._base_offset = base_offset
@@ -93,7 +95,7 @@ class CleanedSegment:
         self._file.truncate(0)
 
     def add(self, data: bytes) -> LogSteps[None]:
-        """Add a batch behind the others; raises StorageError, KafkaError (the file would be too large)."""
+        """Append a batch; raises StorageError, or KafkaError if the file would be too large."""
         header = read_header(data)
         if self.size + header.size > _LARGEST_FILE:
             raise KafkaError(ErrorCode.RECORD_LIST_TOO_LARGE, "cleaning makes the segment too large")
@@ -105,7 +107,7 @@ class CleanedSegment:
             yield from self._write()
 
     def note_aborted(self, transaction: AbortedTransaction) -> None:
-        """The marker of an aborted transaction, some of which is still there, was added."""
+        """Index an aborted transaction that still has batches."""
         self._aborted.append(transaction)
 
     def _write(self) -> LogSteps[None]:
@@ -115,7 +117,7 @@ class CleanedSegment:
         yield from in_thread(lambda: self._file.write_at(position, data), len(data))
 
     def finish(self) -> LogSteps[None]:
-        """Write and sync everything that belongs to it. Raises StorageError, FileNotFoundError."""
+        """Write and sync all files of the segment. Raises StorageError, FileNotFoundError."""
         yield from self._write()
         yield from in_thread(self._complete)
 

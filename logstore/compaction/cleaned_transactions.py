@@ -1,7 +1,7 @@
-"""Which transactions the batches of a log belong to, as a cleaning passes them from the start on.
+"""Tracks transactions while a cleaning reads a log from its start.
 
-Records of aborted transactions are no use to anybody. A marker has to stay as long as a batch of its
-transaction is there: a reader would else take the records for another's, or for undecided. Source:
+Aborted records can be removed. A marker must stay while any batch of its transaction remains; otherwise
+readers would see that batch as undecided, or as part of another transaction. Source:
 `CleanedTransactionMetadata` of Kafka's `LogCleaner`.
 """
 
@@ -18,22 +18,21 @@ _FIRST_OFFSET = attrgetter("first_offset")
 
 
 class PassedMarker(NamedTuple):
-    """What passing a marker showed: `stale` if no batch of its transaction is left; `aborted` is what the
-    segment's index has to keep."""
+    """The state at a marker: `stale` if its transaction has no batch left; `aborted` is its index entry."""
 
     stale: bool
     aborted: AbortedTransaction | None = None
 
 
 class CleanedTransactions:
-    """Told of every batch in order; `aborted` are the aborted transactions of that part of the log."""
+    """Must see every batch in order. `aborted` are the aborted transactions of the range."""
 
     __slots__ = ("_aborted", "_committed", "_open", "_passed", "_seen")
 
     def __init__(self, aborted: Iterable[AbortedTransaction]) -> None:
         self._aborted = sorted(aborted, key=_FIRST_OFFSET)
         self._passed = 0
-        # By producer: the aborted transaction under way, whether a batch of it is there; the same of others.
+        # By producer: the current aborted or committed transaction, and whether any of its batches remain.
         self._open: dict[int, AbortedTransaction] = {}
         self._seen: set[int] = set()
         self._committed: set[int] = set()
@@ -56,7 +55,7 @@ class CleanedTransactions:
         return False
 
     def pass_marker(self, header: BatchHeader, control: ControlRecord | None) -> PassedMarker:
-        """Pass a control batch, which `control` is None of if it is empty."""
+        """Pass a control batch; `control` is None for an empty batch."""
         self._advance(header.last_offset)
         producer_id = header.producer_id
         if control is None:

@@ -1,10 +1,11 @@
-"""Compaction of one log: the last record of every key stays, older ones go, offsets do not change.
+"""Compacts one log: keeps the last record of each key, with unchanged offsets.
 
-A cleaning first collects the newest offset of each key in the part that is not clean yet, as many keys as it
-has memory for, and then copies every segment up to there without the records that a later one has replaced.
-Closed segments do not change, so that it can take its time; only the swap of new segments for old ones has to
-be done at once. Retention may delete segments from the start meanwhile: the cleaning goes on with those that
-are left. Source: Kafka's `LogCleaner`.
+1. Collect the newest offset of each key in the dirty range, as far as memory allows.
+2. Copy all segments up to that point, without the replaced records. Closed segments do not change, so this
+   may take long.
+3. Swap the new segments in atomically.
+
+If retention deletes segments meanwhile, the cleaning continues with the rest. Source: Kafka's `LogCleaner`.
 """
 
 from __future__ import annotations
@@ -27,18 +28,18 @@ DEFAULT_CHUNK = 512 * 1024
 
 
 class CleaningAborted(Exception):  # noqa: N818 - nothing is wrong
-    """The log was repaired, cut or closed while it was cleaned: what was prepared is of no use."""
+    """The log was repaired, truncated or closed during the cleaning, whose output is discarded."""
 
 
 class Compaction:
-    """What may be cleaned of a log, and the cleaning. Everything before `cleaned_to` was cleaned."""
+    """Measures and cleans a log. Offsets below `cleaned_to` are clean."""
 
     def __init__(self, content: LogContent) -> None:
         self._content = content
 
     @property
     def cleaned_to(self) -> int:
-        """Up to where the log is clean; may be set when it is opened, from what was remembered."""
+        """The offset up to which the log is clean. May be set from a checkpoint after opening."""
         return self._content.cleaned_to
 
     @cleaned_to.setter
@@ -46,8 +47,10 @@ class Compaction:
         self._content.cleaned_to = offset
 
     def dirt(self, stable_offset: int, now_ms: int) -> Dirt:
-        """What there is to clean, nothing of it past `stable_offset`, up to where every record is committed
-        and every transaction decided. Raises StorageError, KafkaError."""
+        """The cleanable range below `stable_offset`, the last stable offset.
+
+        Raises StorageError, KafkaError.
+        """
         content = self._content
         first = content.cleaned_to
         if not content.start_offset <= first <= content.end_offset:
@@ -59,17 +62,16 @@ class Compaction:
     def clean(
         self, stable_offset: int, now_ms: int, *, memory: int, chunk: int = DEFAULT_CHUNK
     ) -> LogSteps[None]:
-        """Clean what is dirty and synced, in steps (see `logstore.steps`). `memory` bounds the bytes of the
-        keys: if not all fit, only a part is cleaned, and the rest is left for another time.
+        """Clean the dirty and synced range in steps (see `logstore.steps`).
 
-        Raises CleaningAborted; KafkaError (a batch is damaged) and StorageError, after which the log is as it
-        was or has failed.
+        `memory` bounds the key map in bytes; if it fills up, the rest stays dirty. Raises CleaningAborted,
+        KafkaError for a corrupt batch, or StorageError. The log is then unchanged or failed.
         """
         content = self._content
         content.check_usable()
         if content.rewriting:
             raise CleaningAborted
-        # A record must not go for the sake of one that a power cut may take.
+        # An unsynced record must not replace an older record: a power cut could lose both.
         dirt = self.dirt(min(stable_offset, content.durability.recovery_point), now_ms)
         if not dirt.dirty:
             return
@@ -81,9 +83,11 @@ class Compaction:
 
 
 class _LastBatches:
-    """The last batch of each producer that is known, and its last one before `end`, behind which everything
-    may yet be taken back; or the marker that tells its epoch, where it has written nothing since. Source:
-    `UnifiedLog.lastRecordsOfActiveProducers`, which does not look at `end`.
+    """The batches that hold producer state.
+
+    For each producer these are its last batch and its last batch before `end`, since later batches may be
+    truncated. A producer without later batches keeps its last marker. Source:
+    `UnifiedLog.lastRecordsOfActiveProducers`, which ignores `end`.
     """
 
     def __init__(self, content: LogContent, end: int) -> None:
@@ -101,7 +105,7 @@ class _LastBatches:
         offset, epoch = self._known[header.producer_id]
         settled = self._settled[header.producer_id]
         if offset >= 0 and settled < 0:
-            return True  # all that is remembered of it may go: any other may be its last
+            return True  # all remembered batches may be truncated, so any batch may become the last
         if header.is_control:
             return offset < 0 and header.producer_epoch == epoch
         return header.last_offset in (offset, settled)
@@ -137,7 +141,7 @@ class _Cleaning:
         while waiting:
             group = waiting.pop(0)
             if (yield from self._while_there(group[0], self._clean_group(group, cleaner))) is None:
-                # The group has lost its first segments, and the log whatever was before them.
+                # Retention has deleted the group's first segments and all earlier segments.
                 cleaner = self._cleaner(keys, content.segments.first_offset)
                 waiting = self._groups(keys)
             else:
@@ -153,8 +157,10 @@ class _Cleaning:
         return BatchCleaner(keys, self._transactions(start), self._now_ms, retention_ms)
 
     def _while_there(self, segment: Segment, steps: LogSteps[bool]) -> LogSteps[bool | None]:
-        """Take the steps of a work that begins with `segment`; give it up, and return None, once retention
-        has deleted that: its file may be closed before the next step."""
+        """Take steps that start at `segment`.
+
+        Returns None once retention has deleted the segment, whose file may then be closed.
+        """
         with contextlib.closing(steps):
             while not self._content.segments.has_deleted(segment):
                 try:
@@ -165,7 +171,7 @@ class _Cleaning:
         return None
 
     def _transactions(self, start: int) -> CleanedTransactions:
-        """The aborted transactions of what lies between `start` and the end of the dirt."""
+        """The aborted transactions between `start` and the end of the dirty range."""
         return CleanedTransactions(
             aborted
             for segment in self._content.segments.all
@@ -191,7 +197,7 @@ class _Cleaning:
     def _collect_segment(
         self, keys: KeyOffsets, segment: Segment, transactions: CleanedTransactions
     ) -> LogSteps[bool]:
-        """False if not all of its keys fit any more."""
+        """Collect a segment's keys; return False when the key map is full."""
         position = 0
         if segment.base_offset < self._dirt.first_offset:
             position = segment.locate(self._dirt.first_offset)
@@ -210,7 +216,7 @@ class _Cleaning:
         return True
 
     def _collect_batch(self, keys: KeyOffsets, header: BatchHeader, data: bytes) -> LogSteps[bool]:
-        """False if not all of its keys fit any more."""
+        """Collect a batch's keys; return False when the key map is full."""
 
         def overflows(record: RawRecord) -> bool:
             if record.key is None or record.offset < self._dirt.first_offset:
@@ -219,7 +225,7 @@ class _Cleaning:
 
         return not (yield from visit_records(header, data, overflows))
 
-    # Copying what stays.
+    # Copying the surviving records.
 
     def _clean_group(self, group: list[Segment], cleaner: BatchCleaner) -> LogSteps[bool]:
         content = self._content

@@ -1,7 +1,7 @@
-"""The newest offset of every key in a part of a log, in bounded memory.
+"""Maps each key in a range of a log to its newest offset, in bounded memory.
 
-Keys are remembered by a hash of 128 bits, so that their length does not matter and nobody finds two that are
-taken for one. Source: `org.apache.kafka.storage.internals.log.SkimpyOffsetMap`.
+Keys are stored as 128-bit hashes, so their length does not matter and collisions are infeasible. Source:
+`org.apache.kafka.storage.internals.log.SkimpyOffsetMap`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _HASH_BYTES = 16
 
 
 class KeyOffsets:
-    """At most `memory` bytes of keys, one key at least. What was counted in ends before `end`."""
+    """A key map of at most `memory` bytes, with room for at least one key."""
 
     __slots__ = ("_capacity", "_offsets", "end")
 
@@ -22,13 +22,13 @@ class KeyOffsets:
         self._capacity = max(1, memory // ENTRY_BYTES)
         self._offsets: dict[bytes, int] = {}
         self.end = end
-        """Every record before it, and from where the counting began, was counted in."""
+        """The offset after the last record in the map."""
 
     def __len__(self) -> int:
         return len(self._offsets)
 
     def add(self, key: bytes, offset: int) -> bool:
-        """Note that `key` stands at `offset`, which is past all before; False if there is no room for it."""
+        """Record `key` at `offset`, in ascending offset order; return False if the map is full."""
         offsets = self._offsets
         hashed = blake2b(key, digest_size=_HASH_BYTES).digest()
         if len(offsets) >= self._capacity and hashed not in offsets:

@@ -1,11 +1,12 @@
-"""How a cleaned segment takes the place of those that it was made of, so that a stop at any point leaves one
-or the other.
+"""Replaces segments by their cleaned segment. A crash at any point leaves the old or the new state.
 
-The files of the new segment are written as `….log.cleaned`, `….index.cleaned` and so on, and synced, names
-included. Then all are renamed to `.swap`; with the last of them the swap is decided. The segments in its
-place are removed, the indexes renamed to what they are, and then the log. A start that finds a `.log.swap`
-and no `.cleaned` goes on from there, else it removes both. What a power cut leaves of renames is taken to be
-their beginning, as journals keep it. Source: `LocalLog.replaceSegments` and Kafka's `LogLoader`.
+1. The new files are written as `….log.cleaned`, `….index.cleaned` and so on, and synced with their directory.
+2. All are renamed to `.swap`. The last rename commits the swap.
+3. The old segments are removed. The indexes get their final names, then the log file.
+
+Recovery completes the swap if it finds a `.log.swap` and no `.cleaned`; otherwise it removes both. A power
+cut is assumed to keep a prefix of the renames, as journalling file systems do. Source:
+`LocalLog.replaceSegments` and Kafka's `LogLoader`.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _ALL: Final = (*_INDEXES, LOG)
 
 
 def decide(storage: Storage, directory: str, base_offset: int) -> None:
-    """The cleaned segment is complete and synced: from now on it counts. Raises StorageError."""
+    """Commit the swap of a complete and synced segment. Raises StorageError."""
     for suffix in _ALL:
         path = path_of(directory, base_offset, suffix)
         storage.rename(path + CLEANED, path + SWAP)
@@ -48,13 +49,13 @@ def complete(storage: Storage, directory: str, base_offset: int) -> None:
 
 
 def discard(storage: Storage, directory: str, base_offset: int) -> None:
-    """Remove a cleaned segment that was not decided on; nothing happens where there is none."""
+    """Remove an uncommitted cleaned segment, if any."""
     for suffix in _ALL:
         storage.remove(path_of(directory, base_offset, suffix) + CLEANED)
 
 
 def finish_swap(storage: Storage, directory: str) -> None:
-    """Bring to its end what a stop interrupted; leaves no `.cleaned` and no `.swap`. Raises StorageError."""
+    """Complete or undo an interrupted swap; leaves no `.cleaned` and no `.swap`. Raises StorageError."""
     names = storage.list(directory)
     found = (offset_in_name(name, LOG + SWAP) for name in names)
     bases = [base for base in found if base is not None]
@@ -76,11 +77,11 @@ def finish_swap(storage: Storage, directory: str) -> None:
 
 
 def _end_of(storage: Storage, directory: str, base_offset: int) -> int:
-    """Where the swapped segment ends: its last batch is there, since compaction leaves it."""
+    """The end offset of a swap segment. Compaction always keeps a segment's last batch."""
     end = base_offset
     with (
         contextlib.closing(storage.open(path_of(directory, base_offset, LOG) + SWAP)) as file,
-        contextlib.suppress(KafkaError),  # damaged: what it was made of stays, and serves as well
+        contextlib.suppress(KafkaError),  # corrupt: keep the original segments instead
     ):
         for _, header in scan_headers(file, 0, file.size()):
             end = header.next_offset

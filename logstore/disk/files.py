@@ -20,15 +20,15 @@ PRODUCER_SNAPSHOT = ".snapshot"
 INCOMPLETE_SNAPSHOTS = ".incomplete"
 """An empty file: the producer snapshots from its offset on lack the effect of a corrupt batch."""
 DELETED = ".deleted"
-"""Behind the name of a file that is to go once nobody can be reading it any more."""
+"""The suffix of a deleted file that may still have readers."""
 
 CLEANED = ".cleaned"
-"""Behind the names of a segment that compaction writes."""
+"""The suffix of a segment that compaction is writing."""
 SWAP = ".swap"
-"""Behind the names of one that is complete, and takes the place of others."""
+"""The suffix of a complete segment that replaces other segments."""
 
 LEFTOVERS = (DELETED, ".tmp")
-"""Ends of names that a stopped node may leave behind; whatever was to replace something is still there."""
+"""Suffixes of files that can be removed after a stop, because the originals still exist."""
 
 _DIGITS = 20
 
@@ -47,7 +47,7 @@ def offset_in_name(name: str, suffix: str) -> int | None:
 
 
 def read_whole(storage: Storage, path: str) -> bytes | None:
-    """The bytes of a file, None if it is not there; raises StorageError."""
+    """The bytes of a file, or None if it is missing; raises StorageError."""
     try:
         file = storage.open(path)
     except FileNotFoundError:
@@ -57,9 +57,9 @@ def read_whole(storage: Storage, path: str) -> bytes | None:
 
 
 def write_whole(storage: Storage, path: str, data: Buffer, *, durable: bool = False) -> None:
-    """Make `data` the content of a file whose reader can tell damage; raises StorageError.
+    """Overwrite a file in place; raises StorageError.
 
-    The file is not replaced but overwritten: a crash may leave any mixture of old and new bytes.
+    A crash may leave a mix of old and new bytes, so the reader must detect corruption.
     """
     with contextlib.closing(storage.open(path, create=True)) as file:
         file.truncate(0)

@@ -1,9 +1,8 @@
-"""A storage that forgets on a crash what was never synced, tears writes, fails and fills up.
+"""An in-memory storage that can lose unsynced data, tear writes, fail and fill up.
 
-What survives a crash: every directory, file name, rename and removal, at once (as on a journalling file
-system that commits its metadata in order), but of a file's *bytes* only what `sync` covered. Of the writes
-and truncations after the last sync, `crash` keeps all, none, a prefix that may end inside a write, or any of
-their 512-byte sectors. `kill` is the other way to die: a process that is killed loses nothing it wrote.
+Directories, names, renames and removals survive a crash at once, as on an ordered journalling file system.
+File contents survive only if synced. Of later writes and truncations, `crash` keeps all, none, a prefix that
+may end inside a write, or random 512-byte sectors. `kill` models a killed process, which loses nothing.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ class CrashRandomness(Protocol):
 
 
 class _Fate(Enum):
-    """What a crash does to one change of a file."""
+    """The effect of a crash on one change of a file."""
 
     PENDING = auto()
     """Not synced: it may survive in any part."""
     ABANDONED = auto()
-    """The sync that should have covered it failed, and no later one covers it (Rebello et al., ATC'20)."""
+    """The change's sync failed, and no later sync covers it (Rebello et al., ATC'20)."""
     DURABLE = auto()
     """Synced, but kept on the list because an abandoned change lies before it."""
 
@@ -56,7 +55,7 @@ class _Change:
         content.extend(bytes(self.size_before - len(content)))
 
     def redo(self, content: bytearray, start: int, stop: int) -> None:
-        """Do again what concerns the bytes `start:stop` of the change; a truncation goes with `start` 0."""
+        """Redo the bytes `start:stop` of the change. A truncation is redone if `start` is 0."""
         if self.size_after < self.size_before:
             if start == 0:
                 del content[self.size_after :]
@@ -108,7 +107,7 @@ class _Inode:
                 change.fate = _Fate.ABANDONED
 
     def crash(self, rng: CrashRandomness) -> None:
-        """Go back to what was synced, then do again what the crash happens to have left of the rest."""
+        """Revert to the synced content, then redo a random part of the later changes."""
         if not self.changes:
             return
         content = self.content
@@ -128,7 +127,7 @@ class _Inode:
         self.changes.clear()
 
     def _draw(self, rng: CrashRandomness) -> tuple[int, int, bool]:
-        """How many changes are whole, how many bytes of the next one are there, whether sectors survive."""
+        """Draw the number of whole changes, the bytes of the next change, and whether sectors survive."""
         count = len(self.changes)
         kind = rng.randrange(4)
         if kind == 0:
@@ -209,7 +208,7 @@ class MemoryStorage:
         self._failing_reads = 0
         self._failing_path = ""
 
-    # What a test does to the disk.
+    # Fault injection.
 
     def crash(self) -> None:
         """Lose power: unsynced bytes are kept, dropped or torn; every open handle is dead."""
@@ -243,7 +242,7 @@ class MemoryStorage:
         """Bytes in all files that have a name."""
         return self._used
 
-    # What a file asks of its disk.
+    # Operations for `MemoryFile`.
 
     def write(self, path: str, inode: _Inode, position: int, data: bytes) -> None:
         """Write within the capacity, or as much as fits and then raise StorageFullError."""

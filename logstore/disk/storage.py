@@ -1,7 +1,7 @@
-"""The port to a disk: what a log needs of files, and no more.
+"""The port to a disk: the file operations that a log needs.
 
-`LocalStorage` is the disk of this machine. `logstore.disk.memory` keeps the same contract and forgets, on a
-crash, what was never synced. Everything here is synchronous; a shell runs `File.sync` in a thread.
+`LocalStorage` uses the real disk, and `logstore.disk.memory` simulates crashes. All calls are synchronous; a
+shell runs `File.sync` in a thread.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from logstore.disk.write_back import PIECE, write_back
 
 
 class StorageError(Exception):
-    """The world's failure: the disk said no. `path` names the file, `reason` what the system said."""
+    """A disk operation failed. `path` names the file, and `reason` is the system's message."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -78,13 +78,13 @@ class Storage(Protocol):
         """Names in `directory`, sorted; empty if it is not there."""
 
     def make_directory(self, directory: str) -> bool:
-        """Create it and its parents; returns whether it was missing."""
+        """Create a directory and its parents; return whether it was missing."""
 
     def remove(self, path: str) -> None:
         """Remove a file; nothing happens if it is not there."""
 
     def remove_directory(self, directory: str) -> None:
-        """Remove it and everything in it."""
+        """Remove a directory with its contents."""
 
     def rename(self, old: str, new: str) -> None:
         """Atomically replace `new` by `old` (a file or a directory)."""
@@ -100,7 +100,7 @@ class Storage(Protocol):
         """
 
     def sync_directory(self, directory: str) -> None:
-        """Make its names durable; nothing happens if it is gone by now, renamed or removed."""
+        """Make a directory's entries durable. A missing directory is ignored."""
 
 
 def _storage_error(error: OSError, path: str) -> StorageError:
@@ -151,8 +151,10 @@ class LocalFile:
             raise _storage_error(error, self._path) from error
 
     def write_back(self) -> Iterator[None]:
-        """Have most of what was appended since the last time written to the disk, a piece at each step. It is
-        not durable before `sync`, which has less to do then. Raises StorageError, which is as final there."""
+        """Write most newly appended bytes to the disk, a piece per step, to shorten the next `sync`.
+
+        Only `sync` makes them durable. A StorageError is as final as a failed sync.
+        """
         try:
             size = self.size()
             position = min(self._written_back, size)
@@ -174,7 +176,7 @@ class LocalFile:
         return self._descriptor
 
     def close(self) -> None:
-        # Forgotten first: another thread may get the same number while this one closes it.
+        # Forget the descriptor first: another thread may reuse its number during the close.
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
             os.close(descriptor)

@@ -21,8 +21,10 @@ _sync_file_range = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range",
 
 
 def write_back(descriptor: int, position: int) -> None:
-    """Write the PIECE at `position`, and return when the disk has it. Nothing happens where that cannot be
-    done for a part of a file. Raises OSError, which is the only report of these bytes' failure."""
+    """Write the PIECE at `position` and wait for the disk; does nothing if unsupported.
+
+    Raises OSError, which a later sync does not report again.
+    """
     if _sync_file_range is None:
         return
     start, size = ctypes.c_int64(position), ctypes.c_int64(PIECE)

@@ -1,8 +1,8 @@
-"""What a partition remembers of its producers: sequences, so that no retry is a second write; transactions.
+"""A partition's producer state: sequences for deduplication, and open transactions.
 
-Follows Kafka's `ProducerStateManager` and `ProducerAppendInfo` (KIP-98, KIP-360): per producer id the epoch,
-the last five batches and where its open transaction began. The state is rebuilt from a snapshot and the
-batch headers behind it.
+As in Kafka's `ProducerStateManager` and `ProducerAppendInfo` (KIP-98, KIP-360), each producer id has an
+epoch, its last five batches, and the start of its open transaction. The state is rebuilt from a snapshot and
+the later batch headers.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from logstore.producers.verification import Verifications
 from logstore.segments.aborted import AbortedTransaction
 
 REMEMBERED_BATCHES = 5
-"""Batches of a producer whose repetition is recognised: what a client may have in flight."""
+"""Batches per producer whose retries are recognised; as many as a client may have in flight."""
 
 NO_SEQUENCE = -1
 NO_EPOCH = -1
@@ -73,7 +73,7 @@ class ProducerState:
         return self.batches[-1].last_offset if self.batches else -1
 
     def enter_epoch(self, epoch: int) -> None:
-        """Sequences begin anew with each epoch."""
+        """Switch to an epoch. Sequences restart with each epoch."""
         if epoch != self.epoch:
             self.epoch = epoch
             self.batches.clear()
@@ -115,7 +115,7 @@ class ProducerStates:
         self._finished: list[FinishedTransaction] = []
         self.verifications = Verifications()
         self.incomplete = False
-        """Whether a batch was damaged that would have told more."""
+        """Whether a corrupt batch prevented a full replay."""
 
     def __len__(self) -> int:
         return len(self._states)
@@ -128,13 +128,11 @@ class ProducerStates:
         return self._states.get(producer_id)
 
     def check(self, header: BatchHeader) -> RememberedBatch | None:
-        """Judge a data batch that a client wants to append; changes nothing.
+        """Validate a client's data batch, without changing any state.
 
-        Returns the earlier batch if it is a repetition, None if it may be appended. Raises KafkaError:
-        INVALID_PRODUCER_EPOCH (a later incarnation has written), OUT_OF_ORDER_SEQUENCE_NUMBER (a batch is
-        missing), INVALID_TXN_STATE (outside of the transaction that is open, or would open one that nobody
-        has verified). A producer of which nothing is known may begin at any sequence, since its state may
-        have expired (KIP-360).
+        Returns the earlier batch for a duplicate, else None. An unknown producer may start at any sequence,
+        since its state may have expired (KIP-360). Raises KafkaError: INVALID_PRODUCER_EPOCH (fenced),
+        OUT_OF_ORDER_SEQUENCE_NUMBER (a gap), INVALID_TXN_STATE (outside the open transaction, or unverified).
         """
         state = self._states.get(header.producer_id)
         if state is None:
@@ -221,7 +219,7 @@ class ProducerStates:
             self.verifications.forget(producer_id)
 
     def finish(self, header: BatchHeader, control: ControlRecord, offset: int) -> AbortedTransaction | None:
-        """Note a transaction marker at `offset`; returns what the index of aborted ones has to keep."""
+        """Record a transaction marker at `offset`; return the index entry of an aborted transaction."""
         producer_id = header.producer_id
         self.verifications.forget(producer_id)
         state = self._states.get(producer_id)
@@ -283,13 +281,12 @@ class ProducerStates:
         return first
 
     def forget_replicated(self, high_watermark: int) -> None:
-        """Forget which transactions ended below the high watermark. Where nobody reads, as on a follower, it
-        has to be called from time to time."""
+        """Forget transactions that ended below the high watermark. Followers must call this periodically."""
         if self._finished:
             self._finished = [done for done in self._finished if done.last_offset >= high_watermark]
 
     def reach(self, offset: int) -> bool:
-        """Whether anything that is known may come from batches at or past `offset`."""
+        """Whether any state may come from batches at or after `offset`."""
         return bool(self._finished) or any(
             state.last_offset >= offset
             or state.transaction_start is not None
@@ -298,8 +295,8 @@ class ProducerStates:
         )
 
     def expire(self, now_ms: int, expiration_ms: int) -> int:
-        """Forget producers without a transaction and, for `expiration_ms`, a batch; returns how many. For
-        batches without a timestamp the time counts from the first call after them."""
+        """Expire producers that have no open transaction and were idle for `expiration_ms`; return their
+        number. Batches without a timestamp count from the first call after their append."""
         self.verifications.expire(now_ms, expiration_ms)
         for state in self._states.values():
             if state.last_timestamp < 0:

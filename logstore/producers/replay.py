@@ -34,7 +34,7 @@ def note_batch(
     first_offset: int,
     now_ms: int,
 ) -> AbortedTransaction | None:
-    """Count in a producer's batch that starts at `first_offset`; returns a transaction that it aborted."""
+    """Apply a producer's batch at `first_offset`; return the transaction that it aborts, if any."""
     if control is not None:
         return states.finish(header, control, first_offset)
     if not header.is_control:
@@ -45,7 +45,7 @@ def note_batch(
 def note_stored_batch(
     states: ProducerStates, segment: Segment, position: int, header: BatchHeader, now_ms: int
 ) -> AbortedTransaction | None:
-    """The same for a batch in a segment file; reads it if it is a marker. Raises StorageError, KafkaError."""
+    """Apply a batch in a segment file; only markers are read. Raises StorageError, KafkaError."""
     if not header.has_producer:
         return None
     control = None
@@ -110,10 +110,10 @@ def _replay(
 
 
 def _remember_earlier(states: ProducerStates, segments: Sequence[Segment], start: int) -> None:
-    # A snapshot has one batch per producer where a retry may repeat any of the last five: the batches before
-    # the snapshot most likely hold them.
+    # A snapshot has one batch per producer, but a retry may repeat any of the last five. The batches just
+    # before the snapshot most likely include them.
     segment = next((one for one in reversed(segments) if one.base_offset < start), None)
     if segment is None:
         return
-    with contextlib.suppress(KafkaError):  # damaged: the last batch of each producer has to do
+    with contextlib.suppress(KafkaError):  # corrupt: fall back to each producer's last batch
         states.remember_earlier(segment.last_headers(_EARLIER_ENTRIES, _EARLIER_BYTES, before=start))

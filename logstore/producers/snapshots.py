@@ -1,10 +1,10 @@
-"""Producer state on disk: `<offset>.snapshot` is what the batches before `offset` amount to.
+"""Producer state on disk: `<offset>.snapshot` holds the state after all batches before `offset`.
 
     version int16 (1), CRC-32C uint32 of all that follows, count int32, then per producer: id int64, epoch
     int16, last sequence int32, last offset int64, offset delta int32, timestamp int64, coordinator epoch
     int32, first offset of the open transaction int64 (-1 without one)
 
-A snapshot that cannot be read is no loss: an earlier one, or the log itself, says the same. Source: Kafka's
+If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or from the log. Source: Kafka's
 `ProducerStateManager` (`ProducerSnapshot.json`).
 """
 
@@ -27,7 +27,7 @@ from logstore.disk.storage import Storage
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 
 BATCHES_PER_SNAPSHOT = 2000
-"""Producers' batches between two snapshots of one segment: what a truncation reads again, at 9 µs each."""
+"""Producer batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
 _STRAYS = 3
 """Latest snapshots that are kept though no segment begins there."""
 
@@ -39,7 +39,7 @@ _NONE = -1
 
 
 class CorruptSnapshotError(Exception):
-    """The bytes are no snapshot."""
+    """The bytes are not a valid snapshot."""
 
 
 def encode_snapshot(states: Iterable[ProducerState]) -> bytes:
@@ -110,7 +110,10 @@ class SnapshotFiles:
         return path
 
     def load(self, at_most: int) -> tuple[int | None, ProducerStates]:
-        """The latest readable snapshot at or before an offset, and its own offset; unreadable ones go."""
+        """The latest readable snapshot at or before an offset, with its offset.
+
+        Corrupt snapshots are removed.
+        """
         for offset in reversed(self.offsets()):
             if offset > at_most:
                 continue
@@ -128,7 +131,7 @@ class SnapshotFiles:
         return any(first <= offset for first in self.offsets(INCOMPLETE_SNAPSHOTS))
 
     def remove_after(self, offset: int) -> None:
-        """Remove the snapshots past `offset`: what they tell of is gone."""
+        """Remove the snapshots after `offset`."""
         for suffix in (PRODUCER_SNAPSHOT, INCOMPLETE_SNAPSHOTS):
             self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
 
@@ -138,7 +141,7 @@ class SnapshotFiles:
         self._remove([found for found in self.offsets() if found not in bases][:-_STRAYS])
 
     def remove(self, offset: int) -> None:
-        """Remove one; nothing happens if it is not there."""
+        """Remove a snapshot, if it exists."""
         self._remove((offset,))
 
     def _remove(self, offsets: Iterable[int], suffix: str = PRODUCER_SNAPSHOT) -> None:

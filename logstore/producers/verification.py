@@ -1,16 +1,13 @@
-"""Leave to begin a transaction in a partition, asked of the transaction's coordinator (KIP-890, first part).
+"""Guards the start of a transaction in a partition (KIP-890, first part).
 
-A batch that would open a transaction is appended only when the coordinator has said that the partition is
-part of it: otherwise nobody would ever send the marker that closes it, and the last stable offset would hang.
-Between question and answer the transaction may end. Its marker takes the question back, so that an answer
-which is late opens nothing.
+A batch may open a transaction only after the coordinator has confirmed the partition. Otherwise no marker
+would come, and the last stable offset would hang. A marker revokes a pending verification, so a late
+confirmation opens nothing.
 
-Any sequence may come first from a producer without state. Where the first batch that the producer sent is
-refused for now, since the coordinator is away, the next batch on its way must not take its place: the first
-would be out of order for ever. Hence the lowest sequence that was asked for is kept until a batch is written,
-or a marker. In transactions of version 2 each epoch begins with sequence 0, so that 0 is asked for whatever
-batch arrives first.
-Source: Kafka's `VerificationGuard` and `VerificationStateEntry`.
+A producer without state may start at any sequence. If its first batch is rejected temporarily, the second
+must not overtake it. The lowest requested sequence is therefore kept until a batch or marker is written. In
+version 2 transactions that sequence is always 0. Source: Kafka's `VerificationGuard` and
+`VerificationStateEntry`.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ NO_SEQUENCE = -1
 
 
 class Verification:
-    """One question, compared by identity."""
+    """A pending verification, compared by identity."""
 
     __slots__ = ("epoch", "producer_id")
 
@@ -40,8 +37,7 @@ class _First:
 
 
 class Verifications:
-    """The questions that are open in one partition, the leaves that were not used yet, and what they were
-    asked for."""
+    """One partition's pending and granted verifications, with their lowest sequences."""
 
     __slots__ = ("_asked", "_first", "_granted")
 
@@ -54,10 +50,9 @@ class Verifications:
         return len(self._asked) + len(self._granted) + len(self._first)
 
     def ask(self, producer_id: int, epoch: int, sequence: int = NO_SEQUENCE) -> Verification:
-        """Begin to ask; a producer without state may not begin above `sequence`.
+        """Start a verification. A producer without state may not start above `sequence`.
 
-        An earlier question of the same producer epoch goes on as this one; one of an older epoch is taken
-        back, and gets no leave any more.
+        A pending verification of the same epoch is reused. A verification of an older epoch is revoked.
         """
         if sequence != NO_SEQUENCE:
             first = self._first.get(producer_id)
@@ -72,7 +67,7 @@ class Verifications:
         return verification
 
     def grant(self, verification: Verification) -> bool:
-        """The coordinator agrees; False if the question was taken back meanwhile."""
+        """Record the coordinator's confirmation; return False if the verification was revoked."""
         if self._asked.get(verification.producer_id) is not verification:
             return False
         self._granted[verification.producer_id] = verification.epoch
@@ -83,22 +78,22 @@ class Verifications:
         return self._granted.get(producer_id) == epoch
 
     def overtakes(self, producer_id: int, epoch: int, sequence: int) -> bool:
-        """Whether a batch that begins with `sequence` would be written before one that was asked for."""
+        """Whether a batch at `sequence` would overtake an earlier batch that awaits verification."""
         first = self._first.get(producer_id)
         return first is not None and first.epoch == epoch and first.sequence < sequence
 
     def take_back(self, producer_id: int) -> None:
-        """The question came to nothing, or is not needed any more."""
+        """Revoke a failed or unneeded verification."""
         self._asked.pop(producer_id, None)
         self._granted.pop(producer_id, None)
 
     def forget(self, producer_id: int) -> None:
-        """The transaction has begun, or one has ended."""
+        """Drop a producer's verification state after a batch or marker was written."""
         self.take_back(producer_id)
         self._first.pop(producer_id, None)
 
     def expire(self, now_ms: int, expiration_ms: int) -> None:
-        """Forget what was asked for long ago and never written."""
+        """Expire old verifications that led to no write."""
         for producer_id, first in tuple(self._first.items()):
             if first.seen_ms is None:
                 first.seen_ms = now_ms

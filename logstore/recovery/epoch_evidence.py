@@ -1,8 +1,7 @@
-"""Settles contradictions between batches and the leader epochs that are kept beside the log.
+"""Resolves conflicts between the batches' leader epochs and the epoch checkpoint.
 
-A batch's leader epoch is not under its checksum, and the epochs' checkpoint has none. One of the two may have
-changed on the disk. Epochs never fall from one batch to the next. So neighbouring batches decide: two that
-contradict the checkpoint are right, and one alone is wrong.
+No checksum covers either, so either may be corrupt. Epochs never decrease along a log, so neighbouring
+batches decide: two batches that contradict the checkpoint are right, and a single batch is wrong.
 """
 
 from __future__ import annotations
@@ -24,16 +23,15 @@ _PREFIX = 16
 
 
 def contradicts(epochs: EpochCache, header: BatchHeader) -> bool:
-    """Whether a batch says another leader epoch than the one in which its offset was written."""
+    """Whether a batch's leader epoch differs from the known epoch of its offset."""
     return epochs.epoch_at(header.base_offset) not in (header.partition_leader_epoch, NO_EPOCH)
 
 
 class EpochWitness:
-    """Finds out the epochs of a log from the headers of its batches, in order.
+    """Derives a log's epochs from its batch headers, in order.
 
-    Each batch counts with the middle one of its own epoch and those of its two neighbours: one changed epoch
-    has no effect, and where all are right, each is its own. `refutes_known` says whether neighbouring batches
-    contradict the epochs that were `known`.
+    Each batch counts with the median of its own and its two neighbours' epochs, which hides a single corrupt
+    epoch. `refutes_known` is whether neighbouring batches contradict the `known` epochs.
     """
 
     def __init__(self, known: EpochCache) -> None:
@@ -88,7 +86,7 @@ def headers_of(segments: Iterable[Segment]) -> Iterator[tuple[int, BatchHeader]]
 
 
 def hear_all(segments: Sequence[Segment], known: EpochCache) -> EpochWitness:
-    """Hear every batch of a log. Raises StorageError."""
+    """Pass every batch of a log to the witness. Raises StorageError."""
     witness = EpochWitness(known)
     for base_offset, header in headers_of(segments):
         witness.hear(header, base_offset)
@@ -96,7 +94,7 @@ def hear_all(segments: Sequence[Segment], known: EpochCache) -> EpochWitness:
 
 
 def hear_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[EpochWitness]:
-    """The same in steps (see `logstore.steps`)."""
+    """Pass every batch to the witness, in steps (see `logstore.steps`)."""
     witness = EpochWitness(known)
     headers = headers_of(tuple(segments))
     while True:
@@ -109,7 +107,7 @@ def hear_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[Ep
 
 
 def correct_epoch(segment: Segment, position: int, header: BatchHeader, epoch: int) -> BatchHeader:
-    """Let the batch at `position` say that it is of `epoch`; returns its new header. Raises StorageError."""
+    """Overwrite the epoch of the batch at `position`; return its new header. Raises StorageError."""
     prefix = bytearray(segment.file.read_at(position, _PREFIX))
     stamp(prefix, 0, header.base_offset, epoch)
     segment.file.write_at(position, prefix)
@@ -119,8 +117,7 @@ def correct_epoch(segment: Segment, position: int, header: BatchHeader, epoch: i
 def neighbours(
     segments: Sequence[Segment], number: int, position: int, header: BatchHeader
 ) -> tuple[BatchHeader | None, BatchHeader | None]:
-    """The batches before and behind the one at `position` of a segment, None where there is no right one.
-    Raises StorageError."""
+    """The valid batches before and after `position`, or None for each. Raises StorageError."""
     segment = segments[number]
     before = None
     try:

@@ -1,11 +1,11 @@
-"""What of a log's files was looked at since it was opened, and what of them turned out to be damaged.
+"""Tracks which parts of a log have been verified since it was opened, and which are corrupt.
 
-A batch that was synced is believed at the start, and a disk may have changed it since. So whatever an
-earlier process has written is doubted until its checksums were verified: by whoever reads it first, which
-pays for what it reads, or by a look at everything in steps. What this process appends it has verified.
+Startup trusts synced batches, but the disk may have changed them. Batches of an earlier process are therefore
+verified by their first reader, or by a background scan. Batches that this process appends are already
+verified.
 
-A batch's base offset and leader epoch are not under its checksum: they have to fit the batches around it, the
-segment, and the leader epochs that are kept beside the log.
+The checksum does not cover a batch's base offset and leader epoch. These must fit the neighbouring batches,
+the segment and the epoch checkpoint.
 """
 
 from __future__ import annotations
@@ -38,8 +38,10 @@ MOST_AT_ONCE = 1 << 20
 
 
 class Doubt(msgspec.Struct):
-    """Bytes of a segment that nobody has looked at, from a batch's start at `start` to `end`. The batch ahead
-    of them goes from `previous` to `next_offset`. That was so when the log had been cut `cuts` times."""
+    """The unverified bytes `start` to `end` of a segment, starting at a batch.
+
+    The preceding batch spans `previous` to `next_offset`. `cuts` is the log's truncation count at that time.
+    """
 
     segment: Segment
     end: int
@@ -49,15 +51,18 @@ class Doubt(msgspec.Struct):
     start: int = 0
 
     def follow(self, cuts: int) -> None:
-        """Begin anew if the log was cut meanwhile: at `start` there may be the middle of another batch."""
+        """Restart after a truncation, since `start` may now lie inside another batch."""
         if self.cuts != cuts:
             self.cuts, self.start = cuts, 0
             self.previous = self.next_offset = self.segment.base_offset
 
 
 class Integrity:
-    """See the module. `doubts` are by the segment's file; `damaged` has the first offset that is not to be
-    had of each damaged segment, by the segment's base offset."""
+    """The verification state of a log.
+
+    `doubts` has the unverified range by file. `damaged` has each corrupt segment's first unreadable offset,
+    by base offset.
+    """
 
     def __init__(self, content: LogContent, inherited: Iterable[Segment]) -> None:
         """`inherited` are the segments that were not verified when the log was opened."""
@@ -65,7 +70,7 @@ class Integrity:
         self.doubts: dict[File, Doubt] = {}
         self.damaged: dict[int, int] = {}
         self._epochs_refuted = False
-        """Whether batches have shown that the leader epochs are wrong which are kept beside the log."""
+        """Whether batches have shown that the epoch checkpoint is wrong."""
         self._doubt(inherited)
 
     def _doubt(self, segments: Iterable[Segment]) -> None:
@@ -75,7 +80,7 @@ class Integrity:
                 self.doubts[segment.file] = Doubt(segment, segment.size, base, base, self.content.cuts)
 
     def doubt_all(self) -> None:
-        """Everything is to be looked at anew."""
+        """Mark the whole log as unverified."""
         self._doubt(self.content.segments.all)
 
     @property
@@ -86,23 +91,25 @@ class Integrity:
         )
 
     def forget(self, segments: Iterable[Segment]) -> None:
-        """These segments are gone."""
+        """Drop the state of deleted segments."""
         for segment in segments:
             self.doubts.pop(segment.file, None)
             self.damaged.pop(segment.base_offset, None)
 
     def fits(self, header: BatchHeader, segment: Segment, position: int) -> bool:
-        """Whether a batch whose checksum is right may lie at `position` of this segment, by what the checksum
-        does not cover. Corrects a wrong leader epoch. Raises StorageError."""
+        """Whether the unchecksummed fields of a batch fit its `position`.
+
+        Corrects a wrong leader epoch. Raises StorageError.
+        """
         in_segment = segment.base_offset <= header.base_offset <= header.last_offset < segment.next_offset
         return in_segment and (self.is_of_its_epoch(header) or self._settle(header, segment, position))
 
     def is_of_its_epoch(self, header: BatchHeader) -> bool:
-        """Whether a batch says the leader epoch in which its offset was written."""
+        """Whether a batch has the known leader epoch of its offset."""
         return not contradicts(self.content.epochs, header)
 
     def _settle(self, header: BatchHeader, segment: Segment, position: int) -> bool:
-        """Whether nothing but a leader epoch is wrong: that of the batch, or those that are kept."""
+        """Whether only a leader epoch is wrong, in the batch or in the checkpoint."""
         content = self.content
         number = content.segments.holding(segment.base_offset)
         before, behind = neighbours(content.segments.all, number, position, header)
@@ -122,9 +129,9 @@ class Integrity:
     # Reading.
 
     def confirm(self, found: LogSlice, offset: int) -> LogSlice:
-        """The right batches that a read at `offset` has found, up to the first that is damaged.
+        """Verify the result of a read at `offset`, and cut it before the first corrupt batch.
 
-        Raises KafkaError(CORRUPT_MESSAGE) if that is the first one, StorageError.
+        Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
         """
         segments = self.content.segments
         doubt = self.doubts.get(found.file)
@@ -139,7 +146,7 @@ class Integrity:
         elif (
             found.size
             and segments.all[segments.holding(offset)].file is found.file
-            # Right behind what is doubted, that may hide the batch in question.
+            # The preceding unverified range may hide the requested batch.
             and (doubt is None or found.position != doubt.end)
         ):
             return found
@@ -147,7 +154,7 @@ class Integrity:
         return found
 
     def _right_part(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
-        """How many of its bytes are right batches, where those end, and the first one's base offset."""
+        """The bytes of valid batches, their end offset, and the first base offset."""
         size = min(found.size, MOST_AT_ONCE)
         data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
         try:
@@ -177,9 +184,9 @@ class Integrity:
         return (*end, first.base_offset)
 
     def _confirm_gap(self, offset: int, found: LogSlice) -> None:
-        """There is no batch at `offset`: compaction may have removed it, or a header is none any more.
+        """Check that a gap at `offset` comes from compaction, and not from a corrupt header.
 
-        Looks at the batches between the last one ahead of `offset` that an index knows, and what was found.
+        Verifies the batches from the last index entry before `offset` to the batch found.
         """
         segments = self.content.segments
         for segment in segments.all[segments.holding(offset) :]:
@@ -191,7 +198,7 @@ class Integrity:
                 raise _damaged(offset) from error
 
     def _is_behind(self, segment: Segment, offset: int, found: LogSlice) -> bool:
-        """Whether what comes behind `offset` lies in this segment; raises KafkaError if it is damaged."""
+        """Whether the batch after `offset` is in this segment; raises KafkaError if it is corrupt."""
         doubt = self.doubts.get(segment.file)
         here = segment.file is found.file
         end = found.position if here else segment.size if found.size else segment.locate(offset)
@@ -204,7 +211,7 @@ class Integrity:
         return here
 
     def _confirm_before(self, segment: Segment, offset: int, end: int) -> None:
-        """No batch that lies ahead of the position `end` may be that of `offset`."""
+        """Check that no batch before position `end` contains `offset`."""
         reached, after = segment.position_before(offset), segment.base_offset
         for position, header in scan_valid(segment.file, reached, end):
             if (
@@ -217,7 +224,7 @@ class Integrity:
             raise _damaged(offset)
 
     def _confirm_unwanted(self, segment: Segment, offset: int, position: int) -> None:
-        """The batch at `position` goes too far for a read at `offset`, if it says the truth."""
+        """Verify the batch at `position`, whose header says that it exceeds the read at `offset`."""
         found = next(scan_valid(segment.file, position, segment.size), None)
         if found is None or not self.fits(found[1], segment, found[0]):
             raise _damaged(offset)
@@ -227,18 +234,15 @@ class Integrity:
         self.damaged[segment.base_offset] = min(known, offset)
 
     def unreadable(self, offset: int) -> KafkaError:
-        """What lies at `offset` could not even be looked up; returns what to raise."""
+        """Record a failed lookup of `offset`, and return the error to raise."""
         segments = self.content.segments
         self._note(segments.all[segments.holding(offset)], offset)
         return _damaged(offset)
 
-    # Looking at everything.
+    # Background verification.
 
     def look(self, chunk: int) -> LogSteps[None]:
-        """Look at the rest of one segment that is doubted, `chunk` bytes at a time; nothing if there is none.
-
-        Raises StorageError.
-        """
+        """Verify the rest of one unverified segment, `chunk` bytes per step. Raises StorageError."""
         if self._epochs_refuted:
             yield from self._find_epochs()
         files = {segment.file for segment in self.content.segments.all}
@@ -250,12 +254,12 @@ class Integrity:
                     for step in steps:
                         yield step
                         if self._changes != changes or self.content.segments.has_deleted(doubt.segment):
-                            return  # the file may be closed by now; another look will find what is left
+                            return  # the file may be closed; the next scan continues
                 return
 
     @property
     def _changes(self) -> tuple[int, int, str | None]:
-        """Another value says that segments were cut or replaced."""
+        """A value that changes when segments are truncated or replaced."""
         content = self.content
         return content.cuts, content.replacements, content.failure
 
@@ -276,7 +280,7 @@ class Integrity:
                     break
                 yield step
                 if state() != before:
-                    return  # another look begins anew
+                    return  # the next scan restarts
         self._epochs_refuted = False
         if witness.refutes_known:
             content.replace_epochs(witness.epochs())
@@ -302,14 +306,14 @@ class Integrity:
                 reader.position,
             )
             yield None
-        if self.doubts.get(segment.file) is doubt:  # or it is to be looked at anew
+        if self.doubts.get(segment.file) is doubt:  # unless it was marked unverified again
             del self.doubts[segment.file]
 
-    # Helping others.
+    # Repairing other replicas.
 
     def aborted(self, start: int, end: int) -> list[AbortedTransaction]:
-        """The aborted transactions that a replica has to know which copies the batches in [start, end): those
-        whose marker lies there."""
+        """The aborted transactions whose markers lie in [start, end), for a replica that copies this
+        range."""
         return [each for each in self.content.segments.aborted_from(start) if each.last_offset < end]
 
 

@@ -1,14 +1,15 @@
-"""Opening a log: what the files say after a clean stop, and what can be believed after any other.
+"""Opens a log, and recovers it after an unclean stop.
 
-After an unclean stop everything from the segment of the recovery point on is read and verified. The log ends
-before the first batch that is cut off, fails its checksum, or goes back in offset or leader epoch; what
-follows is dropped, and indexes, epochs, producers and aborted transactions are made anew from what was read.
-Before the recovery point such a batch is no torn write but rot. It stays where it is, and so does all behind
-it: `logstore.recovery.integrity` keeps it from readers, and another replica has it.
-A log that promises to be synced is written again from the recovery point on: what an earlier process failed
-to sync can be read from the page cache as if all was well, and no later sync would cover it (Rebello et al.,
-ATC'20).
-Source: `org.apache.kafka.storage.internals.log.LogLoader` and `LogSegment.recover`.
+Recovery verifies all segments from the recovery point's segment on. The log is truncated at the first batch
+that is torn, fails its checksum, or goes back in offset or leader epoch. Indexes, epochs, producer state and
+aborted transactions are rebuilt.
+
+A bad batch below the recovery point is bit rot, and causes no truncation. `logstore.recovery.integrity` hides
+it from readers until it is repaired from another replica.
+
+A log that promises syncs is rewritten from its recovery point. After a failed sync the page cache looks
+intact, but no later sync would write it (Rebello et al., ATC'20). Source: Kafka's `LogLoader` and
+`LogSegment.recover`.
 """
 
 from __future__ import annotations
@@ -47,17 +48,19 @@ _NO_LIMIT = 2**63 - 1
 
 
 class _EpochsContradictedError(Exception):
-    """A batch says another leader epoch than the checkpoint, or than the batches before it."""
+    """A batch's leader epoch contradicts the checkpoint or earlier batches."""
 
 
 class Recovered(NamedTuple):
-    """What recovery had to drop: `size` bytes from `offset` on."""
+    """The data that recovery dropped: `size` bytes from `offset` on."""
 
     offset: int
     size: int
     was_synced: bool
-    """True if `offset` lies before the recovery point: the disk lost what it had promised to keep. This
-    replica may miss acknowledged records."""
+    """True if `offset` is below the recovery point.
+
+    The disk has then lost synced, perhaps acknowledged, records.
+    """
 
 
 class LoadedLog(msgspec.Struct):
@@ -70,7 +73,7 @@ class LoadedLog(msgspec.Struct):
     unsynced: list[str]
     """Paths of files that were written and not synced."""
     inherited: list[Segment]
-    """The segments whose batches nobody has verified."""
+    """The segments that were not verified."""
 
 
 class LogLoader:
@@ -88,13 +91,12 @@ class LogLoader:
         self._recovery_point = 0
         self._known_epochs = EpochCache()
         self._epochs_settled = False
-        """Whether the batches have confirmed or corrected them."""
+        """Whether the batches have confirmed or corrected the epochs."""
         self._rotten: list[Segment] = []
         self._noted = 0
 
     def begin(self) -> LoadedLog:
-        """Begin a log in a directory that was just made: there is nothing to look for. Raises
-        StorageError."""
+        """Create a log in a new, empty directory. Raises StorageError."""
         return LoadedLog([self._open(0)], EpochCache(), ProducerStates(), None, [], [])
 
     def load(self, recovery_point: int, *, clean: bool, log_start: int) -> LoadedLog:
@@ -132,7 +134,7 @@ class LogLoader:
         return self._config.flush_messages == 1
 
     def _tidy(self) -> list[int]:
-        """Remove what a stop left behind; returns the base offsets of the segments, ascending."""
+        """Remove leftover files; return the segments' base offsets in ascending order."""
         finish_swap(self._storage, self._directory)
         names = self._storage.list(self._directory)
         found = (offset_in_name(name, LOG) for name in names)
@@ -156,10 +158,10 @@ class LogLoader:
         )
 
     def _trusted_segments(self, recovery_point: int, clean: bool) -> int:
-        """Load the segments that need no recovery, from the first on; returns how many they are.
+        """Load the leading segments that need no recovery, and return their number.
 
-        A closed segment rebuilds an index that does not fit by itself, but for that of aborted transactions,
-        which takes the producers' state.
+        A closed segment rebuilds a bad index itself. Only the transaction index needs recovery, for the
+        producer state.
         """
         last = len(self._segments) - 1
         for number, segment in enumerate(self._segments):
@@ -206,7 +208,7 @@ class LogLoader:
         return contradicts(self._known_epochs, header)
 
     def _recover(self, first: int, epochs: EpochCache, recovery_point: int) -> ProducerStates:
-        """Verify the segments from number `first` on, and cut the log where it stops being right."""
+        """Verify the segments from number `first` on, and truncate the log at the first bad batch."""
         base = self._segments[first].base_offset
         self._snapshots.remove_after(base)
         producers = restore_producers(self._snapshots, self._segments[:first], base, self._now_ms)
@@ -233,12 +235,12 @@ class LogLoader:
         return producers
 
     def _may_leave_gap(self, segment: Segment, expected: int, recovery_point: int) -> bool:
-        # Our own compaction leaves the last batch of a segment, others' may not. Past the recovery point a
-        # gap is what was not written.
+        # Our compaction keeps a segment's last batch, but Kafka's may not. Above the recovery point, a gap
+        # means lost writes.
         return self._config.compacts and expected < segment.base_offset <= recovery_point
 
     def _close_rotten(self, producers: ProducerStates) -> None:
-        """Begin a new segment: the last one is damaged, and only a closed one is written anew."""
+        """Roll a corrupt active segment, since only closed segments can be repaired."""
         rotten = self._segments[-1]
         rotten.next_offset = max(rotten.next_offset, self._recovery_point)
         self._unsynced.append(self._snapshots.save(rotten.next_offset, producers))
@@ -270,7 +272,7 @@ class LogLoader:
     def _note_batches(
         self, segment: Segment, limit: int, producers: ProducerStates, epochs: EpochCache
     ) -> None:
-        """Count in the batches from the segment's present size on, up to the first that is not right."""
+        """Add the batches after the segment's current size, up to the first bad batch."""
         file_size = segment.file.size()
         for position, found in scan_valid(segment.file, segment.size, file_size):
             header = self._with_right_epoch(segment, position, found, epochs)
@@ -329,7 +331,7 @@ class LogLoader:
 
     @staticmethod
     def _write_again(segment: Segment, offset: int) -> None:
-        """From the batch that holds `offset` on, so that the next sync covers it."""
+        """Rewrite the segment from the batch at `offset`, so that the next sync covers it."""
         position = segment.locate(max(offset, segment.base_offset))
         while position < segment.size:
             piece = segment.file.read_at(position, min(_PIECE, segment.size - position))

@@ -1,10 +1,11 @@
-"""Replacing what is damaged in a log by what another replica has.
+"""Repairs a corrupt segment from another replica.
 
-A damaged segment is written anew: the batches before the damage are copied, all that follow come from a
-replica that is in sync. The new segment takes the old one's place as a compacted one does. Of a log that is
-compacted everything before it is replaced as well: a replica that was compacted further has no tombstone any
-more of keys that would come back with our earlier segments. So is what was compacted here behind it: another
-may still have records whose tombstones or transaction markers we have no more.
+The batches before the damage are copied locally, and the rest comes from the other replica. The new segment
+is swapped in like a compacted segment.
+
+In a compacted log, the segments before the damage are replaced too. The source may have dropped tombstones,
+and our older segments would bring the deleted keys back. Later compacted segments are also replaced, since
+the source may have records whose tombstones or markers we have dropped.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ _BASE_OFFSET = attrgetter("base_offset")
 
 
 class RepairAborted(Exception):  # noqa: N818 - nothing is wrong that was not before
-    """It cannot be done now, or the log was cut, retained or closed meanwhile."""
+    """The repair is impossible now, or the log was truncated, retained or closed meanwhile."""
 
 
 class Repair:
-    """One under way, by `repairing`. The batches from `next_offset` to before `up_to` are wanted next."""
+    """A running repair (see `repairing`). It needs the batches from `next_offset` to before `up_to`."""
 
     def __init__(
         self,
@@ -51,13 +52,13 @@ class Repair:
         self._compacted = compacted
         self._cuts = content.cuts
         self._end = old[0].base_offset
-        """Where the batches end that the new segment has."""
+        """The end offset of the new segment so far."""
         self._aborted: list[AbortedTransaction] = []
         self.next_offset = self._end
         self.up_to = old[-1].next_offset
 
     def check(self) -> None:
-        """Raise RepairAborted if the log is not what it was in the beginning."""
+        """Raise RepairAborted if the log has changed since the repair started."""
         content = self._content
         if (
             content.failure is not None
@@ -67,8 +68,10 @@ class Repair:
             raise RepairAborted("the log has changed")
 
     def copy(self) -> LogSteps[None]:
-        """Copy what is right before the damage, unless the log is compacted. Raises RepairAborted,
-        StorageError."""
+        """Copy the valid batches before the damage, unless the log is compacted.
+
+        Raises RepairAborted, StorageError.
+        """
         if not self._compacted:
             yield from self._copy_from(self._old[0])
             for transaction in self._old[0].aborted:
@@ -97,10 +100,9 @@ class Repair:
     def add(
         self, records: Buffer, next_offset: int, aborted: Iterable[AbortedTransaction] = ()
     ) -> LogSteps[None]:
-        """Add what another replica has from `next_offset` on, up to the `next_offset` that is given here, and
-        the aborted transactions whose markers lie there.
+        """Append another replica's batches up to the given `next_offset`, with their aborted transactions.
 
-        Raises KafkaError(CORRUPT_MESSAGE) if that is no better, RepairAborted, StorageError.
+        Raises KafkaError(CORRUPT_MESSAGE) if they are corrupt too, RepairAborted, StorageError.
         """
         for position, header in headers(records):
             if (
@@ -131,9 +133,9 @@ class Repair:
             before = transaction.last_offset
 
     def finish(self) -> LogSteps[None]:
-        """Put it in the place of what was damaged. Raises RepairAborted, StorageError, FileNotFoundError."""
+        """Swap the new segment in. Raises RepairAborted, StorageError, FileNotFoundError."""
         if self._end < self.up_to:
-            # Between segments there is no gap, else recovery would take it for what was not written.
+            # Leave no gap between segments, which recovery would treat as lost writes.
             epoch = max(0, self._content.epochs.epoch_at(self.up_to - 1))
             yield from self._cleaned.add(placeholder_at(self.up_to - 1, epoch))
             self.check()
@@ -151,9 +153,9 @@ class Repair:
 
 @contextlib.contextmanager
 def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator[Repair]:
-    """Begin with the first damaged segment; what comes of it is gone at the end if it was not finished.
+    """Start repairing the first corrupt segment. An unfinished repair is discarded on exit.
 
-    Only what is committed is the same everywhere. Raises RepairAborted, StorageError, FileNotFoundError.
+    Only committed records can be repaired. Raises RepairAborted, StorageError, FileNotFoundError.
     """
     content = integrity.content
     content.check_usable()
@@ -179,6 +181,6 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
 
 
 def _replaced(content: LogContent, number: int) -> list[Segment]:
-    """What has to go of a log that is compacted where its segment of this number is damaged."""
+    """The segments to replace in a compacted log whose segment of this number is corrupt."""
     closed = content.segments.all[:-1]
     return closed[: max(number + 1, bisect_left(closed, content.cleaned_to, key=_BASE_OFFSET))]

@@ -1,4 +1,4 @@
-"""What can still be done with a segment that has a damaged batch, whose length may be what is wrong."""
+"""Searches and truncates a segment with a corrupt batch, whose length field cannot be trusted."""
 
 from __future__ import annotations
 
@@ -40,8 +40,10 @@ def _may_be(data: bytes, position: int, after: int, limit: int) -> bool:
 
 
 def truncate_before_damage(segment: Segment, offset: int) -> None:
-    """Cut a segment before the batch that contains `offset`, or before the first damaged one: a replica that
-    truncates its log gets what follows from its leader. Raises StorageError."""
+    """Truncate before the batch at `offset`, or before an earlier corrupt batch.
+
+    The replica fetches the rest from its leader. Raises StorageError.
+    """
     size, aborted = segment.size, segment.aborted
     segment.clear()
     for _, header in scan_valid(segment.file, 0, size):

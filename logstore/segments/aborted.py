@@ -49,7 +49,7 @@ class AbortedTransactions:
         return (self._entries[number] for number in range(first, len(self._entries)))
 
     def append(self, transaction: AbortedTransaction) -> None:
-        """Add one whose marker lies behind all others."""
+        """Append a transaction, in marker order."""
         self._entries.append(transaction)
 
     def truncate(self, offset: int) -> None:

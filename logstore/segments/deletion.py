@@ -1,4 +1,4 @@
-"""Segments that are deleted but not yet gone: somebody may still be sending their files."""
+"""Delays the removal of deleted segments, whose files may still be being sent."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class DeletedSegments:
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
-        # (when it may go in ms, None until the next look at the clock; the open file; its path)
+        # (removal time in ms, None until the next check; the open file; its path)
         self._waiting: list[tuple[int | None, File, str]] = []
 
     def __len__(self) -> int:
@@ -78,7 +78,7 @@ class DeletedSegments:
         return expired
 
     def close(self) -> None:
-        """Close all of them; what is left of the files is removed at the next start."""
+        """Close all files. The next start removes them."""
         for _, file, _ in self._waiting:
             file.close()
         self._waiting.clear()

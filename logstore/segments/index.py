@@ -57,7 +57,7 @@ class OffsetIndex:
         return self._entry(len(self._offsets))
 
     def append(self, last_offset: int, position: int) -> None:
-        """Add the batch at `position`; it lies behind all that have an entry."""
+        """Add an entry for the batch at `position`, in ascending order."""
         self._offsets.append(last_offset - self._base)
         self._positions.append(position)
 
@@ -141,7 +141,7 @@ class TimeIndex:
             self._offsets.append(offset - self._base)
 
     def reached(self, timestamp: int) -> int | None:
-        """Where the first batch ends that an entry knows to be so young; None if no entry is."""
+        """The offset of the first entry with at least this timestamp, or None."""
         number = bisect_left(self._timestamps, timestamp)
         return self._base + self._offsets[number] if number < len(self._offsets) else None
 

@@ -17,8 +17,9 @@ _LAST_TIME = Struct(">qi")
 
 
 class Indexes:
-    """Where batches are and how young. `max_timestamp` (ms) is the largest, at the batch that ends at
-    `max_timestamp_offset`; -1 while there is none.
+    """The offset and time indexes.
+
+    `max_timestamp` (ms, or -1) belongs to the batch that ends at `max_timestamp_offset`.
     """
 
     __slots__ = ("_interval", "_since_entry", "max_timestamp", "max_timestamp_offset", "offsets", "times")
@@ -32,7 +33,7 @@ class Indexes:
         self._since_entry = 0
 
     def add(self, position: int, size: int, next_offset: int, max_timestamp: int) -> None:
-        """Count in the batch at `position`, behind all others: it gets an entry every `interval` bytes."""
+        """Account for the next batch at `position`. An entry is added every `interval` bytes."""
         if max_timestamp > self.max_timestamp:
             self.max_timestamp = max_timestamp
             self.max_timestamp_offset = next_offset - 1
@@ -43,7 +44,7 @@ class Indexes:
         self._since_entry += size
 
     def add_unindexed(self, position: int, size: int, next_offset: int, max_timestamp: int) -> None:
-        """Count in a batch at or behind the last entry, when going on from loaded indexes."""
+        """Account for a batch at or after the last entry of loaded indexes."""
         if max_timestamp > self.max_timestamp:
             self.max_timestamp = max_timestamp
             self.max_timestamp_offset = next_offset - 1
@@ -65,7 +66,7 @@ class Indexes:
     def save(
         self, storage: Storage, directory: str, base_offset: int, *, durable: bool = False, behind: str = ""
     ) -> list[str]:
-        """Write both files, with `behind` their names, and return their paths; raises StorageError."""
+        """Write both files with the suffix `behind`, and return their paths; raises StorageError."""
         self.times.append(self.max_timestamp, self.max_timestamp_offset)
         offsets_path = path_of(directory, base_offset, OFFSET_INDEX) + behind
         times_path = path_of(directory, base_offset, TIME_INDEX) + behind
@@ -93,7 +94,7 @@ class Indexes:
 
     @classmethod
     def rebuild(cls, file: File, base_offset: int, *, size: int, interval: int) -> Indexes:
-        """Make them anew from the headers of the segment file; raises StorageError, KafkaError."""
+        """Rebuild both indexes from the segment's batch headers; raises StorageError, KafkaError."""
         indexes = cls(base_offset, interval)
         for position, header in in_order(scan_headers(file, 0, size, chunk=_REBUILD_CHUNK), base_offset):
             indexes.add(position, header.size, header.next_offset, header.largest_timestamp)

@@ -42,9 +42,9 @@ def scan_headers(
 def in_order(
     batches: Iterable[tuple[int, BatchHeader]], base_offset: int
 ) -> Iterator[tuple[int, BatchHeader]]:
-    """The same, as long as each begins behind the one before it, the first at `base_offset` at least.
+    """Pass on headers while their offsets ascend from `base_offset`.
 
-    Raises KafkaError(CORRUPT_MESSAGE) at one that does not, or is too far behind for a relative offset.
+    Raises KafkaError(CORRUPT_MESSAGE) for an offset that is out of order or exceeds the relative range.
     """
     after = base_offset
     for position, header in batches:

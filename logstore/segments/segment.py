@@ -98,7 +98,7 @@ class Segment:
     # Writing.
 
     def note(self, size: int, next_offset: int, max_timestamp: int) -> None:
-        """Count in a batch that is in the file already, right behind the last one."""
+        """Account for the next batch, which is already in the file."""
         position = self.size
         if not position:
             self.first_timestamp = max_timestamp
@@ -115,7 +115,7 @@ class Segment:
         self.next_offset = next_offset
 
     def undo_write(self) -> None:
-        """Cut off what a failed write left behind the last batch; raises StorageError."""
+        """Truncate the remains of a failed write; raises StorageError."""
         self.file.truncate(self.size)
 
     def save(self, *, durable: bool = False) -> list[str]:
@@ -127,7 +127,7 @@ class Segment:
     def save_aborted(self) -> None:
         """Write the transaction index; raises StorageError."""
         if len(self.aborted):
-            # It does not show when this file is missing, so it is never left to chance.
+            # A missing transaction index is undetectable, so this file is always made durable.
             write_whole(self._storage, self.path(ABORTED_INDEX), self.aborted.encode(), durable=True)
         else:
             self._storage.remove(self.path(ABORTED_INDEX))
@@ -147,7 +147,7 @@ class Segment:
         position = self.locate(offset)
         indexes = self.indexes
         self.file.truncate(position)
-        # Durable before anything is written in the place of what went: a power cut must not mix old and new.
+        # Sync before the next append, so that a power cut cannot mix old and new bytes.
         self.file.sync()
         self.size = position
         indexes.truncate(position, offset)
@@ -157,9 +157,9 @@ class Segment:
     # Opening.
 
     def load_closed(self, next_offset: int) -> None:
-        """Take the file for what it is, and look at no batch unless an index does not fit and is rebuilt.
+        """Open a closed segment without reading batches, unless an index needs rebuilding.
 
-        Raises CorruptIndexError (the aborted transactions), StorageError, KafkaError.
+        Raises CorruptIndexError (the transaction index), StorageError, KafkaError.
         """
         self.size = self.file.size()
         self.next_offset = next_offset
@@ -186,7 +186,7 @@ class Segment:
         if self.indexes.times.last[1] >= max(self.next_offset, self.base_offset + 1):
             raise CorruptIndexError("the time index goes past the end")
         if self._positions:
-            # Where the log ends is what this one says.
+            # This batch determines the log end.
             last = self.file.read_at(self._positions[-1], self.size - self._positions[-1])
             whole = whole and check_crc(last, 0, read_header(last))
         return whole
@@ -239,7 +239,7 @@ class Segment:
 
     @property
     def indexes(self) -> Indexes:
-        """Loaded, or rebuilt, when they are not in memory; raises StorageError, KafkaError."""
+        """The indexes, loaded or rebuilt on demand; raises StorageError, KafkaError."""
         if self._indexes is None:
             try:
                 self._indexes = self._load_indexes(self.next_offset)
@@ -250,7 +250,7 @@ class Segment:
     def rebuild_indexes(self) -> Indexes:
         """Make the indexes anew from the batches in the file; raises StorageError, KafkaError."""
         self._indexes = Indexes.rebuild(self.file, self.base_offset, size=self.size, interval=self._interval)
-        with contextlib.suppress(StorageError):  # the disk may be full: they work from memory as well
+        with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
             self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)
         return self._indexes
 
@@ -271,9 +271,9 @@ class Segment:
         return self.first_timestamp
 
     def confirm_largest_timestamp(self) -> int:
-        """The largest timestamp, after asking the batch itself; raises StorageError, KafkaError.
+        """The largest timestamp, confirmed from its batch; raises StorageError, KafkaError.
 
-        Data is deleted on the strength of it, so that a damaged index must not have the last word.
+        Retention depends on this value, so a corrupt index must not decide it.
         """
         timestamp, offset = self.largest_timestamp
         if timestamp != NO_TIMESTAMP:
@@ -297,7 +297,7 @@ class Segment:
         return self._trusting_index(read)
 
     def locate(self, offset: int) -> int:
-        """Where the first batch that ends past `offset` starts, the segment's size if none does.
+        """The position of the first batch that ends after `offset`, else the size.
 
         Raises StorageError, KafkaError.
         """
@@ -314,7 +314,7 @@ class Segment:
         return self.size
 
     def position_before(self, offset: int) -> int:
-        """Where a batch starts that ends before `offset` and that the index knows, 0 if it knows none.
+        """The position of an indexed batch that ends before `offset`, or 0.
 
         Raises StorageError, KafkaError.
         """
@@ -327,7 +327,7 @@ class Segment:
         return self._trusting_index(look)
 
     def _scan_from(self, entry: IndexEntry, end: int) -> Iterator[tuple[int, BatchHeader]]:
-        """Batches from an index entry on; raises CorruptIndexError if the entry does not tell the truth."""
+        """Scan batches from an index entry; raises CorruptIndexError if the entry is wrong."""
         checked = not entry.position
         try:
             for position, header in scan_headers(self.file, entry.position, end):
@@ -384,7 +384,7 @@ class Segment:
         return LogSlice(self.file, start, end - start, next_offset)
 
     def _find_end(self, start: int, limit: int, up_to: int) -> tuple[int, int]:
-        """The last place where a batch ends that keeps to both limits, and the offset that comes there."""
+        """The position and offset of the last batch boundary within both limits."""
         if limit >= self.size and up_to >= self.next_offset:
             return self.size, self.next_offset
         offsets = self.indexes.offsets

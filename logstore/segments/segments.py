@@ -1,4 +1,4 @@
-"""The segments of one log in order: which one holds an offset, when a new one begins, and how old ones go."""
+"""The ordered segments of one log: lookup, rolling and deletion."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Segments:
 
     @property
     def first_offset(self) -> int:
-        """Where the first segment starts."""
+        """The base offset of the first segment."""
         return self._bases[0]
 
     @property
@@ -70,16 +70,16 @@ class Segments:
             age = now_ms - segment.opened_ms
         limit = config.segment_ms
         if config.max_compaction_lag_ms < limit and config.compacts:
-            limit = config.max_compaction_lag_ms  # in time for what has to be compacted by then
+            limit = config.max_compaction_lag_ms  # roll early enough for the compaction lag
         if config.segment_jitter_ms and (jitter := min(config.segment_jitter_ms, limit)) > 0:
-            # Spread over the segments, but the same for one of them every time.
+            # The jitter varies between segments, and is constant for each segment.
             limit -= crc32(segment.path(LOG).encode()) % jitter
         return age > limit
 
     def roll(self, base_offset: int, config: LogConfig, now_ms: int) -> list[str]:
-        """Begin a new segment; returns the paths of what has to be synced of the old one.
+        """Start a new segment; return the old segment's paths to sync.
 
-        After a StorageError the old one goes on.
+        After a StorageError the old segment stays active.
         """
         new = self._create(base_offset, config, now_ms)
         try:
@@ -115,7 +115,7 @@ class Segments:
         return max(0, bisect_right(self._bases, offset) - 1)
 
     def has_deleted(self, segment: Segment) -> bool:
-        """Whether a segment that was here has gone from the start of the log: retention has deleted it."""
+        """Whether retention has deleted the segment."""
         return segment.base_offset < self._bases[0]
 
     def read_closed(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> LogSlice:
@@ -147,7 +147,7 @@ class Segments:
                 yield from segment.aborted.decided_from(offset)
 
     def keep_warm(self, segment: Segment) -> None:
-        """Let the indexes of this segment stay in memory, rather than those of the one used longest ago."""
+        """Keep this segment's indexes in memory, and evict the least recently used indexes."""
         if segment is self.active or segment in self._warm[-1:]:
             return
         if segment in self._warm:
@@ -167,7 +167,7 @@ class Segments:
             del self.all[0], self._bases[0]
 
     def replace(self, old: Sequence[Segment], new: Segment) -> None:
-        """Let a closed segment stand for the ones that lie where it does and were deleted already."""
+        """Put a closed segment in the place of the deleted segments that it covers."""
         number = self.all.index(old[0])
         self.all[number : number + len(old)] = [new]
         self._bases[number : number + len(old)] = [new.base_offset]
@@ -182,7 +182,8 @@ class Segments:
             while self._bases[-1] > offset:
                 self._delete(self.all[-1])
                 del self.all[-1], self._bases[-1]
-            # Before the last one left gets shorter: were they back after a power cut, the log had a hole.
+            # Sync the deletions before truncating: if a power cut restored those segments, the log would have
+            # a hole.
             self._storage.sync_directory(self._directory)
         self.active = self.all[-1]
         self._warm = [segment for segment in self._warm if segment is not self.active]

@@ -1,4 +1,4 @@
-"""Byte ranges of segment files: what a read returns instead of bytes, so that a shell may send the file."""
+"""Byte ranges of segment files. Reads return slices, so that a shell can use `sendfile`."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ class LogSlice(NamedTuple):
     position: int
     size: int
     next_offset: int
-    """Where the next read goes on; -1 if the slice is empty."""
+    """The offset of the next read; -1 if the slice is empty."""
 
     def bytes(self) -> bytes:
-        """Read it; raises StorageError."""
+        """Read the slice; raises StorageError."""
         return self.file.read_at(self.position, self.size)
 
     def verify(self) -> bool:

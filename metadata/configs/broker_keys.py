@@ -121,7 +121,7 @@ REPLICA_FETCHING: Final = (
         _POSITIVE,
     ),
     *(
-        # kafka-reassign-partitions removes them from every broker when it verifies or gives up a move.
+        # kafka-reassign-partitions removes these keys from every broker on verify or cancel.
         broker_setting(
             name,
             _LONG,
@@ -241,7 +241,7 @@ LOG_MANAGER: Final = (
 )
 
 THREADS: Final = tuple(
-    # A node is one event loop. They can be changed: one of them is the example in Kafka's documentation.
+    # A node is one event loop. These keys stay dynamic, since Kafka's documentation uses one as its example.
     broker_setting(
         name, _INT, default, f"Threads {what}. Accepted, without effect.", limits, update=Update.CLUSTER_WIDE
     )
@@ -332,7 +332,7 @@ _MORE: Final = {
 
 
 def _behind_topic_keys(own: frozenset[str]) -> tuple[ConfigKey, ...]:
-    """The broker keys that give topic keys their defaults, first synonyms only; others are in `own`."""
+    """The first broker synonym of each topic key. Further synonyms are in `own`."""
     keys = []
     for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION, *UNUSED):
         for synonym in topic_key.synonyms[:1]:
@@ -379,4 +379,4 @@ NODE_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
 BROKER_KEYS: Final[Mapping[str, ConfigKey]] = MappingProxyType(
     {key.name: key for _, keys in NODE_KEY_GROUPS for key in keys}
 )
-"""Every key of a node, by name: those of its file, and the dynamic ones."""
+"""All static and dynamic keys of a node, by name."""

@@ -1,4 +1,4 @@
-"""The configuration keys of groups: those of nodes, and those that single groups can be given (KIP-848)."""
+"""The configuration keys for groups: node-wide keys, and per-group overrides (KIP-848)."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ GROUPS: Final = (
         )
     ),
 )
-"""What nodes say to groups."""
+"""Node keys that apply to groups."""
 
 CONSUMER: Final = (
     ConfigKey(
@@ -167,4 +167,4 @@ CONSUMER: Final = (
         (Synonym("group.consumer.heartbeat.interval.ms"),),
     ),
 )
-"""What a group can be given (Kafka's `GroupConfig`)."""
+"""Per-group keys (Kafka's `GroupConfig`)."""

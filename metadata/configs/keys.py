@@ -1,8 +1,7 @@
-"""The table of configuration keys: parsing, validation, DescribeConfigs and the documentation derive from it.
+"""The table of configuration keys, used for parsing, validation, DescribeConfigs and the docs.
 
-A value of a topic key is looked for in layers: the topic's own, the dynamic config of this broker, that of
-all brokers, the node's file, the default. The layers below the topic hold broker keys (`log.retention.ms`
-behind `retention.ms`).
+A topic key is resolved in this order: topic override, dynamic broker config, dynamic cluster default, static
+config, default. The layers below the topic use broker keys, such as `log.retention.ms` for `retention.ms`.
 """
 
 from __future__ import annotations
@@ -97,14 +96,16 @@ _GROUP_LIMITS: Final = {
 }
 _TOPIC_KEY_OF: Final = {synonym.name: key.name for key in TOPIC_KEYS.values() for synonym in key.synonyms}
 _MAX_PROBLEMS: Final = 5
-"""Mistakes that one error message lists."""
+"""Limit of the mistakes listed in one error message."""
 _COMPACTION_LAGS: Final = ("min.compaction.lag.ms", "max.compaction.lag.ms")
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class ConfigLayers(NamedTuple):
-    """Where values may come from, the strongest first. All hold text, by key; `topic` the keys of the topic,
-    or of the group, that is asked about, the others broker keys."""
+    """The sources of config values, highest precedence first.
+
+    Each maps keys to text. `topic` holds topic or group keys; the other layers hold broker keys.
+    """
 
     topic: Mapping[str, str] = _NOTHING
     broker: Mapping[str, str] = _NOTHING
@@ -113,7 +114,7 @@ class ConfigLayers(NamedTuple):
 
 
 class ConfigSynonym(NamedTuple):
-    """One place where a key has a value, as DescribeConfigs lists them."""
+    """A key's value in one source, as DescribeConfigs lists it."""
 
     name: str
     text: str | None
@@ -121,7 +122,7 @@ class ConfigSynonym(NamedTuple):
 
 
 class ResolvedConfig(msgspec.Struct, frozen=True):
-    """The value that a key has, and why. `synonyms` lists every place that gives it one, the winner first."""
+    """A key's effective value and source. `synonyms` lists all its values, in order of precedence."""
 
     key: ConfigKey
     value: ConfigValue
@@ -162,7 +163,7 @@ def client_metrics_key(name: str) -> ConfigKey:
 
 
 def group_key(name: str) -> ConfigKey:
-    """The key of a group of that name. Raises KafkaError(INVALID_CONFIG)."""
+    """Look up a group key by name. Raises KafkaError(INVALID_CONFIG)."""
     key = GROUP_KEYS.get(name)
     if key is None:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown group config name: {name}")
@@ -170,7 +171,7 @@ def group_key(name: str) -> ConfigKey:
 
 
 def broker_key(name: str) -> ConfigKey:
-    """The key of a node of that name. Raises KafkaError(INVALID_CONFIG)."""
+    """Look up a node key by name. Raises KafkaError(INVALID_CONFIG)."""
     key = find_broker_key(name)
     if key is None:
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"Unknown broker config name: {name}")
@@ -184,8 +185,8 @@ def validate_topic_config(name: str, value: str) -> ConfigValue:
 
 
 def validate_topic_configs(overrides: Mapping[str, str]) -> None:
-    """Check the overrides of a topic, each and together. Raises KafkaError(INVALID_CONFIG)."""
-    if not overrides:  # as of most of the topics that come by the thousand
+    """Check a topic's overrides, singly and together. Raises KafkaError(INVALID_CONFIG)."""
+    if not overrides:  # the common case when thousands of topics are created
         return
     if problems := list(islice(_topic_problems(overrides), _MAX_PROBLEMS)):
         raise KafkaError(ErrorCode.INVALID_CONFIG, "; ".join(problems))
@@ -205,8 +206,10 @@ def _topic_problems(overrides: Mapping[str, str]) -> Iterator[str]:
 
 
 def validate_group_configs(overrides: Mapping[str, str], static: Mapping[str, str]) -> None:
-    """Check what a group is given, each and together, by the limits of the node (`GroupConfig.validate` in
-    Kafka). Raises KafkaError(INVALID_CONFIG)."""
+    """Check a group's overrides, singly and together, against the node's limits.
+
+    Follows Kafka's `GroupConfig.validate`. Raises KafkaError(INVALID_CONFIG).
+    """
     values = {name: _number(key, ConfigLayers(overrides)) for name, key in GROUP_KEYS.items()}
     for name, (low, high) in _GROUP_LIMITS.items():
         if values[name] < _number(BROKER_KEYS[low], ConfigLayers(static=static)):
@@ -234,7 +237,7 @@ def resolve(key: ConfigKey, layers: ConfigLayers) -> ResolvedConfig:
 
 
 def value_of(key: ConfigKey, layers: ConfigLayers) -> ConfigValue:
-    """As `resolve`, the value alone."""
+    """Like `resolve`, but return only the value."""
     for name, text, _, factor in _places(key, layers):
         owner = key if name == key.name else BROKER_KEYS[name]
         return _scaled(parse_value(owner, text), factor)
@@ -268,8 +271,10 @@ def resolve_client_metrics(values: Mapping[str, str]) -> dict[str, ResolvedConfi
 
 
 def resolve_cluster_defaults(defaults: Mapping[str, str]) -> dict[str, ResolvedConfig]:
-    """What all brokers were given while they run, as DescribeConfigs shows it for no broker in particular: by
-    itself, whatever one broker has of its own or in its file."""
+    """The dynamic cluster-wide defaults, as DescribeConfigs shows them.
+
+    Per-broker and static configs are ignored.
+    """
     resolved = resolve_broker(ConfigLayers(cluster=defaults))
     return {
         name: msgspec.structs.replace(config, synonyms=config.synonyms[:1])
@@ -295,7 +300,7 @@ def topic_config(
 
 
 def _places(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, ConfigSource, int]]:
-    """Where the key has a value: name there, text, source, and the factor to the key's unit."""
+    """The key's values in all layers: name, text, source, and the factor to the key's unit."""
     if key.scope & (Scope.TOPIC | Scope.GROUP):
         if key.name in layers.topic:
             of_topic = Scope.TOPIC in key.scope
@@ -316,7 +321,7 @@ def _places(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, Co
 
 
 def _default_place(key: ConfigKey) -> tuple[ConfigSynonym, ...]:
-    """The default as a synonym: under the broker key that carries it. None that is no value, as in Kafka."""
+    """The default as a synonym, under its broker key. A null default is omitted, as in Kafka."""
     behind = (BROKER_KEYS[name] for name, _ in key.synonyms)
     carrier = next((each for each in behind if each.default is not None), key)
     if carrier.default is None:

@@ -1,6 +1,7 @@
-"""The configuration keys that place a node in its cluster and find out whether it lives.
+"""The configuration keys for cluster membership and failure detection.
 
-Kafka's names; those of our own say so, and where a default differs from Kafka's, the text tells Kafka's.
+Names are Kafka's unless the description says otherwise. The description also gives Kafka's default if ours
+differs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a configuration key is: its type, its limits, who may set it, and how its text becomes a value."""
+"""Defines a configuration key: its type, limits, scope and parsing."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 
 ConfigValue: TypeAlias = bool | int | float | str | tuple[str, ...] | None
-"""A typed value. None is a key without default that nobody set."""
+"""A typed value. None stands for an unset key without a default."""
 
 INT_MAX: Final = 2**31 - 1
 LONG_MAX: Final = 2**63 - 1
 
 NO_EFFECT: Final = "Accepted, without effect."
-"""Ends the description of each key that nothing obeys."""
+"""Suffix for the descriptions of ignored keys."""
 
 
 class ConfigType(IntEnum):
@@ -36,7 +36,7 @@ class ConfigType(IntEnum):
 
 
 class ConfigSource(IntEnum):
-    """Where a value comes from, by the numbers of DescribeConfigs; `metadata.configs.keys` says what wins."""
+    """A value's source, numbered as in DescribeConfigs. See `metadata.configs.keys` for precedence."""
 
     DYNAMIC_TOPIC_CONFIG = 1
     DYNAMIC_BROKER_CONFIG = 2
@@ -49,7 +49,7 @@ class ConfigSource(IntEnum):
 
 
 class Scope(Flag):
-    """What a key is set on: topics, groups, or nodes of a role."""
+    """The target of a key: topics, groups, or nodes of a role."""
 
     TOPIC = auto()
     GROUP = auto()
@@ -60,7 +60,7 @@ class Scope(Flag):
 
 
 class Update(Enum):
-    """How a key may be changed while the cluster runs (KIP-226)."""
+    """A key's dynamic update mode (KIP-226)."""
 
     READ_ONLY = "read-only"
     PER_BROKER = "per-broker"
@@ -73,14 +73,14 @@ class Validator(Protocol):
     """Limits of a value. `str(validator)` describes them in the documentation."""
 
     def problem(self, value: ConfigValue) -> str | None:
-        """What is wrong with a value of the right type, or None."""
+        """The reason why a correctly typed value is invalid, or None."""
 
 
 class Anything(msgspec.Struct, frozen=True):
-    """No limits but those of the type."""
+    """Accepts any value of the type."""
 
     def problem(self, value: ConfigValue) -> str | None:
-        del value  # every one is welcome
+        del value  # any value is valid
         return None
 
     def __str__(self) -> str:
@@ -108,7 +108,7 @@ class Between(msgspec.Struct, frozen=True):
 
 
 class PositiveOrUnlimited(msgspec.Struct, frozen=True):
-    """A number from 1 on, or -1 for no limit."""
+    """A positive number, or -1 for no limit."""
 
     def problem(self, value: ConfigValue) -> str | None:
         fits = isinstance(value, int) and (value == -1 or value >= 1)
@@ -141,7 +141,7 @@ class OneOf(msgspec.Struct, frozen=True):
 
 
 class SomeOf(msgspec.Struct, frozen=True):
-    """A list of some of the given texts, each once; not empty unless that is said to have a meaning."""
+    """A list of distinct texts from the given choices. It may be empty only if explicitly allowed."""
 
     choices: tuple[str, ...]
     may_be_empty: bool = False
@@ -205,16 +205,21 @@ class KafkaKey(NamedTuple):
 
 
 class Synonym(NamedTuple):
-    """A broker key that gives a key of topics or groups its default. Its value counts `factor` of that key's
-    units (minutes for milliseconds: 60,000); negative values mean "no limit" in every unit."""
+    """A broker key that provides the default of a topic or group key.
+
+    `factor` converts the unit (minutes to milliseconds: 60,000). Negative values mean "no limit" in every
+    unit.
+    """
 
     name: str
     factor: int = 1
 
 
 class ConfigKey(msgspec.Struct, frozen=True):
-    """One key. For those of topics and groups `synonyms` are the broker keys behind it, the first that is set
-    wins."""
+    """A configuration key.
+
+    A topic or group key falls back to the first broker key in `synonyms` that is set.
+    """
 
     name: str
     type: ConfigType
@@ -227,7 +232,7 @@ class ConfigKey(msgspec.Struct, frozen=True):
 
     @property
     def sensitive(self) -> bool:
-        """The value is never told to anybody."""
+        """The value is never disclosed."""
         return self.type in {ConfigType.PASSWORD, ConfigType.UNKNOWN}
 
     @property
@@ -241,8 +246,7 @@ class ConfigKey(msgspec.Struct, frozen=True):
 
 
 def parse_value(key: ConfigKey, text: str) -> ConfigValue:
-    """The value of `key` that `text` stands for. Raises KafkaError(INVALID_CONFIG) that names key and
-    value."""
+    """Parse `text` for `key`. Raises KafkaError(INVALID_CONFIG), naming key and value."""
     try:
         return checked_value(key, text)
     except ValueError as error:
@@ -259,7 +263,7 @@ def checked_value(key: ConfigKey, text: str) -> ConfigValue:
 
 
 def invalid_value(key: ConfigKey, text: str, problem: str) -> KafkaError:
-    """The error for a value that `key` must not have, in Kafka's words. A sensitive value is not repeated."""
+    """The error for an invalid value, in Kafka's words. A sensitive value is omitted."""
     shown = "[hidden]" if key.sensitive else text
     return KafkaError(
         ErrorCode.INVALID_CONFIG, f"Invalid value {shown} for configuration {key.name}: {problem}"
@@ -267,7 +271,7 @@ def invalid_value(key: ConfigKey, text: str, problem: str) -> KafkaError:
 
 
 def format_value(value: ConfigValue) -> str | None:
-    """A value as text, as it stands in a file and in DescribeConfigs."""
+    """Format a value for a config file or DescribeConfigs."""
     match value:
         case None:
             return None

@@ -38,7 +38,7 @@ _MAX_EPOCH_FLOOR: Final = 1 << 30
 
 
 def check_epoch(view: View, broker_id: int, epoch: int) -> BrokerImage:
-    """The broker, if `epoch` is its present one: the one place where stale incarnations are turned away.
+    """Return the broker if `epoch` is current. This is the only check for stale incarnations.
 
     Raises KafkaError(STALE_BROKER_EPOCH).
     """
@@ -66,10 +66,10 @@ def _why_not_registered(view: View, broker_id: int) -> str:
 def register(
     view: View, sessions: Sessions, command: RegisterBroker, now: float
 ) -> Decision[RegisterBrokerReply]:
-    """Register a broker, fenced, under a new epoch; the same incarnation again keeps epoch and state.
+    """Register a broker as fenced, with a new epoch. A known incarnation keeps its epoch and state.
 
-    What an earlier incarnation left behind is cleared away in the same batch: the broker leaves every ISR and
-    leadership, and after an unclean stop every ELR.
+    The same batch removes the previous incarnation from every ISR and leadership. After an unclean shutdown,
+    the broker also leaves every ELR.
     """
     existing = view.image.brokers.get(command.broker_id)
     check_registration(view, sessions, command, existing, now)
@@ -85,8 +85,10 @@ def register(
 
 
 def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:
-    """Where this metadata log was restored from a copy that is older than the broker's logs: go on above the
-    producer ids and leader epochs in those."""
+    """Skip past the producer ids and leader epochs in the broker's logs.
+
+    This is needed after the metadata log was restored from an older backup.
+    """
     image = view.image
     records: list[MetadataRecord] = []
     if command.next_producer_id > image.next_producer_id:
@@ -108,7 +110,7 @@ def raise_epoch_floor(view: View, command: BrokerHeartbeat) -> list[MetadataReco
 
 
 def stopped_cleanly(existing: BrokerImage | None, command: RegisterBroker) -> bool:
-    """Whether a new process has all that the one before it had."""
+    """Whether the new incarnation has all data of the previous incarnation."""
     return (
         existing is not None
         and existing.epoch == command.previous_broker_epoch
@@ -135,8 +137,10 @@ def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[
 def heartbeat(
     view: View, sessions: Sessions, command: BrokerHeartbeat, now: float, *, led: bool = False
 ) -> Decision[BrokerHeartbeatReply]:
-    """Take note that a broker lives, and move it to the state that it wants and may have. `led`: it led
-    partitions a moment ago, and others may not know yet that it does not any more."""
+    """Record a heartbeat, and move the broker to its requested state if allowed.
+
+    `led` means that the broker just gave up leaderships, which other brokers may not know yet.
+    """
     broker = check_epoch(view, command.broker_id, command.broker_epoch)
     sessions.heard(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
     if command.limps and others_can_take_over(view, broker.broker_id):
@@ -161,7 +165,7 @@ def heartbeat(
 
 
 def fence(view: View, broker_ids: frozenset[int]) -> list[MetadataRecord]:
-    """The records that fence unfenced brokers, all at once so that none of them inherits from another."""
+    """The records that fence brokers together, so that no leadership passes between them."""
     records: list[MetadataRecord] = [
         BrokerRegistrationChangeRecord(broker_id, view.image.brokers[broker_id].epoch, fenced=True)
         for broker_id in sorted(broker_ids)
@@ -186,7 +190,7 @@ def unregister(view: View, sessions: Sessions, command: UnregisterBroker) -> Dec
 def _target(
     view: View, sessions: Sessions, broker: BrokerImage, command: BrokerHeartbeat, *, led: bool
 ) -> tuple[BrokerState, bool]:
-    """The state that a broker gets, and whether it may stop (Kafka's `calculateNextBrokerState`)."""
+    """A broker's next state, and whether it may stop (Kafka's `calculateNextBrokerState`)."""
     match broker.state:
         case BrokerState.FENCED:
             caught_up = command.current_metadata_offset >= broker.epoch

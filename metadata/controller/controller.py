@@ -1,8 +1,8 @@
-"""The active controller: commands and time in, records and replies out.
+"""The active controller: turns commands and time into records and replies.
 
-It holds no metadata of its own. Each decision is made on the image that it is given, which is the committed
-one with everything in flight applied; the caller applies the records of a decision before it asks for the
-next. What it does hold is about liveness, and dies with the leadership of the quorum.
+The controller holds no metadata. Each decision receives the committed image with all in-flight records
+applied. The caller applies a decision's records before requesting the next decision. The controller keeps
+only liveness state, which is discarded when it loses the quorum leadership.
 """
 
 from __future__ import annotations
@@ -83,11 +83,13 @@ class Deciding:
         self._view = view
         self._begun = False
         self.reply: Reply | None = None
-        """What to answer once all records are committed; None as long as there are more steps."""
+        """The reply to send once all records are committed; None while steps remain."""
 
     def step(self, image: MetadataImage) -> Sequence[MetadataRecord]:
-        """The records of the next step, decided on `image`; perhaps none. Raises KafkaError when the command
-        is refused: what earlier steps decided stands."""
+        """The next step's records, decided on `image`; possibly empty.
+
+        Raises KafkaError if the command is rejected. Earlier steps stay in effect.
+        """
         try:
             if self._begun:
                 return self._steps.send(self._view(image))
@@ -99,15 +101,14 @@ class Deciding:
             return decision.records
 
     def stop(self) -> None:
-        """There will be no further step."""
+        """Abandon the remaining steps."""
         self._steps.close()
 
 
 class Controller:
-    """One leadership of the quorum. Made when a node becomes the active controller, dropped when it is no
-    more.
+    """The controller for one term as quorum leader.
 
-    `now` is monotonic time in seconds everywhere, `now_ms` wall-clock milliseconds.
+    `now` is always monotonic seconds, `now_ms` wall-clock milliseconds.
     """
 
     def __init__(
@@ -121,15 +122,17 @@ class Controller:
         self._next_balance = self._after_balance(now)
         self._balance_soon(now)
         self._leaving: set[int] = set()
-        """Brokers that are being taken out of their partitions, and are still active until that is done."""
+        """Brokers that stay active while they are being removed from their partitions."""
 
     def begin(self, image: MetadataImage) -> Deciding:
-        """What comes before every other decision of this leadership."""
+        """The first decision of this term."""
         return Deciding(self._begin(self._view(image)), self._view)
 
     def decide(self, image: MetadataImage, command: Command, now: float, now_ms: int) -> Deciding:
-        """Decide on one command; make the first step at once, on the same image. What the first step raises
-        refuses the whole command."""
+        """Start deciding a command.
+
+        Run the first step at once, on the same image. An error in that step rejects the whole command.
+        """
         del now_ms  # no decision depends on the wall clock
         return Deciding(self._steps(self._view(image), command, now), self._view)
 
@@ -141,7 +144,7 @@ class Controller:
         if view.image.offset < 0:
             records.insert(0, MetadataIdRecord(UUID(int=self._random.getrandbits(128), version=4)))
         view = yield records
-        # The controller before may have stopped while it elected leaders.
+        # The previous controller may have stopped in the middle of leader elections.
         yield from elect_for_leaderless(view)
         return Decision((), EmptyReply())
 
@@ -190,7 +193,7 @@ class Controller:
         command: BrokerConnected | BrokerDisconnected | AllocateProducerIds | UpdateFeatures,
         now: float,
     ) -> Decision[Reply]:
-        """Commands that are never large."""
+        """Decide commands that always fit into one step."""
         match command:
             case BrokerConnected():
                 brokers.check_epoch(view, command.broker_id, command.broker_epoch)
@@ -219,7 +222,7 @@ class Controller:
         led = False
         if broker.active and (command.want_fence or command.want_shutdown):
             self._sessions.heard(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
-            if broker.broker_id in self._leaving:  # the heartbeat before has asked for it
+            if broker.broker_id in self._leaving:  # requested by an earlier heartbeat
                 return Decision((), BrokerHeartbeatReply(True, False, False))
             led = leads_anything(view, broker.broker_id)
             view = yield from self._withdraw(view, frozenset({broker.broker_id}))
@@ -244,7 +247,7 @@ class Controller:
         try:
             return brokers.register(view, self._sessions, command, now)
         except KafkaError:
-            # The process before it was heard again meanwhile, and leads on.
+            # The previous incarnation made contact meanwhile, and keeps leading.
             yield from elect_for_leaderless(view)
             raise
 
@@ -260,7 +263,7 @@ class Controller:
             self._leaving -= new
 
     def _tick(self, view: View, now: float) -> DecisionSteps[EmptyReply]:
-        """What time alone brings about."""
+        """Handle expired deadlines."""
         balances = now >= self._next_balance
         if balances:
             self._next_balance = self._after_balance(now)
@@ -269,7 +272,7 @@ class Controller:
             self._sessions.end(broker_id)
         if unfenced := _unfenced(view, expired):
             view = yield from self._withdraw(view, unfenced)
-            # A new process may have registered under the id of one of them.
+            # One of these brokers may have registered a new incarnation.
             view = yield brokers.fence(view, _unfenced(view, unfenced))
         if not balances:
             return Decision((), EmptyReply())
@@ -279,15 +282,15 @@ class Controller:
         return Decision(elections, EmptyReply())
 
     def was_away(self, now: float, away: float) -> None:
-        """To be told before `tick` when this process did not run for `away` seconds, up to `now`."""
+        """Report that this process was paused for `away` seconds until `now`. Call before `tick`."""
         self._sessions.excuse(now, away)
 
     def metadata_offset(self, broker_id: int) -> int:
-        """The last metadata offset that the broker said to have applied; -1 if it has said nothing yet."""
+        """The last applied metadata offset that the broker reported, or -1."""
         return self._sessions.metadata_offset(broker_id)
 
     def next_deadline(self, now: float) -> float:
-        """When `tick` has something to do next: `now` if it is overdue, infinity if nothing is in sight."""
+        """The time of the next `tick`: `now` if overdue, infinity if nothing is scheduled."""
         return max(now, min(self._sessions.next_deadline(), self._next_balance))
 
     def _balance_soon(self, now: float) -> None:
@@ -301,6 +304,6 @@ class Controller:
 
 
 def _unfenced(view: View, broker_ids: frozenset[int]) -> frozenset[int]:
-    """Those of the brokers that are registered and not fenced."""
+    """The given brokers that are registered and unfenced."""
     known = view.image.brokers
     return frozenset(each for each in broker_ids if each in known and not known[each].fenced)

@@ -1,4 +1,4 @@
-"""What the parts of the controller share: what they are given, and what they return."""
+"""The input and result types shared by the parts of the controller."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ _UNCLEAN: Final = TOPIC_KEYS["unclean.leader.election.enable"]
 
 
 class RandomSource(Protocol):
-    """Where topic ids and the start of placements are drawn from; `random.Random` is one."""
+    """Randomness for topic ids and the start of placements, such as `random.Random`."""
 
     def getrandbits(self, k: int, /) -> int: ...
 
 
 class Decision(msgspec.Struct, Generic[R_co], frozen=True):
-    """Records to append, all or none, and what to answer once they are committed.
+    """Records to append atomically, and the reply to send after their commit.
 
-    A decision without records may still rest on records that are in flight, so its reply must wait for those.
+    A decision without records may depend on in-flight records, so its reply must wait for their commit.
     """
 
     records: Sequence[MetadataRecord]
@@ -36,9 +36,11 @@ class Decision(msgspec.Struct, Generic[R_co], frozen=True):
 
 
 DecisionSteps = Generator[Sequence[MetadataRecord], "View", Decision[R_co]]
-"""A decision that may take long, in steps that are short. Each step yields records that leave a valid state,
-none where it is only out of breath, and goes on with the view of what there is once they are applied: others
-may have decided meanwhile. The last step is the decision that it returns."""
+"""A long decision, split into short steps.
+
+Each step yields records that leave a valid state, or no records just to pause. The generator resumes with the
+updated view, which may include other decisions. The returned decision is the last step.
+"""
 
 
 ITEMS_PER_STEP: Final = 200
@@ -70,16 +72,18 @@ def check_items(command: msgspec.Struct) -> None:
 
 
 def brief(error: KafkaError) -> str:
-    """The message of an error for the result of one item. Names and values in it come from clients, and may
-    be long: thousands of them must fit into one answer."""
+    """Shorten an error message for one item's result.
+
+    Client-supplied names and values may be long, and thousands of results must fit into one reply.
+    """
     message = error.message
     return message if len(message) <= LONGEST_MESSAGE else f"{message[:LONGEST_MESSAGE]}…"
 
 
 class ControllerConfig(msgspec.Struct, frozen=True):
-    """What a controller needs of its node's configuration; times in seconds.
+    """The controller's part of the node configuration. Times are seconds.
 
-    `static` is the text of the node's own settings, which give topics their defaults.
+    `static` holds the node's settings as text, which provide the topic defaults.
     """
 
     cluster_id: str
@@ -90,12 +94,12 @@ class ControllerConfig(msgspec.Struct, frozen=True):
     default_replication_factor: int = 1
     delete_topic_enable: bool = True
     leader_balance_interval: float | None = 300.0
-    """None leaves leaders where they are."""
+    """None disables leader balancing."""
     static: Mapping[str, str] = msgspec.field(default_factory=dict)
 
     @classmethod
     def from_settings(cls, cluster_id: str, static: Mapping[str, str]) -> ControllerConfig:
-        """From the text of a node's settings by Kafka's keys. Raises KafkaError(INVALID_CONFIG)."""
+        """Parse a node's settings, given under Kafka's keys. Raises KafkaError(INVALID_CONFIG)."""
         layers = ConfigLayers(static=static)
 
         def value(name: str) -> ConfigValue:
@@ -121,15 +125,17 @@ class ControllerConfig(msgspec.Struct, frozen=True):
 
 
 class TopicRules(msgspec.Struct, frozen=True):
-    """What a topic's configuration says about its replicas."""
+    """A topic's replication settings."""
 
     min_isr: int
     unclean: bool
 
 
 class View:
-    """One image under one configuration, as a decision looks at it. `leaving` are active brokers that are
-    being taken out of their partitions, in steps."""
+    """The image and configuration that a decision reads.
+
+    `leaving` holds active brokers that are being removed from their partitions in steps.
+    """
 
     def __init__(
         self, config: ControllerConfig, image: MetadataImage, leaving: Collection[int] = frozenset()
@@ -145,14 +151,14 @@ class View:
         return self.image.is_active(broker_id) and broker_id not in self.leaving
 
     def brokers(self) -> list[BrokerImage]:
-        """All that are registered. Those that are leaving are shown as shutting down."""
+        """All registered brokers. Leaving brokers appear as shutting down."""
         return [
             replace(broker, state=BrokerState.SHUTTING_DOWN) if broker.broker_id in self.leaving else broker
             for broker in self.image.brokers.values()
         ]
 
     def rules(self, topic: str) -> TopicRules:
-        """The rules of a topic. Values that one broker alone was given do not count here."""
+        """A topic's replication settings. Per-broker overrides are ignored."""
         known = self._rules.get(topic)
         if known is None:
             overrides = self.image.configs.topic(topic)
@@ -163,7 +169,7 @@ class View:
         return known
 
     def layers(self, overrides: Mapping[str, str]) -> ConfigLayers:
-        """Where a topic with these overrides takes its values from."""
+        """The config layers of a topic with these overrides."""
         return ConfigLayers(overrides, {}, self.image.configs.cluster_defaults, self.config.static)
 
     def _resolve(self, overrides: Mapping[str, str]) -> TopicRules:

@@ -1,6 +1,6 @@
-"""A controller without a quorum: its records are committed the moment they are decided.
+"""A controller without a quorum, which commits its records immediately.
 
-For tests and simulations of what stands on the metadata and does not care how it is replicated.
+For tests and simulations that need metadata but not its replication.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class InstantController:
         self._observe = observe
 
     def take_over(self, now: float) -> None:
-        """Another controller becomes the active one, by `config`, and knows nothing but the image."""
+        """Fail over to a new controller with `config`. Only the image carries over."""
         self._term += 1
         self._controller = Controller(self.config, self.image, self._term, now, self._random)
         self._carry_out(self._controller.begin(self.image))
@@ -54,11 +54,11 @@ class InstantController:
                 return deciding.reply
 
     def tick(self, now: float, now_ms: int = 0) -> None:
-        """Let the controller act on time alone."""
+        """Let the controller handle expired deadlines."""
         self.ask(Tick(), now, now_ms)
 
     def was_away(self, now: float, away: float) -> None:
-        """The controller did not run for a while, up to `now`."""
+        """Report that the controller was paused until `now`."""
         self._controller.was_away(now, away)
 
     def next_deadline(self, now: float) -> float:
@@ -66,7 +66,7 @@ class InstantController:
         return self._controller.next_deadline(now)
 
     def commit(self, records: Sequence[MetadataRecord]) -> None:
-        """Commit records, whoever decided on them."""
+        """Commit arbitrary records."""
         if not records:
             return
         old = self.image

@@ -16,7 +16,7 @@ _MAX_ID: Final = 2**63 - 1
 
 
 def allocate_producer_ids(view: View, command: AllocateProducerIds) -> Decision[AllocateProducerIdsReply]:
-    """The next block. Raises KafkaError(UNKNOWN_SERVER_ERROR) when int64 has no more."""
+    """The next block. Raises KafkaError(UNKNOWN_SERVER_ERROR) when the int64 range is exhausted."""
     first = max(view.image.next_producer_id, command.above + 1)
     if first > _MAX_ID - BLOCK_LENGTH:
         raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, "Exhausted all producer ids.")

@@ -6,11 +6,10 @@ from metadata.controller.decision import View
 
 
 def others_can_take_over(view: View, broker_id: int) -> bool:
-    """Whether `min.insync.replicas` of every replicated partition of this broker are in sync on other
-    brokers.
+    """Whether each replicated partition of this broker has `min.insync.replicas` in sync elsewhere.
 
-    Partitions that nobody else has do not count: while the disk hangs they serve nobody. A broker that has no
-    others stays.
+    Unreplicated partitions are ignored, since they are unavailable anyway while the disk hangs. False if the
+    broker has no replicated partitions.
     """
     configured = {resource.name for resource in view.image.configs.by_resource}
     # Partitions that are alike are checked once. The empty name stands for all topics without configs.

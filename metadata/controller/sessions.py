@@ -1,7 +1,7 @@
-"""Which brokers are alive, as far as the active controller can tell: soft state, never in the log.
+"""Tracks broker liveness on the active controller. This soft state is never written to the log.
 
-All of it is lost with the leadership of the quorum. A new active controller starts from the brokers that the
-image says are unfenced, and gives them a moment to find it.
+A controller failover discards all sessions. The new controller gives each unfenced broker a short time to
+make contact.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from metadata.image import BrokerState, MetadataImage
 
 
 class Unconfirmed(msgspec.Struct, frozen=True):
-    """Unfenced when this controller took over, or was away for a while, and not heard from since."""
+    """Unfenced, but without contact since this controller took over or resumed from a pause."""
 
     until: float
 
 
 class Alive(msgspec.Struct, frozen=True):
-    """Heard from. The session ends at `until` unless it is heard from again."""
+    """In contact. The session expires at `until` unless it is renewed."""
 
     until: float
 
 
 class Disconnected(msgspec.Struct, frozen=True):
-    """Its stream broke. Only a new stream saves it: a heartbeat may have been under way when it died."""
+    """The stream broke. Only a new stream renews the session: a heartbeat may predate the crash."""
 
     until: float
 
@@ -39,8 +39,11 @@ Contact: TypeAlias = Unconfirmed | Alive | Disconnected
 
 
 class BrokerSession(msgspec.Struct, frozen=True):
-    """One incarnation of a broker. `metadata_offset` is the last offset that it said to have applied;
-    `shutdown_offset` the offset that all must have applied before it may stop (-1: not shutting down)."""
+    """One incarnation of a broker.
+
+    `metadata_offset` is its last reported offset. All brokers must apply `shutdown_offset` before this broker
+    may stop; -1 means not shutting down.
+    """
 
     epoch: int
     contact: Contact
@@ -68,7 +71,7 @@ class Sessions:
         self._sessions[broker_id] = BrokerSession(epoch, self._alive(now))
 
     def heard(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
-        """A heartbeat came."""
+        """Record a heartbeat."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, self._alive(now))
@@ -76,21 +79,21 @@ class Sessions:
         self._sessions[broker_id] = replace(session, contact=contact, metadata_offset=metadata_offset)
 
     def connected(self, broker_id: int, epoch: int, now: float) -> None:
-        """The broker's stream stands."""
+        """Record that the broker's stream is open."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, self._alive(now))
         self._sessions[broker_id] = replace(session, contact=self._alive(now))
 
     def disconnected(self, broker_id: int, epoch: int, now: float) -> None:
-        """The broker's stream broke. Nothing happens if the session is another one's."""
+        """Record that the broker's stream broke. Ignored for another incarnation's session."""
         session = self._sessions.get(broker_id)
         if session is not None and session.epoch == epoch and not isinstance(session.contact, Disconnected):
             until = min(now + self._config.disconnect_grace, session.contact.until)
             self._sessions[broker_id] = replace(session, contact=Disconnected(until))
 
     def metadata_offset(self, broker_id: int) -> int:
-        """The last offset that the broker said to have applied; -1 if it has said nothing yet."""
+        """The last applied metadata offset that the broker reported, or -1."""
         session = self._sessions.get(broker_id)
         return -1 if session is None else session.metadata_offset
 
@@ -99,7 +102,7 @@ class Sessions:
         self._sessions[broker_id] = replace(self._sessions[broker_id], shutdown_offset=offset)
 
     def may_stop(self, broker_id: int, image: MetadataImage) -> bool:
-        """Whether the broker and all active ones know that it leads nothing any more."""
+        """Whether the broker and all active brokers have applied its leadership handover."""
         session = self._sessions[broker_id]
         others = (each.metadata_offset for other, each in self._sessions.items() if image.is_active(other))
         return (
@@ -107,28 +110,30 @@ class Sessions:
         )
 
     def excuse(self, now: float, away: float) -> None:
-        """This controller did not run for `away` seconds: what it did not hear in that time may be waiting to
-        be read, so those whose sessions ended meanwhile get a moment."""
+        """Briefly extend sessions that expired while this controller was paused for `away` seconds.
+
+        Their heartbeats may still be unread.
+        """
         until = now + min(away, self._config.takeover_grace)
         for broker_id, session in self._sessions.items():
             if isinstance(session.contact, Alive) and session.contact.until <= now:
                 self._sessions[broker_id] = replace(session, contact=Unconfirmed(until))
 
     def end(self, broker_id: int) -> None:
-        """The broker was fenced or is gone."""
+        """End the session of a fenced or removed broker."""
         self._sessions.pop(broker_id, None)
 
     def occupied(self, broker_id: int, now: float) -> bool:
-        """Whether a process lives under this id for all we know, so that no other may take its place."""
+        """Whether a live process may hold this id, which blocks other registrations."""
         session = self._sessions.get(broker_id)
         return session is not None and isinstance(session.contact, Alive) and now < session.contact.until
 
     def expired(self, now: float) -> Iterator[int]:
-        """Brokers whose session is over."""
+        """Brokers whose session has expired."""
         return (broker_id for broker_id, session in self._sessions.items() if session.contact.until <= now)
 
     def next_deadline(self) -> float:
-        """When the first session ends if nothing is heard; infinity without any."""
+        """The earliest session expiry; infinity without sessions."""
         return min((session.contact.until for session in self._sessions.values()), default=inf)
 
     def _alive(self, now: float) -> Alive:

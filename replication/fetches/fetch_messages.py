@@ -1,7 +1,7 @@
-"""What a follower asks of a leader and what it hears, for all their partitions in one exchange.
+"""Replica fetch requests and replies. One exchange covers all partitions of a follower and a leader.
 
-Plain lists under CBOR; the records follow the reply as raw bytes, partition after partition, so that they
-go from one segment file to the other without being looked into.
+The messages are CBOR lists. Records follow the reply as raw bytes, partition by partition, so they are copied
+between segment files without decoding.
 """
 
 from __future__ import annotations
@@ -29,9 +29,11 @@ def _decode(value: object, message_class: type[M]) -> M:
 
 
 class FetchFrom(NamedTuple):
-    """One partition that is new or changed since the session's last request. `last_epoch` is the epoch of the
-    follower's last batch, -1 when its log is empty; `log_start` is where its log starts, -1 if it does not
-    say."""
+    """A partition that is new or changed since the session's last request.
+
+    `last_epoch` is the epoch of the follower's last batch, -1 for an empty log. `log_start` is the follower's
+    log start offset, -1 if not reported.
+    """
 
     topic_id: bytes
     partition: int
@@ -46,9 +48,11 @@ class FetchFrom(NamedTuple):
 
 
 class FetchedPartition(NamedTuple):
-    """One partition's answer. `size` bytes of records belong to it. With `diverging_epoch` >= 0 the
-    follower has to truncate; `end_offset` is then that epoch's end, and the leader's log end with
-    OFFSET_OUT_OF_RANGE."""
+    """The reply for one partition, with `size` bytes of records.
+
+    If `diverging_epoch` >= 0, the follower must truncate, and `end_offset` is that epoch's end. With
+    OFFSET_OUT_OF_RANGE, `end_offset` is the leader's log end.
+    """
 
     topic_id: bytes
     partition: int
@@ -65,8 +69,7 @@ class FetchedPartition(NamedTuple):
 
 
 class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A follower's request (KIP-227's incremental form): `changed` and `dropped` amend what the session
-    knows."""
+    """A follower's incremental fetch request (KIP-227): `changed` and `dropped` amend the session."""
 
     replica_id: int
     broker_epoch: int
@@ -91,7 +94,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetch:
-        """Raises KafkaError INVALID_REQUEST when `value` is of another form."""
+        """Parse the request; raises KafkaError INVALID_REQUEST if `value` is malformed."""
         match value:
             case [*_, list(changed), list(dropped)] if len(changed) + len(dropped) > MAX_PARTITIONS_PER_FETCH:
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
@@ -110,5 +113,5 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
 
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetchReply:
-        """Raises KafkaError INVALID_REQUEST when `value` is of another form."""
+        """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
         return _decode(value, cls)

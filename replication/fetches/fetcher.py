@@ -19,17 +19,15 @@ from replication.follower import FollowerRole
 from replication.partition import LocalReplica
 
 FIRST_RETRY_AFTER = 0.02
-"""Seconds until a partition that the leader refused is asked for again; doubles up to `LAST_RETRY_AFTER`.
-The usual reason is that one of the two has not yet seen the metadata that the other has."""
+"""Initial backoff in seconds for a partition that the leader rejected; doubles up to `LAST_RETRY_AFTER`.
+Usually one of the two brokers has older metadata."""
 LAST_RETRY_AFTER = 0.5
 MOST_CHANGES = 500
-"""Partitions that one request asks for anew, or drops: the leader takes up to 10 µs for each. The rest follow
-at once."""
+"""Partitions that one request adds or drops; each costs the leader up to 10 µs. The rest follow at once."""
 
 
 class LeaderFetcher:
-    """What to ask `leader_id` next, and what its answer does to our partitions. One request is in flight at
-    most."""
+    """Builds fetch requests for `leader_id` and applies the replies. At most one request is in flight."""
 
     def __init__(self, leader_id: int, local_id: int) -> None:
         self.leader_id = leader_id
@@ -46,18 +44,18 @@ class LeaderFetcher:
 
     @property
     def has_news(self) -> bool:
-        """Whether the next request would tell the leader something that the one in flight did not."""
+        """Whether the next request would differ from the request in flight."""
         return bool(self._changed or self._dropped)
 
     def follow(self, partition: LocalReplica) -> None:
-        """Begin, or begin anew under a new leader epoch."""
+        """Start fetching a partition, or restart under a new leader epoch."""
         self.partitions[partition.key] = partition
         self._ask_when_held(partition)
         self._retry_at.pop(partition.key, None)
         self._retry_after.pop(partition.key, None)
 
     def unfollow(self, key: TopicIdPartition) -> None:
-        """Stop asking for a partition."""
+        """Stop fetching a partition."""
         if self.partitions.pop(key, None) is None:
             return
         for waiting in (self._changed, self._retry_at, self._retry_after, self._unsynced):
@@ -66,9 +64,9 @@ class LeaderFetcher:
             self._dropped[key] = None
 
     def reset(self) -> None:
-        """The connection or the session is gone: the next requests list everything, what is in use first."""
+        """Start a new session after a lost connection or session. Active partitions are listed first."""
         if not self._session_epoch:
-            return  # nothing was asked since the last time
+            return  # no request was sent since the last reset
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._asked.clear()
@@ -79,7 +77,7 @@ class LeaderFetcher:
         self._retry_at.clear()
 
     def next_request(self, broker_epoch: int, now: float, wait_ms: int, max_bytes: int) -> ReplicaFetch:
-        """The request to send now. Its offsets acknowledge what we hold below them."""
+        """Build the next request. Each fetch offset acknowledges all records below it."""
         for key in [key for key, at in self._retry_at.items() if at <= now]:
             del self._retry_at[key]
             self._changed[key] = None
@@ -114,9 +112,10 @@ class LeaderFetcher:
         return FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
 
     def apply(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> None:
-        """Take an answer in: append records, truncate where our log has parted from the leader's, retry
-        later where it refused. Raises StorageError, and KafkaError CORRUPT_MESSAGE for bytes that do not
-        add up."""
+        """Apply a reply: append records, truncate diverged logs, back off rejected partitions.
+
+        Raises StorageError, and KafkaError CORRUPT_MESSAGE if the sizes do not match the bytes.
+        """
         if reply.error != ErrorCode.NONE:
             self.reset()
             return
@@ -162,28 +161,28 @@ class LeaderFetcher:
         try:
             partition.replicate(records, fetched.high_watermark, fetched.log_start)
         except (KafkaError, OffsetsOutOfOrder):
-            # Bytes that do not fit our log, or their checksum: this partition asks again, the others go on.
+            # The batches are corrupt or do not continue the log. Only this partition retries.
             self._asked.pop(partition.key)
             self._retry_later(partition.key, now)
             return
         if len(records) and partition.log.end_offset == end:
-            # All of it is from a later leader epoch, of which the metadata will tell.
+            # All batches are from a later leader epoch; wait for the metadata.
             self._asked.pop(partition.key)
             self._retry_later(partition.key, now)
             return
         if len(records) or partition.log.start_offset != start:
-            # Where our log starts is news as well: somebody may wait for records to be gone everywhere.
+            # Report the new log start too: a DeleteRecords request may be waiting for it.
             self._ask_when_held(partition)
 
     def _ask_when_held(self, partition: LocalReplica) -> None:
-        # The next request acknowledges what it asks past, so where a sync is owed it waits for that.
+        # The next request acknowledges these records, so it waits for a required sync.
         if partition.held_end() < partition.log.end_offset:
             self._unsynced[partition.key] = None
         else:
             self._changed[partition.key] = None
 
     def synced(self, partitions: Sequence[LocalReplica]) -> bool:
-        """Some logs were synced; returns whether that lets us ask for more."""
+        """Note that logs were synced; return whether the fetcher can continue."""
         for partition in partitions:
             if partition.key in self._unsynced and partition.held_end() >= partition.log.end_offset:
                 del self._unsynced[partition.key]
@@ -192,7 +191,7 @@ class LeaderFetcher:
 
     def _recover_range(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
         log = partition.log
-        # Only an unclean election makes the leader's log shorter without an epoch to say where we parted.
+        # Only an unclean election shortens the leader's log without a diverging epoch.
         ahead = 0 <= fetched.end_offset < log.end_offset
         if log.end_offset < fetched.log_start or (ahead and fetched.end_offset <= log.start_offset):
             partition.restart_at(fetched.log_start)
@@ -210,7 +209,7 @@ class LeaderFetcher:
 
 
 def _taken(keys: dict[TopicIdPartition, None]) -> tuple[TopicIdPartition, ...]:
-    """The first MOST_CHANGES, which are removed."""
+    """Remove and return the first MOST_CHANGES entries."""
     if len(keys) <= MOST_CHANGES:
         taken = tuple(keys)
         keys.clear()

@@ -1,7 +1,7 @@
 """The leader's side of replica fetches: one incremental session for each follower (KIP-227).
 
-A session remembers what its follower asked for, hears from the partitions that have news, and looks only at
-those: a broker with thousands of idle partitions does nothing for them.
+A session remembers its follower's fetch positions. Partitions notify the session of changes, and only
+notified partitions are read. Idle partitions cost nothing.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ MOST_MISFITS = 8
 
 
 class _Fetching(msgspec.Struct):
-    """What the follower last told of a partition, and what it last heard of it."""
+    """A partition's last request from the follower, and the last values sent back."""
 
     partition: LocalReplica
     asked: FetchFrom
     sent_high_watermark: int = -1
     sent_log_start: int = -1
     unanswered: bool = False
-    """Records are on their way: nothing more until the follower asks past them."""
+    """Records are in flight. No more are sent until the follower's fetch offset advances."""
 
 
 class ReplicaSession:
-    """One follower's session. `wake` is called when there is something to answer while the follower waits."""
+    """One follower's session. `wake` is called when a waiting fetch may have something to return."""
 
     def __init__(self, replica_id: int, session_id: int) -> None:
         self.replica_id = replica_id
@@ -60,7 +60,7 @@ class ReplicaSession:
         self._errors: list[FetchedPartition] = []
 
     def notify(self, partition: LocalReplica) -> None:
-        """There may be more to send of `partition`, or its role changed (see `Watcher`)."""
+        """Note that `partition` may have new records or a new role (see `Watcher`)."""
         if partition.key not in self._backlog:
             self._news[partition.key] = None
         if self.wake is not None:
@@ -119,7 +119,7 @@ class ReplicaSession:
             known.asked = asked
             known.unanswered = False
         else:
-            # What it was told in another epoch it may have ignored: everything is news again.
+            # The follower may have ignored replies of another epoch, so everything is sent again.
             self._forget(key)
             known = self._fetching[key] = _Fetching(partition, asked)
             partition.watchers[self] = None
@@ -175,11 +175,11 @@ class ReplicaSession:
         return tuple(islice(keys, MOST_PARTITIONS))
 
     def collect(self, max_bytes: int, *, patient: bool) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
-        """The answer if there is anything to say, else None.
+        """Build the reply, or return None if nothing has changed.
 
-        Records of up to `max_bytes` in all, or the first batch if that alone is larger. Partitions that did
-        not fit come first the next time. A `patient` look does not answer for high watermarks alone: they
-        travel with the next records, or when the follower has waited long enough.
+        The reply has up to `max_bytes` of records, or one larger batch. Partitions that did not fit come
+        first next time. With `patient`, a new high watermark alone is no reason to reply: it travels with the
+        next records, or at the end of the fetch wait.
         """
         entries = self._errors
         told: list[tuple[_Fetching, FetchedPartition]] = []
@@ -222,7 +222,7 @@ class ReplicaSession:
     def _look_at(
         self, fetching: _Fetching, room: int, *, at_least_one: bool
     ) -> tuple[FetchedPartition, LogSlice]:
-        """What there is to tell of one partition. Raises KafkaError when it is not ours to tell any more."""
+        """Read one partition's changes. Raises KafkaError if this broker has lost the leadership."""
         partition = fetching.partition
         asked = fetching.asked
         partition.leads()
@@ -253,9 +253,10 @@ class ReplicaSessions:
         self._sessions: dict[int, ReplicaSession] = {}
 
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> ReplicaSession:
-        """Find or begin the session and let it take the request in.
+        """Find or create the follower's session, and apply the request.
 
-        Raises KafkaError FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH: the follower begins anew.
+        Raises KafkaError FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH; the follower then starts
+        a new session.
         """
         session = self._sessions.get(request.replica_id)
         if request.session_id == NEW_SESSION:

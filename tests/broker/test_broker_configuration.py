@@ -1,5 +1,4 @@
-"""What brokers make of a topic's keys and their own, those that change while they run among them, and how
-often."""
+"""Resolving topic and broker configs, including dynamic configs, and how often they are resolved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each anomaly in the smallest history that has it, beside the one that just has not."""
+"""The smallest history for each anomaly, next to a nearly identical valid history."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def read_back(end: int, partition: int = 0) -> ReadBack:
 
 
 def found(*events: Event | list[Event]) -> dict[Anomaly, int]:
-    """The anomalies of a history that is put together of events and lists of them."""
+    """The anomalies of a history built from events and lists of events."""
     flat: list[Event] = []
     for each in events:
         flat += each if isinstance(each, list) else [each]

@@ -1,4 +1,4 @@
-"""Histories drawn from a model of a log are judged clean, and with an anomaly planted to have just that."""
+"""Histories from a log model are judged clean; a planted anomaly is found, and no other."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ MARKER = -1
 
 
 class Log:
-    """One partition: the record at each offset, MARKER at the end of a transaction, and whose it is."""
+    """One partition: the record or transaction MARKER at each offset, and its owner."""
 
     def __init__(self) -> None:
         self.records: list[int] = []
@@ -54,7 +54,7 @@ class Log:
 
 
 class Consumer:
-    """One that polls as it likes; `group` is the one whose offsets it commits."""
+    """A consumer that polls arbitrarily and commits offsets for `group`."""
 
     def __init__(self, name: str, committed_only: bool) -> None:
         self.name = name
@@ -64,14 +64,14 @@ class Consumer:
 
 
 class Model:
-    """A log with transactions and groups that never goes wrong, and clients that write down what they see."""
+    """A correct log with transactions and groups, and clients that record their events."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
         self.events: list[Event] = []
         self.logs = {place: Log() for place in PLACES}
         self.decided: dict[int | None, bool | None] = {}
-        """What became of each transaction in the log; None as long as it is open."""
+        """The outcome of each transaction in the log; None while open."""
         self.open: dict[str, int] = {}
         self.consumers = [Consumer("loose", False), Consumer("strict", True), Consumer("strict too", True)]
         self.copier = Consumer("copier", True)
@@ -149,7 +149,7 @@ class Model:
             self.end(self.rng.choice(list(self.open)))
 
     def end(self, client: str, commit: bool | None = None) -> bool:
-        """End a client's transaction; what it asked for may come true without an answer, or not."""
+        """End a client's transaction. An unanswered request may or may not take effect."""
         transaction = self.open.pop(client)
         wanted = self.rng.random() < 0.6 if commit is None else commit
         outcome = self.rng.choice([YES, YES, MAYBE])
@@ -192,7 +192,7 @@ class Model:
         return reads
 
     def shown(self, consumer: Consumer, place: tuple[str, int], start: int, stop: int) -> list[int]:
-        """The offsets from `start` to `stop` of which a consumer gets the records."""
+        """The offsets from `start` to `stop` that are visible to a consumer."""
         log = self.logs[place]
         return [
             offset
@@ -245,7 +245,7 @@ class Model:
 
 
 class Plant:
-    """Puts one anomaly into a history of `model`; each method is one kind. No candidate: another example."""
+    """Plants one anomaly in a history of `model`, one method per kind. Skips examples without a candidate."""
 
     def __init__(self, model: Model) -> None:
         self.model = model
@@ -268,7 +268,7 @@ class Plant:
         return self.model.send(client, self.place, transaction, original)
 
     def read(self, *found: tuple[int, int], transaction: int | None = None, **how: bool) -> None:
-        """A poll at the end, of a consumer of its own."""
+        """Append a poll by a new consumer."""
         records = tuple(Read(*self.place, offset, record) for offset, record in found)
         self.late(
             Polled("finder", self.model.at(), 0, records, how.get("committed_only", False), transaction)
@@ -282,7 +282,7 @@ class Plant:
         ]
 
     def unread(self, told: bool) -> None:
-        """Nobody reads a record of which an acknowledgement told an offset, or none."""
+        """Leave an acknowledged record unread, with or without a known offset."""
         _, record = self.one(
             [
                 (offset, record)
@@ -304,7 +304,7 @@ class Plant:
                 self.events[index] = event._replace(records=left)
 
     def gone(self) -> None:
-        """Somebody reads the first record of a partition, or the last, and the final consumer does not."""
+        """A consumer reads a partition's first or last record, but the final consumer does not."""
         readers: dict[int, list[str]] = {}
         for event in self.events:
             for read in event.records if isinstance(event, Polled) else ():

@@ -38,7 +38,7 @@ RESETS = 10
 PAUSES = 8
 
 FIRST_BATCH = " log renewed-0 at=1 0 epoch=0"
-"""What a trace says when a broker has the first records of a topic that is renewed."""
+"""The trace line for a broker's first records of a recreated topic."""
 
 
 def chaos(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProcess[str]:
@@ -61,7 +61,7 @@ def test_no_history_breaks_an_invariant_or_shows_an_anomaly(first: int) -> None:
 
 
 def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With faults a writer may give up; a mended cluster, or one that nothing hurts, has no excuse."""
+    """A writer may give up during faults, but not on a healed or fault-free cluster."""
     append = LocalReplica.append
 
     def refuse_orders(partition: LocalReplica, *args: Any, **options: Any) -> Any:
@@ -161,11 +161,11 @@ def active_controller(history: History) -> NodeProcess:
 
 
 def fencings_after_resets() -> int:
-    """How often a broker is fenced whose link to the active controller is reset again and again, no more."""
+    """Count a broker's fencings when the only fault is repeated resets of its active controller link."""
     history = idle(controllers=1)
     fencings = 0
     for _ in range(RESETS):
-        history._pass(1.137)  # at another time since the last heartbeat with each
+        history._pass(1.137)  # vary the time since the last heartbeat
         before = history.image.brokers
         history._streams.reset(1, active_controller(history).node_id)
         history._pass(1.0)
@@ -174,12 +174,12 @@ def fencings_after_resets() -> int:
 
 
 def fencings_while_the_controller_is_paused() -> int:
-    """How often brokers are fenced when the only controller is paused, links and all."""
+    """Count broker fencings when the only controller is paused, including its links."""
     return fencings_by_pauses(controllers=1)
 
 
 def fencings_while_one_of_three_controllers_is_paused() -> int:
-    """The same of the active one of three."""
+    """Count broker fencings when the active controller of three is paused."""
     return fencings_by_pauses(controllers=3)
 
 
@@ -199,13 +199,13 @@ def fencings_by_pauses(controllers: int) -> int:
 
 
 def records_missed_behind_a_controller_that_is_cut_off() -> int:
-    """How many records of the metadata a broker does not hear of, which can reach every controller, while one
-    of them reaches none of the others."""
+    """Count the metadata records that a fully connected broker misses while one controller is cut off from
+    its peers."""
     history = idle(controllers=3)
     active = active_controller(history).node_id
     missed = 0
     for cut_off in sorted({101, 102, 103} - {active}):
-        history._streams.reset(1, active)  # it may turn to any other one
+        history._streams.reset(1, active)  # the broker may pick any other controller
         history._pass(2.0)
         for other in sorted({101, 102, 103} - {cut_off}):
             history._streams.cut(cut_off, other)

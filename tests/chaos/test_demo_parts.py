@@ -1,4 +1,4 @@
-"""The parts of the demonstration: what it writes down, how it measures, and what it shows."""
+"""The demo's history, measurements and display."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kraft.client.cluster import Partition
 
 @pytest.fixture
 def history() -> ProducerHistory:
-    """Three records were sent to partition 0 and are acknowledged, at offsets that are known of two."""
+    """Three acknowledged records in partition 0, two with known offsets."""
     history = ProducerHistory("p", "t", iter(range(1000)).__next__)
     assert [history.sent(0) for _ in range(3)] == [0, 1, 2]
     history.acknowledged(0, 1)

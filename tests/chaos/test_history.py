@@ -1,4 +1,4 @@
-"""A record's value names it, and shows whether it is whole."""
+"""A value identifies its record and reveals corruption."""
 
 from __future__ import annotations
 

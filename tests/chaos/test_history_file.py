@@ -1,4 +1,4 @@
-"""A history that goes to disk comes back as it was, and says so when it is none."""
+"""History files: round trips, and errors for invalid files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Histories of what operators do: copies of controllers put back, disks replaced. No record may be lost."""
+"""Operator actions, such as restoring controllers and replacing disks, must lose no record."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from chaos.simulation.layers import run_seeds
 pytestmark = pytest.mark.cluster
 
 HISTORIES = 3
-"""Of each operation."""
+"""Histories per operation."""
 
 
 @pytest.mark.parametrize("number", range(len(OPERATIONS)), ids=OPERATIONS)

@@ -1,4 +1,4 @@
-"""Planted bugs are found for what they do, and not because they no longer fit the code."""
+"""Mutants must fail because of their behaviour, not because they no longer match the code."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_scenario_with_an_unknown_field_is_refused() -> None:
 
 
 def may_leave() -> bool:
-    """What the guard was once, with other parameters."""
+    """An earlier version of the guard, with different parameters."""
     return True
 
 

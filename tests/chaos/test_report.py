@@ -48,7 +48,7 @@ KINDS = (
 
 
 def run(**how: object) -> RunRecord:
-    """A record of which only what every run has is filled in, and `how`."""
+    """A run record with only the required fields, plus `how`."""
     usual = {
         "title": "3 + 3 nodes",
         "seed": 42,
@@ -89,7 +89,7 @@ def rich_run(**how: object) -> RunRecord:
 
 
 class Page(HTMLParser):
-    """What is on a page: texts by tag, and every tag that was opened and not closed."""
+    """A parsed page: texts by tag, and unclosed tags."""
 
     VOID = frozenset({"meta", "br", "img", "link", "input", "hr"})
 
@@ -125,7 +125,7 @@ class Page(HTMLParser):
 
 
 def written(record: RunRecord, directory: Path) -> Page:
-    """The page, after a look at the picture: both are there, and need nothing else."""
+    """Check that page and chart exist and are self-contained; return the page."""
     html, png = write_report(record, directory / "reports" / "new")
     width, height = struct.unpack(">II", png.read_bytes()[16:24])
     assert width == 1560

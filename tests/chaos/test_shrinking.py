@@ -13,13 +13,14 @@ CLIENTS = ("writer-0", "reader-1")
 
 
 def came_to(plan: Plan, problem: str | None, length: float = 12.0) -> HistoryResult:
-    """What a plan came to, as far as it still has its faults and clients."""
+    """A plan's result, with only its remaining faults and clients."""
     faults = tuple(each for each in FAULTS if plan.has(each) and plan.has(each.split("#")[0]))
     return HistoryResult(plan.seed, problem, 0, 0, 0, length, faults, tuple(filter(plan.has, CLIENTS)))
 
 
 def needing(*names: str, otherwise: str | None = None) -> tuple[Plan, HistoryResult]:
-    """Shrink a history that needs these to lose a write, within twelve seconds; what comes without them."""
+    """Shrink a history that needs these parts to lose a write within twelve seconds, and otherwise has
+    another result."""
 
     def run(plan: Plan) -> HistoryResult:
         result = came_to(plan, None)

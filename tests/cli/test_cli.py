@@ -1,4 +1,4 @@
-"""The command line: what people see, and that every mistake is one line."""
+"""The command line: its output, and one-line errors."""
 
 from __future__ import annotations
 

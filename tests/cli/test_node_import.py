@@ -1,4 +1,4 @@
-"""A node's process does without what nodes do not need."""
+"""A node process does not import modules that it does not need."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node's command line without Typer: the same options, and whatever is unusual is left to Typer."""
+"""Parsing a node's options without Typer, which still handles unusual command lines."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ MAX_IN_FLIGHT = 5
 
 
 class FakePartition:
-    """A leader's log: batches with offsets, and the sequences by which it knows a batch again."""
+    """A leader's log: batches with offsets, and sequences for duplicate detection."""
 
     def __init__(self, leader: int) -> None:
         self.leader = leader
@@ -48,13 +48,13 @@ class FakePartition:
         return ErrorCode.NONE, base
 
     def lose(self, offset: int) -> None:
-        """Take back the batches from `offset` on, as an unclean election does."""
+        """Truncate the log at `offset`, as an unclean election does."""
         self.batches = [batch for batch in self.batches if self._header(batch).base_offset < offset]
         self.end = offset
         self.forget_producers()
 
     def forget_producers(self) -> None:
-        """The next one begins anew."""
+        """Drop all producer state."""
         self.remembered.clear()
         self.next_sequence = 0
 
@@ -126,17 +126,17 @@ class FakeCluster:
             await server.wait_closed()
 
     def move(self, partition: int, leader: int) -> None:
-        """Another leader, in the next epoch; it knows what the first one knew."""
+        """Move leadership to another broker in the next epoch, keeping all state."""
         self.partitions[partition].leader = leader
         self.partitions[partition].epoch += 1
 
     def make_again(self) -> None:
-        """The topic was deleted, and made again."""
+        """Delete and recreate the topic."""
         self.topic_id = uuid.UUID(int=self.topic_id.int + 1)
         self.partitions = [FakePartition(1), FakePartition(2)]
 
     def answer(self, node_id: int, frame: bytes) -> bytes | None:
-        """The reply's frame; b"" is none, None closes the connection."""
+        """The response frame; b"" sends nothing, and None closes the connection."""
         header = parse_request_header(memoryview(frame))
         key = ApiKey(header.api_key)
         self.before(node_id, key)

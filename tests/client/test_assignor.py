@@ -1,4 +1,4 @@
-"""Who of a group reads what."""
+"""Partition assignment within a group."""
 
 from __future__ import annotations
 

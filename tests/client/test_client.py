@@ -1,4 +1,4 @@
-"""The SDK against brokers that fail: what is promised to be stored is stored once and in order."""
+"""The SDK against failing brokers: acknowledged records are stored once and in order."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ async def test_what_no_retry_heals_fails_the_delivery_and_all_behind_it(fake: An
 
 
 async def until_identified(producer: IdempotentProducer) -> None:
-    """However long its id takes: a busy machine may need longer than a test gives its records."""
+    """Wait for the producer id, which on a busy machine may take longer than the test's delivery timeout."""
     async with asyncio.timeout(10):
         while True:
             with suppress(KafkaError):
@@ -227,7 +227,7 @@ async def test_topics_are_created_and_deleted_through_any_broker(fake: Any) -> N
 
 
 async def test_an_error_that_was_answered_is_not_hidden_by_a_last_try_without_time(fake: Any) -> None:
-    """Nobody answers the last try, for which 0.1 s are left."""
+    """The last attempt has 0.1 s left and gets no response."""
     fake.controller_misses = 1
 
     def fall_silent(node_id: int, key: ApiKey) -> None:

@@ -1,4 +1,4 @@
-"""What of a fetch is handed out: not control records, not what was aborted, not what is corrupt."""
+"""Fetch decoding returns no control records, aborted records or corrupt records."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_only_what_was_committed_is_left(steps: list[tuple[int, str]], position:
     opened: dict[int, list[int]] = {}
     committed: list[int] = []
     aborted: list[tuple[int, int]] = []
-    # Everything is decided in the end, as below a last stable offset.
+    # End all transactions, as is the case below the last stable offset.
     for producer, step in [*steps, *((producer, "commit") for producer in (1, 2, 3))]:
         if step == "write":
             data += batch(offset, b"", b"", producer=producer, transactional=True)

@@ -1,4 +1,4 @@
-"""What a consumer makes of a new leader: nothing, or that what it has read was taken back (KIP-320)."""
+"""A consumer after a leader change: it continues, or detects log truncation (KIP-320)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def cluster(fake: Any) -> AsyncIterator[Cluster]:
 
 
 async def produce(fake: Any, cluster: Cluster, *values: bytes) -> None:
-    """Each in a batch of its own."""
+    """Produce each record in its own batch."""
     fake.partitions[0].forget_producers()
     async with IdempotentProducer(cluster, ProducerOptions(linger=0.0)) as producer:
         for value in values:
@@ -66,7 +66,7 @@ async def test_what_was_taken_back_is_an_error(fake: Any, cluster: Cluster) -> N
         fake.partitions[0].lose(1)
         fake.move(0, leader=2)
         await produce(fake, cluster, b"other 1", b"other 2", b"other 3")
-        for _ in range(2):  # until it is told where to go on
+        for _ in range(2):  # until the consumer is given a new position
             with pytest.raises(TruncatedError) as truncated:
                 await read(consumer, 1)
         assert truncated.value.code is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -100,7 +100,7 @@ async def test_a_leader_that_lost_everything_is_read_from_its_beginning(fake: An
 
 
 async def test_a_topic_that_was_made_again_has_other_leaders(fake: Any, cluster: Cluster) -> None:
-    """Their epochs begin at 0, and are not older for that."""
+    """The new partitions' epochs restart at 0 and must not count as stale."""
     fake.move(0, leader=2)
     await produce(fake, cluster, b"of the first one")
     fake.make_again()

@@ -1,4 +1,4 @@
-"""A producer that ends, in whatever way, leaves nobody waiting and nothing running."""
+"""However a producer ends, it leaves no waiting callers and no running tasks."""
 
 from __future__ import annotations
 

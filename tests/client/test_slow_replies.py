@@ -1,4 +1,4 @@
-"""Replies that take long: a large one over a slow network, and one that never comes to its end."""
+"""Slow responses: a large response over a slow network, and a response that never completes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PIECE = bytes(1000)
 
 
 class Line(asyncio.Transport):
-    """The network's end, which knows when it was hung up."""
+    """A transport stub that records when it is closed."""
 
     def __init__(self, world: World) -> None:
         super().__init__()

@@ -1,7 +1,6 @@
-"""Whole clusters of real processes, to be killed and paused.
+"""Clusters of real processes that tests kill and pause.
 
-Nothing here sleeps: a test waits until the cluster says what it is waiting for (`World.until`), or for
-acknowledgements (`Load.more`).
+Tests never sleep. They wait for a cluster state (`World.until`) or for acknowledgements (`Load.more`).
 """
 
 from __future__ import annotations
@@ -67,7 +66,7 @@ class World(Observer):
         return ErrorCode(response.replica_election_results[0].partition_result[0].error_code)
 
     async def heal(self) -> None:
-        """Everybody runs, and every replica is in sync."""
+        """Get all nodes running and all replicas in sync."""
         for process in self.nodes.processes.values():
             if process.running:
                 process.send_signal(signal.SIGCONT)
@@ -76,7 +75,7 @@ class World(Observer):
         await self.until_in_sync()
 
     def tracebacks(self) -> list[str]:
-        """Names of nodes whose log shows a mistake of ours."""
+        """Names of nodes whose log contains a traceback."""
         processes = self.nodes.processes.values()
         return [each.name for each in processes if "Traceback" in each.log_path.read_text()]
 
@@ -118,7 +117,7 @@ class Load:
                 await asyncio.gather(*deliveries)
 
     async def more(self, count: int) -> None:
-        """Wait until so many more records are acknowledged."""
+        """Wait for the given number of further acknowledged records."""
         wanted = self._acknowledged + count
         async with asyncio.timeout(TIMEOUT):
             while self._acknowledged < wanted:
@@ -163,7 +162,7 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[World]:
-    """One cluster for all tests here. What they kill is started again before the next one."""
+    """One cluster shared by these tests. Killed nodes are restarted before the next test."""
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))
     settings = {"auto.leader.rebalance.enable": "false"}  # leaders move only when a test moves them
     async with LocalCluster(plan, settings) as nodes, Cluster(plan.bootstrap) as client:
@@ -175,14 +174,14 @@ async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Wor
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def world(running: World) -> World:
-    """The cluster, whole."""
+    """The cluster, fully healed."""
     await running.heal()
     return running
 
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def start_load(world: World) -> AsyncIterator[Callable[[str, int], Load]]:
-    """Starts producers, and ends those that the test did not."""
+    """Starts producers, and stops any that the test leaves running."""
     loads: list[Load] = []
 
     def start(topic: str, partitions: int) -> Load:

@@ -1,12 +1,12 @@
-"""Copies a topic in transactions until all of it is copied: the process that the copy test kills.
+"""Copies a whole topic in transactions. The copy test kills this process.
 
-`copying_process.py BOOTSTRAP SOURCE TARGET NAME RECORDS`. Before each transaction it says "ready" and waits
-for a line; after it, "copied N". When the group has committed as many offsets as there are RECORDS it ends
-with status 0. Whatever goes wrong it ends at once with status 3: the next process begins where this one's
-last transaction was committed, which is the point of it.
+`copying_process.py BOOTSTRAP SOURCE TARGET NAME RECORDS`. Before each transaction the process prints "ready"
+and waits for a line; afterwards it prints "copied N". It exits with status 0 once the group has committed
+RECORDS offsets. On any error it exits with status 3, and the next process resumes from the last committed
+transaction.
 
-librdkafka 2.16 may hang in `send_offsets_to_transaction` when the group's coordinator dies in that moment; a
-transaction that takes longer than STUCK_AFTER is such a case, and ends the process as well.
+librdkafka 2.16 may hang in `send_offsets_to_transaction` if the group coordinator dies during the call. A
+transaction longer than STUCK_AFTER therefore also ends the process.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ PARTITIONS = 3
 
 
 class Copier:
-    """One member of the group `copiers`, which reads what is committed; one transactional id."""
+    """A read_committed member of the group `copiers`, with one transactional id."""
 
     def __init__(self, bootstrap: str, source: str, target: str, name: str) -> None:
         self._source = source
@@ -72,7 +72,7 @@ class Copier:
                 return
 
     def _forget(self, _consumer: Any, _partitions: Any) -> None:
-        # What was read of partitions that are another's now is read again by whoever has them.
+        # The new owners of revoked partitions read these records again.
         self._read.clear()
 
     def _collect(self) -> None:
@@ -113,7 +113,7 @@ def give_up(reason: object) -> None:
 
 
 def say(line: str) -> None:
-    """Tell the test."""
+    """Print a line for the test."""
     print(line, flush=True)
 
 

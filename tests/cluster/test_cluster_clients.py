@@ -29,7 +29,7 @@ pytestmark = [
 
 RECORDS = int(os.environ.get("CLIENT_RECORDS", "20000"))
 ROUNDS = 4
-"""Nodes are killed so many times, each while every client sends its share of the records."""
+"""Number of kills. During each, every client sends one share of its records."""
 TIMEOUT = 60.0
 KCAT = shutil.which("kcat")
 
@@ -140,7 +140,7 @@ async def with_children(writer_command: list[str], reader_command: list[str], ro
             stdin.write(b"".join(value_of(number) + b"\n" for number in numbers))
             await stdin.drain()
 
-        with contextlib.suppress(ConnectionError):  # it has ended, and says why
+        with contextlib.suppress(ConnectionError):  # the child has exited and reports why
             await rounds.shares(send)
         _, complaints = await writer.communicate(b"")
         assert writer.returncode == 0, complaints
@@ -156,7 +156,7 @@ async def with_children(writer_command: list[str], reader_command: list[str], ro
 
 
 async def with_kcat(bootstrap: str, topic: str, rounds: Rounds) -> Read:
-    # Without -E it gives up once every broker has been away, though never all at once.
+    # Without -E, kcat exits once every broker has been down, even at different times.
     common = ["kcat", "-q", "-E", "-b", bootstrap, "-t", topic, "-p0"]
     writer = [*common, "-P", "-X", "enable.idempotence=true"]
     reader = [*common, "-C", "-o", "beginning", "-c", str(RECORDS), "-f", "%o\t%s\n"]
@@ -186,7 +186,7 @@ for _, message in zip(range(int(count)), consumer):
 
 
 async def with_kafka_python(bootstrap: str, topic: str, rounds: Rounds) -> Read:
-    """In processes of its own: it leaves sockets open."""
+    """Run kafka-python in subprocesses, because it leaks sockets."""
     writer = [sys.executable, "-c", KAFKA_PYTHON_WRITER, bootstrap, topic]
     reader = [sys.executable, "-c", KAFKA_PYTHON_READER, bootstrap, topic, str(RECORDS)]
     return await with_children(writer, reader, rounds)
@@ -196,9 +196,9 @@ JAVA = every_client()["java"]
 
 
 def why_not_java() -> str:
-    """What keeps the Java client from being built and run here; empty if nothing does.
+    """The reason why the Java client cannot be built and run here; empty if it can.
 
-    That may be the machine or a registry. InstallError if it is what we ask to be built.
+    The reason concerns the machine or a registry. Raises InstallError if our own sources are at fault.
     """
     try:
         prepare(JAVA)

@@ -1,7 +1,6 @@
-"""Exactly once: a topic is copied in transactions while brokers (the coordinators among them) and the copiers
-are killed with SIGKILL.
+"""Exactly once: a topic is copied in transactions while brokers, coordinators and copiers get SIGKILL.
 
-`COPY_RECORDS=100000 COPY_KILLS=20` is the whole of it.
+`COPY_RECORDS=100000 COPY_KILLS=20` runs the full-size test.
 """
 
 from __future__ import annotations
@@ -34,18 +33,18 @@ PARTITIONS = 3
 COPIERS = ("one", "two")
 SEED = 20_261_122
 TRANSACTION_TIMEOUT = 10.0
-"""Seconds; the copiers'."""
+"""The copiers' transaction timeout in seconds."""
 TIMEOUT = 120.0
 SCRIPT = Path(__file__).with_name("copying_process.py")
 
 
 def tell(*what: object) -> None:
-    """For whoever reads why the test failed."""
+    """Print a line for diagnosing failures."""
     print(f"{time.monotonic():.2f}", *what)
 
 
 class Copying:
-    """The copiers: started again whenever they end early, and allowed so many records at a time."""
+    """Runs the copiers, restarts them after early exits, and limits their progress."""
 
     def __init__(self, bootstrap: str, source: str, target: str) -> None:
         self._arguments = (bootstrap, source, target)
@@ -96,7 +95,7 @@ class Copying:
             self._waiting.clear()
 
     async def until(self, copied: int) -> None:
-        """Let them copy until so many records are."""
+        """Run the copiers until the given number of records is copied."""
         self.allowed = copied
         self._grant()
         async with asyncio.timeout(TIMEOUT):
@@ -105,17 +104,17 @@ class Copying:
                 await self._news.wait()
 
     def begin_another(self) -> None:
-        """Let whoever is ready begin one transaction more."""
+        """Let ready copiers begin one more transaction."""
         self.allowed = self.copied + 1
         self._grant()
 
     def kill(self, name: str) -> None:
-        """SIGKILL; another process comes in its place."""
+        """Kill a copier with SIGKILL; a new process replaces it."""
         with contextlib.suppress(ProcessLookupError):
             self._processes[name].kill()
 
     async def finish(self) -> None:
-        """Let them copy the rest, until they find that it is done."""
+        """Run the copiers to completion."""
         self.allowed = RECORDS + 1
         self._grant()
         async with asyncio.timeout(2 * TIMEOUT):
@@ -131,7 +130,7 @@ class Copying:
 
 
 class StableOffsets:
-    """Watches how long a last stable offset stays where it is while there is more behind it."""
+    """Measures how long a last stable offset stalls while later records exist."""
 
     def __init__(self, world: Any, topic: str) -> None:
         self._world = world
@@ -141,7 +140,7 @@ class StableOffsets:
         self.looks = 0
 
     async def watch(self) -> None:
-        """Until cancelled."""
+        """Watch until cancelled."""
         while True:
             for partition in range(PARTITIONS):
                 stable, latest = await self._latest(partition, 1), await self._latest(partition, 0)
@@ -206,7 +205,7 @@ def committed_values(bootstrap: str, topic: str, seconds: float) -> list[list[in
 
 
 async def victim(world: Any, source: str, target: str, rng: random.Random) -> int | str:
-    """A broker that leads what the copiers need, or a copier."""
+    """A copier, or the leader of a partition that the copiers need."""
     kind = rng.choice(["group", "transactions", "source", "target", "copier"])
     if kind == "copier":
         return rng.choice(COPIERS)

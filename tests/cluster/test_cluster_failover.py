@@ -1,4 +1,4 @@
-"""What a cluster goes through, one fault at a time, while idempotent producers keep sending."""
+"""Failover scenarios, one fault at a time, while idempotent producers keep sending."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ SESSION_TIMEOUT = 3.0
 
 
 def produce_request(topic: str, batch: bytes, timeout_ms: int = 5000) -> ProduceRequest:
-    """Asks for one batch in partition 0, acknowledged by all."""
+    """A Produce request with one batch for partition 0 and acks=all."""
     return ProduceRequest(None, -1, timeout_ms, [ProducePartition(topic, 0, memoryview(batch))])
 
 
 async def produce(world: Any, topic: str, batch: bytes) -> Any:
-    """Produce one batch to the leader of partition 0, whoever it is; the answer has no error."""
+    """Produce one batch successfully to the current leader of partition 0."""
 
     async def done() -> Any:
         leader = await world.leader(topic)
@@ -83,7 +83,7 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
     leader = await world.leader(topic)
     connection = await world.client.connection(leader)
     paused = world.faults.pause(leader)
-    # This request waits in the paused process and is read before it knows that it has been replaced.
+    # The paused leader reads this request before it learns that it was replaced.
     to_zombie = connection.send(
         ApiKey.PRODUCE, produce_request(topic, build_batch([(0, b"zombie", b"-1\tzombie")]))
     )
@@ -101,7 +101,7 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
             ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
         )
     except ConnectionError:
-        pass  # as good an answer
+        pass  # also acceptable
     await world.until_in_sync(topic)
     await load.stop()
     verdict = await load.verdict()
@@ -110,10 +110,12 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
 
 
 async def test_idempotence_survives_the_death_of_all(world: Any, read_back: Callable[..., Any]) -> None:
-    """Every process is killed at once. A batch that is sent again is answered as the first time; so it is by
-    the leader that comes after."""
+    """All processes are killed at once.
+
+    A resent batch gets its original response, also from the next leader.
+    """
     topic = await world.create_topic(1)
-    now_ms = time.time_ns() // 1_000_000  # producers of long ago are forgotten, as in Kafka
+    now_ms = time.time_ns() // 1_000_000  # old producers expire, as in Kafka
     batches = [
         build_batch(
             [(now_ms, b"k", b"%d" % index)], producer_id=9_000_000, producer_epoch=0, base_sequence=index
@@ -177,8 +179,10 @@ async def test_a_killed_leader_is_replaced_within_a_second(
 async def test_a_silent_controller_costs_no_broker_its_place(
     world: Any, start_load: Callable[..., Any]
 ) -> None:
-    """Its links stay as they are, so that brokers find the next one seconds later, by its silence; the next
-    one knows by their links to it that they live. Once it fenced them all."""
+    """The controller's links stay open, so brokers switch to its successor only after a timeout of seconds.
+
+    Their links show the successor that they are alive. Regression: it fenced them all.
+    """
     topic = await world.create_topic(3)
     load = start_load(topic, 3)
     await load.more(50)
@@ -200,7 +204,7 @@ async def test_a_silent_controller_costs_no_broker_its_place(
 
 
 async def test_the_first_to_ask_after_a_kill_is_told_of_the_next_leader(world: Any) -> None:
-    """A client that is told of no leader comes back when its own timer says so, up to a second later."""
+    """A client that gets no leader retries on its own timer, up to a second later."""
     topic = await world.create_topic(1)
     leader = await world.leader(topic)
     other = min({1, 2, 3} - {leader})
@@ -213,7 +217,7 @@ async def test_the_first_to_ask_after_a_kill_is_told_of_the_next_leader(world: A
 
 
 async def leader_told_by(world: Any, broker: int, name: str) -> bool:
-    """Whether this broker has heard of the topic: one of them is told of it first."""
+    """Whether this broker knows the topic yet; brokers learn of it at different times."""
     response = await world.client.call(broker, ApiKey.METADATA, MetadataRequest((name,)), 5.0)
     (topic,) = response.topics
     return topic.error_code == ErrorCode.NONE and topic.partitions[0].leader >= 0

@@ -26,11 +26,11 @@ KILLS = 20
 PARTITIONS = 3
 SEED = 20_240_607
 MOST_DOWN = 2
-"""Nodes that may be dead at the same time: with two brokers of three, nothing is acknowledged for a while."""
+"""Maximum nodes down at once. With two of three brokers down, acknowledgements pause."""
 
 
 class ConfluentLoad:
-    """A producer of librdkafka's in a thread of its own, with at most 1,000 records under way."""
+    """A librdkafka producer in its own thread, with at most 1,000 records in flight."""
 
     def __init__(self, bootstrap: str, topic: str) -> None:
         self.acknowledged = 0
@@ -56,7 +56,7 @@ class ConfluentLoad:
         self.acknowledged += 1
 
     def run(self) -> None:
-        """Send until `stop`, then wait for what is under way."""
+        """Send until `stop`, then wait for in-flight records."""
         sent = 0
         while not self._stopping.is_set():
             if sent - self.acknowledged >= 1000 or sent % 50 == 0:

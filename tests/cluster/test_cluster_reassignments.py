@@ -1,4 +1,4 @@
-"""Partitions that move between real brokers under load, elections on demand, records deleted everywhere."""
+"""Reassignments under load, requested elections and DeleteRecords on real brokers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = [
 
 
 async def reassign(world: Any, topic: str, replicas: list[int] | None) -> ErrorCode:
-    """Ask for other replicas of partition 0; None gives that up."""
+    """Reassign partition 0; None cancels the reassignment."""
     make = request_class(ApiKey.ALTER_PARTITION_REASSIGNMENTS)
     topic_class = make.ReassignableTopic
     partition = topic_class.ReassignablePartition(partition_index=0, replicas=replicas)
@@ -36,7 +36,7 @@ async def reassign(world: Any, topic: str, replicas: list[int] | None) -> ErrorC
 
 
 async def moving(world: Any) -> list[tuple[str, list[int], list[int]]]:
-    """(topic, adding, removing) of what is under way."""
+    """(topic, adding, removing) for each ongoing reassignment."""
     request = request_class(ApiKey.LIST_PARTITION_REASSIGNMENTS)(timeout_ms=30_000, topics=None)
     response = await world.client.call_any(ApiKey.LIST_PARTITION_REASSIGNMENTS, request)
     return [
@@ -70,7 +70,7 @@ async def test_a_partition_moves_under_load_and_a_broker_dies_meanwhile(
     topic = await world.create_topic(1)
     load = start_load(topic, 1)
     await load.more(500)
-    # Away from the leader; then back, while whoever leads is killed.
+    # Move the partition off its leader, then back while the current leader is killed.
     first = (await world.topic(topic)).partitions[0]
     stays = [broker for broker in first.replicas if broker != first.leader]
     assert await reassign(world, topic, stays) is ErrorCode.NONE
@@ -102,7 +102,7 @@ async def test_a_broker_drops_what_it_no_longer_holds_and_a_move_is_given_up(wor
         return directories(world, topic) == {one}
 
     await world.until(dropped)
-    # The one that is to come is down: the move waits for it, and is given up.
+    # The target broker is down, so the reassignment waits and is then cancelled.
     await world.nodes.processes[two].kill()
     assert await reassign(world, topic, [two, one]) is ErrorCode.NONE
     assert (topic, [two], []) in await moving(world)
@@ -134,7 +134,7 @@ async def test_preferred_leaders_are_elected_on_demand(world: Any) -> None:
 
 
 async def open_transaction(world: Any, topic: str, broker: int | None = None) -> Any:
-    """The producer with a transaction in partition 0 as its leader describes it, or another broker."""
+    """The producer with an open transaction in partition 0, according to the leader or another broker."""
     if broker is None:
         broker = await world.leader(topic)
     make = request_class(ApiKey.DESCRIBE_PRODUCERS)
@@ -147,7 +147,7 @@ async def open_transaction(world: Any, topic: str, broker: int | None = None) ->
 
 
 async def abort_marker(world: Any, broker: int, topic: str, producer: Any) -> ErrorCode:
-    """Ask a broker to abort what a producer has open in partition 0."""
+    """Ask a broker to abort a producer's open transaction in partition 0."""
     make = request_class(ApiKey.WRITE_TXN_MARKERS)
     marker = make.WritableTxnMarker(
         producer_id=producer.producer_id,

@@ -1,4 +1,4 @@
-"""A real broker's disk that changes what it was given, while the broker is away."""
+"""Bit rot on a real broker's disk while the broker is down."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = [
 ]
 
 SEGMENT_BYTES = 1 << 20
-"""The least that a topic may have."""
+"""The minimum segment size of a topic."""
 PREFERRED = 0
 RECORDS = 4000
 AT_ONCE = 100

@@ -1,4 +1,4 @@
-"""Faults and clients that are allowed and seldom: big topics, large records, lost disks, late controllers."""
+"""Rare but valid cases: big topics, large records, lost disks, lagging controllers."""
 
 from __future__ import annotations
 

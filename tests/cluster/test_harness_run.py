@@ -1,4 +1,4 @@
-"""Trials with real processes: one that holds, one that is interrupted, and those that do not get far."""
+"""Trials with real processes: passing, interrupted, and failing early."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def run(*options: str, tmp_path: Path, **environment: str) -> tuple[int | 
 
 
 def processes_in(directory: Path) -> list[str]:
-    """Command lines that name a directory: what a run would have left behind."""
+    """Command lines that mention a directory, to detect a run's leftover processes."""
     found = []
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
@@ -105,7 +105,7 @@ SMALL = (
 
 
 def reported(directory: Path) -> str:
-    """The page of a run that did not come to its end, which is all that there is beside its picture."""
+    """The report page of an incomplete run, which leaves only the page and the chart."""
     assert {path.name for path in directory.iterdir()} == {"report.html", "report.png"}
     assert (directory / "report.png").stat().st_size > 1000
     return (directory / "report.html").read_text()
@@ -116,7 +116,7 @@ def nothing_is_left(scratch: Path) -> bool:
 
 
 class Terminal:
-    """A terminal with a command on it, which is the one that Ctrl-C is for."""
+    """A terminal with a foreground command that receives Ctrl-C."""
 
     OWN = """
 import os, sys
@@ -146,7 +146,7 @@ os.execv(sys.argv[2], sys.argv[2:])
         self._more.set()
 
     async def until(self, pattern: str) -> None:
-        """Wait until something like it has been shown."""
+        """Wait until the output matches the pattern."""
         async with asyncio.timeout(60):
             while re.search(pattern, self.text) is None:
                 self._more.clear()
@@ -154,7 +154,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 
     @property
     def text(self) -> str:
-        """All that was shown so far, without colours and jumps."""
+        """The output so far, without colours and cursor movements."""
         return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._said.decode(errors="replace"))
 
     def press(self, keys: bytes) -> None:
@@ -190,7 +190,7 @@ async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_p
 
 
 async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_path: Path) -> None:
-    """From when its first process starts until its report is there."""
+    """Interrupts from the start of the first process until the report exists."""
     scratch, out = tmp_path / "scratch", tmp_path / "out"
     scratch.mkdir()
     process = await asyncio.create_subprocess_exec(
@@ -216,7 +216,7 @@ async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_
 
 
 def python_path(directory: Path, program: str) -> str:
-    """One with which every Python runs this before anything else."""
+    """A PYTHONPATH that makes every Python process run this code first."""
     directory.mkdir()
     (directory / "sitecustomize.py").write_text(program)
     return os.pathsep.join([str(directory), *filter(None, [os.environ.get("PYTHONPATH")])])
@@ -270,7 +270,7 @@ with open("/proc/sys/net/ipv4/ip_local_port_range", "w") as ports:
     ports.write("40000 40003")
 os.execv(sys.argv[1], sys.argv[1:])
 """
-"""Runs a command on a network of its own, with four ports to give away."""
+"""Runs a command in its own network namespace with only four ephemeral ports."""
 
 
 async def test_without_a_free_port_it_ends_with_a_line_and_a_report(tmp_path: Path) -> None:

@@ -50,7 +50,7 @@ async def back_up(nodes: LocalCluster, target: Path, topic: str) -> None:
 
 
 async def write(bootstrap: str, topic: str, values: Sequence[bytes]) -> None:
-    """By a producer of its own, that is, with a producer id that is new."""
+    """Write with a new producer, and thus a new producer id."""
     async with Cluster(bootstrap) as client, IdempotentProducer(client) as producer:
         deliveries = [await producer.send(topic, value, partition=0) for value in values]
         async with asyncio.timeout(40):
@@ -113,7 +113,7 @@ async def test_controllers_without_their_directories_are_refused_and_older_ones_
     older = tmp_path / "older"
     shutil.copytree(controller, older)
 
-    # Since that copy: elections, producers and a topic.
+    # Changes after the backup: elections, producers and a topic.
     for number in range(3):
         async with running(plan, secret):
             await write(plan.bootstrap, "old", [b"%d" % (3 + number)])
@@ -132,7 +132,7 @@ async def test_controllers_without_their_directories_are_refused_and_older_ones_
     assert [contents(broker) for broker in brokers] == logs
     shutil.rmtree(controller)
 
-    # With the older copy it goes on: nothing is called damaged, no new record passes for an old one.
+    # The older backup works: no corruption is reported, and no new record is mistaken for an old record.
     older.rename(controller)
     async with running(plan, secret):
         await write(plan.bootstrap, "old", [b"6"])

@@ -56,7 +56,7 @@ class VirtualClock:
 
 class Unwatched(QuorumInvariants):
     def after_event(self, node_id: int, driver: QuorumDriver) -> None:
-        """These tests make up their own records."""
+        """Skip the check: these tests use their own records."""
 
 
 class ControllerNode(SimulatedNode):
@@ -104,7 +104,7 @@ class Quorum:
             node.start()
 
     async def turn(self) -> None:
-        """Let the loop call what is due now, proposals among it."""
+        """Run the due callbacks, including proposals."""
         loop = asyncio.get_running_loop()
         passed = loop.create_future()
         loop.call_soon(loop.call_soon, passed.set_result, None)
@@ -302,7 +302,7 @@ async def test_commands_beyond_the_limit_are_refused() -> None:
 
 
 def throttle(topics: int, size: int) -> IncrementalAlterConfigs:
-    """A change of as many topics, each with a value of `size` characters."""
+    """A config change for the given number of topics, each with a value of `size` characters."""
     value = ",".join(["12345678:1"] * (size // 11))
     alteration = ConfigAlteration("leader.replication.throttled.replicas", AlterConfigOp.SET, value)
     names = (f"topic-{number}" for number in range(topics))

@@ -26,7 +26,7 @@ from tests.controller.test_controller_service import ControllerNode, with_broker
 TOPICS = 6
 PARTITIONS = 400
 ITEM = 1500
-"""Bytes of an item of the feed: two or three topics have more."""
+"""Size of a feed item in bytes; two or three topics exceed it."""
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +36,7 @@ def small_items(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Follower:
-    """A broker, as far as the feed knows."""
+    """A broker stub for the feed."""
 
     def __init__(self) -> None:
         self.images = 0
@@ -48,7 +48,7 @@ class Follower:
 
 
 async def items_of(node: ControllerNode) -> list[Any]:
-    """What the feed has to say up to the newest record, or to the end of a snapshot."""
+    """The feed's items up to the newest record or the end of a snapshot."""
     handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
     ControllerEndpoints(node.service, describe_quorum=lambda: None).register(handlers)  # type: ignore[arg-type,return-value]
     link = Link(PeerSession(bytes(16), b"", Identity(1, "a-cluster", "broker")), lambda: None)
@@ -128,7 +128,7 @@ class Controller:
 
 
 async def test_a_broker_that_starts_over_is_not_told_of_what_was_before() -> None:
-    """It would take topics that are younger than an image for deleted, and delete what it has of them."""
+    """The broker would treat topics newer than the image as deleted, and delete their data."""
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
@@ -148,7 +148,7 @@ async def test_a_broker_that_starts_over_is_not_told_of_what_was_before() -> Non
 
 
 class Silent:
-    """A link to a controller that has nothing to say."""
+    """A link to a controller that sends nothing."""
 
     connected = True
 
@@ -167,7 +167,7 @@ class Silent:
 
 
 async def test_a_broker_leaves_a_controller_for_the_active_one() -> None:
-    """That one may be cut off from the others, and would never hear of anything."""
+    """The current controller may be cut off from the quorum and never get updates."""
     standby, active = Silent(1), Silent(2)
     feed = MetadataFeed({1: standby, 2: active}, Follower(), on_leader=lambda leader_id: None)  # type: ignore[dict-item]
     following = asyncio.create_task(feed.run())

@@ -1,4 +1,4 @@
-"""Decisions of the active controller that are not committed yet: many at a time, and some that are lost."""
+"""The active controller's uncommitted decisions: pipelining and loss."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def test_after_a_lost_proposal_a_controller_waits_for_those_that_are_in_th
     await quorum.until(lost.done)
     assert isinstance(lost.exception(), KafkaError)
     assert not created.done()
-    # Decided without "orders", the second of these would land behind it, and create it once more.
+    # Decided without "orders", the second command would land after it and create the topic again.
     for name in ("invoices", "orders"):
         node.service.execute(create(name))
         await quorum.turn()

@@ -1,4 +1,4 @@
-"""What comes from another voter over its links, of which it may have several for a moment."""
+"""Messages from another voter, which may briefly have several links."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a controller that becomes active makes of the links that it has, and of those that it has lost."""
+"""A newly active controller's handling of open and lost broker links."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def standbys() -> tuple[Quorum, list[Standby]]:
 
 
 async def fenced_after(quorum: Quorum, seconds: float) -> set[int]:
-    """Who is fenced when another controller has been active for so long."""
+    """The brokers that are fenced the given time after a controller failover."""
     (old,) = (node for node in quorum.nodes if node.service.active)
     quorum.isolate(old)
     await quorum.until(lambda: any(node.service.active for node in quorum.nodes if node is not old))
@@ -71,7 +71,7 @@ async def test_a_broker_that_died_with_the_active_controller_is_not_waited_for()
 
 
 async def test_a_controller_that_lost_every_link_waits_for_all_brokers() -> None:
-    """It may have been paused itself; links that came since tell nothing of those that did not come yet."""
+    """The controller itself may have been paused. New links say nothing about brokers yet to reconnect."""
     quorum, others = await standbys()
     for standby in others:
         both = standby.link(ALIVE), standby.link(DEAD)

@@ -1,4 +1,4 @@
-"""A coordinator's partition on a log in memory, and a clock that goes where a test wants it."""
+"""A coordinator partition on an in-memory log, and a manual clock."""
 
 from __future__ import annotations
 
@@ -60,9 +60,9 @@ class ManualClock:
 
 
 class Replica:
-    """One replica on broker 0 of a partition of an internal topic, and who leads it.
+    """Broker 0's replica of an internal topic's partition, and its leadership.
 
-    With more than one replica nothing is committed before `follow` says that broker 1 has it.
+    With several replicas, records commit only after `follow` replicates them to broker 1.
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class Replica:
         self._become(1, self.replicas)
 
     def shrink(self, *isr: int) -> None:
-        """The ISR is this, under the same leader."""
+        """Set the ISR, keeping the leader."""
         self._become(0, isr)
 
     def _become(self, leader: int, isr: tuple[int, ...]) -> None:
@@ -105,13 +105,13 @@ class Replica:
         self.partition.update(image, lambda _: 1, self.clock.monotonic())
 
     def follow(self, end: int | None = None) -> None:
-        """Broker 1 fetches: it has everything before `end`, all of it by default, and that is committed."""
+        """Let broker 1 fetch and commit all records before `end` (default: the whole log)."""
         end = self.partition.log.end_offset if end is None else end
         now = self.clock.monotonic()
         self.partition.fetched_by(1, 1, self.epoch, end, self.partition.log.latest_epoch, now)
 
     def expire(self) -> None:
-        """Let who waited too long for followers know."""
+        """Time out requests that waited too long for followers."""
         self.partition.tick(self.clock.monotonic())
 
 
@@ -155,9 +155,9 @@ def topic_id(name: str) -> bytes:
 
 
 class GroupWorld:
-    """A group shard as its runtime keeps it, but that everything is committed at once.
+    """A group shard run as by its runtime, except that records commit at once.
 
-    `log` is what was written, so that `reload` can make a shard of it. Errors are replies too.
+    `log` holds the written records, from which `reload` builds a new shard. Errors are returned as replies.
     """
 
     def __init__(self, clock: ManualClock, config: GroupConfig, room: int) -> None:
@@ -181,7 +181,7 @@ class GroupWorld:
         return self.timings.get(group_id) or self.config.consumer.timing(group_id)
 
     def replayed(self) -> GroupShard:
-        """A shard that knows the log alone."""
+        """A shard built only from the log."""
         shard = self.empty_shard()
         for entry in self.log:
             if isinstance(entry, LogRecord):
@@ -192,12 +192,12 @@ class GroupWorld:
         return shard
 
     def reload(self) -> None:
-        """Another broker takes over; whoever waited is forgotten."""
+        """Fail over to another broker, dropping waiting requests."""
         self.tickets.clear()
         self.shard = self.replayed()
 
     def do(self, decide: Callable[..., ShardDecision[Any]], *command: Any) -> Waiting:
-        """Let a method of the shard, or of another like it, decide."""
+        """Run a decision method of this or a similar shard."""
         waiting = Waiting()
         try:
             decision = decide(*command, self.clock.now, self.clock.now_ms)
@@ -262,7 +262,7 @@ class GroupWorld:
         return self.do(self.shard.join, JoinGroup(group_id, member_id, **{**values, **fields}))
 
     def enter(self, **fields: Any) -> tuple[str, Waiting]:
-        """Join as a new member does: ask for an id, and come again with it."""
+        """Join as a new member: get a member id, then rejoin with it."""
         first = self.join(**fields).reply
         assert first.error is ErrorCode.MEMBER_ID_REQUIRED
         return first.member_id, self.join(first.member_id, **fields)
@@ -300,7 +300,7 @@ class GroupWorld:
     # -- KIP-848 groups ---------------------------------------------------------------------------
 
     def set_topics(self, **partitions: int) -> None:
-        """These topics exist, with so many partitions each; nothing is forgotten."""
+        """Set the existing topics and their partition counts, without deleting any state."""
         for name, count in partitions.items():
             self.topics.put(KnownTopic(name, topic_id(name), count))
         self.topics.version += 1
@@ -332,8 +332,10 @@ class GroupWorld:
 
 @pytest.fixture
 def make_groups(clock: ManualClock) -> Callable[..., GroupWorld]:
-    """Makes a `GroupWorld` with so much room for a decision's records; keywords of `GroupConfig`, and as a
-    dictionary `consumer` of its part."""
+    """Makes a `GroupWorld` with a size limit for a decision's records.
+
+    Takes `GroupConfig` keywords, with `consumer` as a dictionary.
+    """
 
     def make(room: int = 1_000_000, **fields: Any) -> GroupWorld:
         fields["consumer"] = ConsumerGroupConfig(**fields.pop("consumer", {}))

@@ -1,4 +1,4 @@
-"""Long work of coordinators leaves the event loop to others after each step."""
+"""Long coordinator work yields to the event loop after each step."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.background import running
 
 
 class SlowClock:
-    """A clock on which each look takes a millisecond."""
+    """A clock that advances 1 ms per read."""
 
     def __init__(self, clock: Any) -> None:
         self._clock = clock
@@ -30,7 +30,7 @@ class SlowClock:
 
 
 class Busy:
-    """A shard with `left` things to do. Notes how many records it took in each pass of the event loop."""
+    """A shard with `left` pending tasks. Counts its records per event loop iteration."""
 
     passes = 0
 
@@ -42,13 +42,13 @@ class Busy:
         self.replayed[Busy.passes] = self.replayed.get(Busy.passes, 0) + 1
 
     def replay_marker(self, marker: TransactionMarker) -> None:
-        """Nobody writes any."""
+        """These tests write no markers."""
 
     def loaded(self, now: float, now_ms: int) -> None:
         """Nothing to start."""
 
     def resumed(self, now: float) -> None:
-        """Nobody waits."""
+        """No requests are waiting."""
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any]]:
         while self.left:

@@ -1,4 +1,4 @@
-"""A coordinator that loads its partition after a compaction knows what it knew before."""
+"""A coordinator loads the same state before and after compaction."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ class Loaded:
         self.event.clear()
 
     def committed(self, index: int, reply: Any) -> None:
-        """Nobody asks."""
+        """Unused in these tests."""
 
 
 class Coordinator:
-    """A runtime on one compacted partition that is this broker's alone."""
+    """A runtime on one compacted, single-replica partition."""
 
     def __init__(self, replica: Any, clock: Any, make_shard: Callable[[int, int], Any]) -> None:
         self.replica = replica
@@ -82,7 +82,7 @@ class Coordinator:
             )
 
     def compact(self) -> int:
-        """Clean all that may be; returns how many bytes that saved."""
+        """Compact all eligible segments; return the bytes saved."""
         log = self.replica.partition.log
         before = log.size
         for part in log.files_to_sync():

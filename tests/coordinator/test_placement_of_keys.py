@@ -1,4 +1,4 @@
-"""Keys land on the partitions on which Java puts them, and are not remembered whatever they are."""
+"""Keys map to the same partitions as in Java, and are not cached indiscriminately."""
 
 from __future__ import annotations
 

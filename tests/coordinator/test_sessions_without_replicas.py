@@ -54,7 +54,7 @@ class Scene:
         return await self.committed(self.coordinator.consumer_heartbeat(command))
 
     async def pass_time(self, seconds: float) -> None:
-        """Let the runtime see the time."""
+        """Advance the runtime's time."""
         self.clock.advance(seconds)
         self.coordinator.runtime._wake.set()
         for _ in range(5):

@@ -26,7 +26,7 @@ from tests.formats import sample_cluster, stored_state
 
 
 async def _wait_for_one_broker(bootstrap: str) -> None:
-    """Wait until broker 1 is alone in sync, so that nothing is elected from what was killed."""
+    """Wait until only broker 1 is in sync, so that the killed broker cannot be elected."""
     async with Cluster(bootstrap) as client:
         observer = Observer(client, 30)
 

@@ -1,6 +1,6 @@
-"""A small cluster with something of everything that a node stores, and all that clients see of it.
+"""A small cluster with every kind of stored data, and its client-visible state.
 
-`make_sample.py` fills a cluster of one version and keeps its directories; `test_formats.py` opens them.
+`make_sample.py` fills a cluster of one version and saves its directories; `test_formats.py` opens them.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def done(futures: Any) -> Any:
 
 
 def fill(bootstrap: str) -> None:
-    """Write something of everything; ends with one transaction that is neither committed nor aborted."""
+    """Write every kind of data, and leave one transaction open."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
     _create_topics(admin)
     _produce_with_every_codec(bootstrap)
@@ -189,7 +189,7 @@ def _consume(bootstrap: str, group: str, protocol: str) -> None:
 
 
 async def fill_by_requests(bootstrap: str) -> None:
-    """Set what librdkafka has no call for: client quotas, and a default for all brokers."""
+    """Set client quotas and a cluster-wide broker default, for which librdkafka has no call."""
     async with Cluster(bootstrap) as cluster:
         request = request_class(ApiKey.ALTER_CLIENT_QUOTAS)
         entity = request.EntryData.EntityData(entity_type="user", entity_name="alice")
@@ -222,7 +222,7 @@ async def describe_quotas(bootstrap: str) -> dict[str, float]:
 
 
 def describe(bootstrap: str) -> dict[str, Any]:
-    """Everything that clients can see of the cluster and that no restart may change, as JSON has it."""
+    """All client-visible state that must survive a restart, as JSON values."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
     metadata = admin.list_topics(timeout=30)
     names = sorted(name for name in metadata.topics if not name.startswith("__"))
@@ -269,7 +269,7 @@ def _describe_topic(admin: AdminClient, name: str) -> dict[str, Any]:
 
 
 OWN_SOURCES = {ResourceType.TOPIC: {1}, ResourceType.BROKER: {2, 3}, ResourceType.GROUP: {8}}
-"""`ConfigSource` of what was set at run time for a resource, or for all of its kind."""
+"""The `ConfigSource` values of dynamic configs, per resource or cluster-wide."""
 
 
 def _own_configs(admin: AdminClient, kind: ResourceType, name: str) -> dict[str, str]:
@@ -321,7 +321,7 @@ def _read(bootstrap: str, name: str, partition: int) -> list[list[Any]]:
 
 
 def end_open_transaction(bootstrap: str) -> None:
-    """Take over the transactional id of the open transaction, which aborts that."""
+    """Abort the open transaction by taking over its transactional id."""
     producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": OPEN_TRANSACTION})
     producer.init_transactions(30)
 
@@ -336,7 +336,7 @@ def commit_one_more(bootstrap: str) -> None:
 
 
 def count_by_topic(description: dict[str, Any]) -> dict[str, int]:
-    """How many committed records each topic of a description has."""
+    """Number of committed records per topic in a description."""
     counts: dict[str, int] = defaultdict(int)
     for partition, records in description["records"].items():
         counts[partition.rpartition("-")[0]] += len(records)

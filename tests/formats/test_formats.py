@@ -1,4 +1,4 @@
-"""Directories that a released version wrote are opened whole by this one."""
+"""This version reads all data that released versions wrote."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from tests.formats import sample_cluster, stored_state
 from tests.own_nodes import OwnNodes
 
 SETTINGS = {**sample_cluster.NODE_SETTINGS, "log.message.timestamp.after.max.ms": str(2**63 - 1)}
-"""Clients have the present time, which is further ahead of the nodes' with each day."""
+"""Clients use the real time, which moves further ahead of the nodes' clocks every day."""
 
 SAMPLES = sorted(Path(__file__).parent.glob("format-*.tar.xz"))
 
 
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.name.removesuffix(".tar.xz"))
 async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> None:
-    """The nodes have the time of day at which the sample was taken: nothing in it has expired."""
+    """The nodes' clocks are set to the sample's time, so nothing has expired."""
     with tarfile.open(sample) as packed:
-        packed.extraction_filter = lambda member, _: member  # not in every Python 3.11, asked for since 3.12
+        # missing in some Python 3.11 releases, expected since 3.12
+        packed.extraction_filter = lambda member, _: member
         packed.extractall(tmp_path)
     expected = json.loads((tmp_path / "expected.json").read_text())
     ahead = expected.pop("taken at") - SystemClock().wall_ms()
@@ -41,7 +42,7 @@ async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> No
         assert found == expected
         assert sample_cluster.count_by_topic(found)["transactions"] == 10
 
-        # The open transaction is still known: who takes over its id aborts it, and readers get past it.
+        # The open transaction survived: taking over its id aborts it and unblocks readers.
         await asyncio.to_thread(sample_cluster.end_open_transaction, bootstrap)
         await asyncio.to_thread(sample_cluster.commit_one_more, bootstrap)
         later = await asyncio.to_thread(sample_cluster.describe, bootstrap)

@@ -1,4 +1,4 @@
-"""One node with both roles, for other people's clients to talk to."""
+"""One node with both roles, for third-party clients."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kraft.local_cluster import LocalCluster, plan_cluster
 
 @pytest.fixture(scope="session")
 def bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Where the node is reached. Its log must show no traceback in the end."""
+    """The node's address. Its log must have no traceback at the end."""
     with asyncio.Runner() as runner:
         plan = plan_cluster(1, 1, tmp_path_factory.mktemp("interop"))
         cluster = LocalCluster(plan, SETTINGS)
@@ -35,7 +35,7 @@ _names = itertools.count(1)
 
 @pytest.fixture
 def make_topic(bootstrap: str) -> Callable[[int], str]:
-    """Creates a topic with so many partitions and a name that no other test has."""
+    """Creates a uniquely named topic with the given partition count."""
 
     def create(partitions: int) -> str:
         async def ask(name: str) -> None:

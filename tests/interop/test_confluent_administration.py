@@ -1,4 +1,4 @@
-"""confluent-kafka's AdminClient: what only administrators ask."""
+"""Administrative requests through confluent-kafka's AdminClient."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""confluent-kafka (librdkafka), where `interop` does not go."""
+"""confluent-kafka (librdkafka) cases that `interop` does not cover."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""KIP-848 groups of unchanged clients (librdkafka) on a real node: shared, left, killed, static, migrated.
+"""KIP-848 groups of unmodified librdkafka clients on a real node.
 
-Each wait has a bound, and ends as soon as what it waits for is the case.
+Covers sharing, leaving, kills, static members and migration. Every wait has a timeout and ends once its
+condition holds.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ while True:
 
 @pytest.fixture(scope="module")
 def bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Where a node is reached that has both roles."""
+    """The address of a node with both roles."""
     with asyncio.Runner() as runner:
         cluster = LocalCluster(plan_cluster(1, 1, tmp_path_factory.mktemp("groups")), SETTINGS)
         (process,) = cluster.processes.values()
@@ -111,7 +112,7 @@ def produce(bootstrap: str, topic: str, count: int) -> None:
 
 
 def wait_for(true: Callable[[], bool]) -> float:
-    """Ask until it is so; `true` takes its time (it polls). Returns how long it took, in seconds."""
+    """Call `true`, which blocks in a poll, until it holds. Returns the elapsed seconds."""
     started = time.monotonic()
     while not true():
         assert time.monotonic() - started < TIMEOUT, "it did not become so in time"
@@ -119,7 +120,7 @@ def wait_for(true: Callable[[], bool]) -> float:
 
 
 def share(*members: Member) -> list[set[tuple[str, int]]]:
-    """Poll until all partitions are shared out evenly; returns who has what."""
+    """Poll until the partitions are evenly assigned; return the assignment."""
     shares: list[set[tuple[str, int]]] = []
 
     def even() -> bool:
@@ -245,7 +246,7 @@ async def test_every_version_is_answered(bootstrap: str, version: int) -> None:
             return decode_response(key, version, await reader.readexactly(size))
 
     group = f"wire-{version}"
-    # Whoever looks for the first coordinator has its topic made.
+    # The first FindCoordinator request creates the coordinator's topic.
     found = await ask(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=[group])
     assert found.coordinators[0].error_code == ErrorCode.NONE
     join = {"group_id": group, "member_epoch": 0, "rebalance_timeout_ms": 1000, "topic_partitions": []}

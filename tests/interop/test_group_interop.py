@@ -1,6 +1,6 @@
-"""Groups of unchanged clients on a cluster of real processes, three brokers of which some are killed.
+"""Groups of unmodified clients on three real brokers, some of which are killed.
 
-Each wait has a bound, and ends as soon as what it waits for is the case.
+Every wait has a timeout and ends once its condition holds.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SESSION_MS = 4000
 
 @dataclass
 class Running:
-    """A cluster, and where it is reached."""
+    """A cluster and its address."""
 
     cluster: LocalCluster
     ports: dict[int, int]
@@ -61,7 +61,7 @@ async def trio(tmp_path: Path) -> AsyncIterator[Running]:
 
 
 def wait_for(true: Callable[[], bool], timeout: float = TIMEOUT) -> float:
-    """Ask until it is so; `true` takes its time (it polls). Returns how long it took, in seconds."""
+    """Call `true`, which blocks in a poll, until it holds. Returns the elapsed seconds."""
     started = time.monotonic()
     while not true():
         assert time.monotonic() - started < timeout, "it did not become so in time"
@@ -196,7 +196,7 @@ async def test_confluent_kafka_cooperatively_with_static_members(trio: Running, 
             },
         )
 
-    # A static member that closes does not leave: it is missed when its session is over.
+    # A static member does not leave on close; it expires with its session.
     await asyncio.to_thread(walk, make, trio, closing)
 
 
@@ -266,7 +266,7 @@ async def test_no_acknowledged_commit_is_lost_when_the_coordinator_is_killed(
         try:
             answer = consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException:
-            return  # what was not acknowledged may be there or not
+            return  # an unacknowledged write may or may not exist
         acknowledged.update({each.partition: each.offset for each in answer if each.error is None})
 
     def committed(consumer: Any) -> dict[int, int]:
@@ -292,7 +292,7 @@ async def test_no_acknowledged_commit_is_lost_when_the_coordinator_is_killed(
 
 
 async def coordinator_of(running: Running, group: str, dead: frozenset[int] = frozenset()) -> int:
-    """Ask a broker that lives, until there is a coordinator."""
+    """Ask a live broker until it names a coordinator."""
     port = next(port for node, port in running.ports.items() if node not in dead)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:

@@ -1,4 +1,4 @@
-"""The runner of other people's clients: what it takes from scripts, and how it judges."""
+"""The interop runner: parsing script output and judging outcomes."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_line_that_is_not_as_agreed_is_refused(line: bytes, complaint: str) ->
 
 
 def judged(ours: dict[str, str], kafka: dict[str, str] | None = None) -> list[tuple[str, str, str, str]]:
-    """Differences of a client called some."""
+    """The differences of a client named `some`."""
     found = differences("some", ALL_GOOD | ours, kafka, [KNOWN])
     return [(each.step, each.ours, each.kafka, each.reason) for each in found]
 
@@ -150,7 +150,7 @@ def attempts_of(client: Client) -> int:
 
 
 def installing(script: str) -> str:
-    """An `install` that leaves a mark each time it is tried; `$tries` is how often that was."""
+    """An `install` that records each attempt; `$tries` is the count."""
     begin = "printf x >> attempts; tries=$(wc -c < attempts);"
     return f'install = [["sh", "-c", "{begin} {script}"]]\nunfetched = ["Could not fetch"]\nrun = []'
 
@@ -186,7 +186,7 @@ def test_the_last_attempt_tells_who_is_to_blame(tmp_path: Path, monkeypatch: pyt
 
 
 def test_one_installs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Four at once: whoever comes while another is at it finds the work done."""
+    """Of four concurrent installations, the later three find the work done."""
     client = client_of(tmp_path, installing("mkdir busy && sleep 0.1 && rmdir busy"), monkeypatch)
     with ThreadPoolExecutor(4) as threads:
         list(threads.map(prepare, [client] * 4))

@@ -1,4 +1,4 @@
-"""kafka-python, where `interop` does not go."""
+"""kafka-python cases that `interop` does not cover."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = [
 
 @pytest.fixture
 def kafka() -> Iterator[Any]:
-    """Imported here, where the warnings of its import and of sockets that it leaves open are no errors."""
+    """Import kafka-python here, where its import and leaked-socket warnings are not errors."""
     yield importlib.import_module("kafka")
     gc.collect()
 

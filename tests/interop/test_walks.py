@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.xdist_group("interop")]
 
 
 def able() -> list[str]:
-    """Clients that need nothing to be fetched."""
+    """Clients that need no downloads."""
     names = []
     for name, client in every_client().items():
         try:
@@ -38,7 +38,7 @@ CLIENTS = able()
 
 @pytest.fixture(scope="session")
 def reports(bootstrap: str) -> Mapping[str, Report]:
-    """What each client told."""
+    """Each client's report."""
     target = Target("one node", bootstrap, 1)
 
     async def one(client: Client) -> Report:

@@ -53,7 +53,7 @@ def _field_values(kind: Any, field: dataclasses.Field[Any]) -> st.SearchStrategy
     if NoneType in options:
         (inner,) = (option for option in options if option is not NoneType)
         if inner is uuid.UUID:
-            # Zeros are none: kio would write them out where a tag with that default is left away.
+            # Use None for the zero UUID: kio would encode zeros where a tag with that default is omitted.
             return st.one_of(st.none(), st.uuids())
         return st.one_of(st.none(), _field_values(inner, field))
     if dataclasses.is_dataclass(kind):
@@ -94,7 +94,7 @@ def kio_oracle() -> Kio:
 
 @pytest.fixture(scope="session")
 def with_ids() -> Callable[[bool, Any], Any]:
-    """Puts an id in the place of each topic's name, if asked to: the same one for the same name."""
+    """Optionally replaces topic names with ids; equal names get equal ids."""
 
     def replaced(wanted: bool, items: list[Any]) -> list[Any]:
         if not wanted:

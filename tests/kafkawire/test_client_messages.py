@@ -1,4 +1,4 @@
-"""What clients encode and decode by hand, against the schemas' codec: in every version, with every value."""
+"""The client's hand-written codecs against the schema codec, for all versions and values."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def versions(*keys: ApiKey) -> Any:
 
 
 def runs(offsets: list[TxnOffset]) -> list[tuple[str, list[TxnOffset]]]:
-    """Offsets of one topic that follow each other."""
+    """Consecutive offsets of one topic."""
     found: list[tuple[str, list[TxnOffset]]] = []
     for offset in offsets:
         if not found or found[-1][0] != offset.topic:
@@ -349,7 +349,7 @@ def test_what_is_cut_off_is_refused(key: ApiKey, version: int) -> None:
 
 
 def filled(key: ApiKey, version: int) -> Any:
-    """A response with something in each place."""
+    """A response with every field set."""
     make = messages.response_class(key)
     match key:
         case ApiKey.METADATA:

@@ -80,7 +80,7 @@ ENDPOINTS = st.lists(
 
 
 def ref_of(topic: Any) -> Any:
-    """What kio has for a topic."""
+    """kio's reference to a topic."""
     if hasattr(topic, "topic"):
         return topic.topic
     return bytes(16) if topic.topic_id is None else topic.topic_id.bytes
@@ -92,7 +92,7 @@ def replica_of(request: Any) -> int:
 
 @pytest.fixture(scope="session")
 def by_ids(with_ids: Any) -> Any:
-    """A request as a version refers to topics."""
+    """The request with topic names or ids, as the version requires."""
 
     def replaced(version: int, request: FetchRequest) -> FetchRequest:
         return request._replace(
@@ -105,7 +105,7 @@ def by_ids(with_ids: Any) -> Any:
 
 
 def request_in_version(version: int, request: FetchRequest) -> FetchRequest:
-    """What is left of a request on the way through an older version."""
+    """The request without the fields that an older version lacks."""
     partitions = [
         partition._replace(
             current_leader_epoch=partition.current_leader_epoch if version >= 9 else -1,

@@ -1,4 +1,4 @@
-"""Frames: however the stream is cut, and however the sizes lie."""
+"""Framing with arbitrary stream splits and wrong sizes."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Heartbeat and OffsetCommit by hand against the schemas' codec, in every version; and against hostile
-bytes."""
+"""Hand-written Heartbeat and OffsetCommit against the schema codec in every version, and hostile bytes."""
 
 from __future__ import annotations
 

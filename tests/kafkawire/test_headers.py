@@ -1,4 +1,4 @@
-"""Request headers against kafka-python, and cut off, and with lengths that lie."""
+"""Request headers: against kafka-python, truncated, and with wrong lengths."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ RENAMED = {"authorized_operations", "cluster_authorized_operations", "topic_auth
 
 
 def finish(steps: Generator[None, None, Any]) -> Any:
-    """Take all steps; their result."""
+    """Run all steps and return the result."""
     while True:
         try:
             next(steps)
@@ -57,7 +57,7 @@ def assert_same_value(theirs: Any, ours: Any) -> None:
         for one, other in zip(theirs, ours, strict=True):
             assert_same_value(one, other)
     elif dataclasses.is_dataclass(theirs):
-        if ours is not None:  # a tagged struct that has its default stays away
+        if ours is not None:  # a tagged struct with its default value is omitted
             assert_same(theirs, ours)
     elif isinstance(theirs, timedelta):
         assert ours == round(theirs.total_seconds() * 1000)
@@ -98,7 +98,7 @@ def test_response_reads_and_writes_as_in_kio(
 ) -> None:
     theirs = data.draw(kio_oracle.responses(key, version))
     if key == ApiKey.API_VERSIONS and theirs.error_code == ErrorCode.UNSUPPORTED_VERSION:
-        return  # comes as version 0, whatever was asked
+        return  # always encoded as version 0
     body = kio_oracle.encode(theirs)
     tagged_header = APIS[key].is_flexible(version) and key != ApiKey.API_VERSIONS
     payload = struct.pack(">i", -5) + (b"\x00" if tagged_header else b"") + body

@@ -1,4 +1,4 @@
-"""Names with their length, whose encodings are kept."""
+"""Length-prefixed names and their cached encodings."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ ENDPOINTS = st.lists(
 
 
 def in_version(version: int, result: ProduceResult) -> ProduceResult:
-    """What is left of a result on the way through an older version."""
+    """The result without the fields that an older version lacks."""
     if version < 10:
         result = result._replace(leader=None)
     if version < 8:
@@ -79,7 +79,7 @@ def in_version(version: int, result: ProduceResult) -> ProduceResult:
 
 
 def ref_of(topic: Any) -> Any:
-    """What kio or kafka-python has for a topic."""
+    """kio's or kafka-python's reference to a topic."""
     if getattr(topic, "topic_id", None) is not None:
         return topic.topic_id.bytes
     name = getattr(topic, "name", None)

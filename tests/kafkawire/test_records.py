@@ -135,7 +135,7 @@ def test_kafka_python_reads_ours_and_we_read_its(
     built = bytes(builder.build())
     assert contents(built) == expected(new)
     if kind is Compression.NONE:
-        # It leaves the leader epoch 0 where Kafka's producer and ours say -1; no checksum covers it.
+        # The library writes leader epoch 0; Kafka's producer and ours write -1. No checksum covers the field.
         assert built[:12] + built[16:] == batch[:12] + batch[16:]
 
 

@@ -1,4 +1,4 @@
-"""A node's configuration: sources and their rank, values, and mistakes as one line."""
+"""Node configuration: source precedence, values, and one-line errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A first start formats its directories; directories of others are refused and left as they are."""
+"""A first start formats its directories; foreign directories are rejected and left untouched."""
 
 from __future__ import annotations
 

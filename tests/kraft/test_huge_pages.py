@@ -1,4 +1,4 @@
-"""A node's memory on huge pages: what is full is chosen, and nothing of it is lost."""
+"""Moving a node's memory to huge pages: full regions are chosen and no data is lost."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_full_private_memory_is_chosen_in_whole_huge_pages() -> None:
 
 def test_what_is_gathered_stays_as_it_was() -> None:
     with mmap.mmap(-1, 4 * HUGE_PAGE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as memory:
-        # A mapping of its own, whatever lies beside it: the kernel joins none that a child would not have.
+        # Keep this mapping separate: the kernel does not merge it with neighbours that a child would inherit.
         memory.madvise(mmap.MADV_DONTFORK)
         pattern = bytes(range(256)) * (len(memory) // 256)
         memory[:] = pattern

@@ -1,4 +1,4 @@
-"""How long a node's event loop was held, on a loop whose clock the test sets."""
+"""Measuring event loop stalls, on a loop with a manual clock."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_the_longest_hold_is_kept_and_the_recent_one_forgotten() -> None:
         watch = LoopWatch()
 
         async def hold(seconds: float) -> None:
-            """Let timers fall due that much later, and run them."""
+            """Run the timers late by the given time."""
             loop.now += seconds
             fired = loop.create_future()
             loop.call_later(0, fired.set_result, None)

@@ -1,4 +1,4 @@
-"""How many files a node may have open."""
+"""A node's open file limit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FEW = 256
 
 @pytest.fixture
 def few_files() -> Iterator[int]:
-    """What is started has the usual low limit, which it may raise to the number that this is."""
+    """Give child processes the usual low soft limit; the fixture's value is the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(FEW, soft), hard))
     yield hard

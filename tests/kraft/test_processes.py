@@ -1,4 +1,4 @@
-"""Processes that are started, hurt and cleaned up, with small children of their own."""
+"""Starting, signalling and cleaning up managed processes, using small child programs."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ Start = Callable[..., ManagedProcess]
 
 @pytest.fixture
 async def child(tmp_path: Path) -> AsyncIterator[Start]:
-    """Makes a managed process of a program; whatever a test does, none is left."""
+    """Makes managed processes, and always ends them after the test."""
     made: list[ManagedProcess] = []
 
     def make(program: str, *arguments: object) -> ManagedProcess:

@@ -21,13 +21,13 @@ NOW_MS = 1_700_000_000_000
 
 @pytest.fixture
 def memory() -> MemoryStorage:
-    """A storage in memory whose crashes are always the same."""
+    """An in-memory storage with deterministic crashes."""
     return MemoryStorage(random.Random(7))
 
 
 @pytest.fixture(params=["local", "memory"])
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Storage, str]:
-    """A storage, and a directory that is there."""
+    """A storage and an existing directory."""
     if request.param == "local":
         return LocalStorage(), str(tmp_path)
     storage = MemoryStorage(random.Random(7))
@@ -49,7 +49,7 @@ def open_log(memory: MemoryStorage) -> Callable[..., Log]:
 
 @pytest.fixture(scope="session")
 def do_all() -> Callable[[Iterable[LogStep]], int]:
-    """Does the steps of a long work one after the other, and counts them."""
+    """Runs all steps of an incremental job and counts them."""
 
     def do(steps: Iterable[LogStep]) -> int:
         count = 0

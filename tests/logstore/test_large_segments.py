@@ -1,4 +1,4 @@
-"""What is asked of a log with a large segment reads a small part of it: everybody else waits meanwhile."""
+"""Operations on a large segment read only a small part, since they block all other requests."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ DIRECTORY = "/data/t-0"
 NOW_MS = 1_700_000_000_000
 COUNT = 9000
 FEW = 60
-"""Reads of 8 KiB; all of the segment takes 130."""
+"""Number of 8 KiB reads; the whole segment takes 130."""
 
 
 class CountingStorage(MemoryStorage):
-    """Counts what is read of record batches, and what is synced."""
+    """Counts reads of record batches, and syncs."""
 
     reads = 0
     syncs = 0
@@ -104,7 +104,7 @@ def test_there_are_never_many_snapshots(storage: CountingStorage) -> None:
 
 
 def test_a_cut_within_the_last_segment_waits_for_the_disk_once(storage: CountingStorage) -> None:
-    """After the death of a leader a follower cuts many logs, one after the other."""
+    """After a leader dies, a follower truncates many logs in sequence."""
     log = filled(storage)
     log.assign_epoch(2)
     log.append_as_leader(build_batch([(NOW_MS, None, b"x")]), 2, NOW_MS)

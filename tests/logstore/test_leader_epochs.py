@@ -17,12 +17,12 @@ def cache(*entries: tuple[int, int]) -> EpochCache:
     ("asked", "answer"),
     [
         (-1, (-1, -1)),  # no epoch at all
-        (1, (1, 10)),  # before all that are known: where the log begins
+        (1, (1, 10)),  # older than all known epochs: the log start
         (2, (2, 20)),
-        (3, (2, 20)),  # not known: the largest before it (KIP-279)
+        (3, (2, 20)),  # unknown: the largest earlier epoch (KIP-279)
         (4, (4, 25)),
         (7, (7, 99)),  # the latest: the end of the log
-        (8, (-1, -1)),  # younger than all: this log cannot know
+        (8, (-1, -1)),  # newer than all known epochs: undefined
     ],
 )
 def test_where_an_epoch_ended(asked: int, answer: tuple[int, int]) -> None:

@@ -1,4 +1,4 @@
-"""What a leader and a follower take, how they stamp it, and what they refuse."""
+"""Leader and follower appends: accepting, stamping and rejecting batches."""
 
 from __future__ import annotations
 
@@ -211,7 +211,7 @@ def test_a_follower_writes_what_the_leader_stamped(open_log: OpenLog) -> None:
 
 
 def test_a_follower_takes_nothing_of_a_later_epoch_than_it_asked_under(open_log: OpenLog) -> None:
-    """The leader lost its place while it was sending, and its log was cut and went on."""
+    """The leader was deposed while sending, and its log was truncated and appended to."""
     log = open_log()
     sent = [batch(base_offset=base, leader_epoch=epoch) for base, epoch in ((0, 1), (1, 3), (2, 1))]
     assert log.append_as_follower(b"".join(sent), newest_epoch=2).last_offset == 0

@@ -49,7 +49,7 @@ class LogModel(RuleBasedStateMachine):
         self.storage = MemoryStorage(random.Random(seed))
         self.log = Log.open(self.storage, DIRECTORY, CONFIG, now_ms=START_MS)
         self.batches: list[Stored] = []
-        self.gone: list[Stored] = []  # deleted from the start, still remembered of producers
+        self.gone: list[Stored] = []  # deleted from the start, but still in producer state
         self.ever: set[bytes] = set()
         self.start = 0
         self.epoch = 0
@@ -121,7 +121,7 @@ class LogModel(RuleBasedStateMachine):
         assert refused.value.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
     def last_of(self, producer: int) -> tuple[int, int]:
-        """Epoch and last sequence that the batches tell of."""
+        """The producer's epoch and last sequence according to the batches."""
         for batch in reversed(self.gone + self.batches):
             if batch.producer is not None and batch.producer[0] == producer:
                 return batch.producer[1], batch.producer[2]
@@ -260,7 +260,7 @@ class LogModel(RuleBasedStateMachine):
             log_start=self.start,
         )
 
-    # Looking.
+    # Checks.
 
     def read_all(self) -> list[Stored]:
         found = []

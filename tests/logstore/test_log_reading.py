@@ -1,4 +1,4 @@
-"""Reads: whole batches, within their limits, from wherever they lie."""
+"""Reads return whole batches within their limits, from any position."""
 
 from __future__ import annotations
 

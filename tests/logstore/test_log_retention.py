@@ -1,4 +1,4 @@
-"""What grows old is deleted, a closed segment at a time, and never what is not yet replicated."""
+"""Retention deletes old closed segments one at a time, and never unreplicated records."""
 
 from __future__ import annotations
 

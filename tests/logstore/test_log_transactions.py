@@ -96,13 +96,13 @@ steps = st.lists(
 
 
 class Naive:
-    """Transactions told from a list of (producer, kind), one per offset."""
+    """Transactions derived from a list of (producer, kind), one per offset."""
 
     def __init__(self) -> None:
         self.batches: list[tuple[int, str]] = []
 
     def transactions(self) -> tuple[dict[int, int], list[tuple[int, int, int, str]]]:
-        """Open ones by producer; finished ones as (producer, first, last, kind)."""
+        """Open transactions by producer, and finished transactions as (producer, first, last, kind)."""
         opened: dict[int, int] = {}
         finished = []
         for offset, (producer, kind) in enumerate(self.batches):

@@ -1,4 +1,4 @@
-"""Cutting a log: everything that was said of what is gone is taken back with it."""
+"""Truncation also removes all state derived from the truncated records."""
 
 from __future__ import annotations
 
@@ -148,14 +148,14 @@ def test_the_recovery_point_goes_back_before_anything_is_cut(
     assert log.recovery_point == 1
 
 
-# A snapshot of producers that tells of what is gone must never be read again.
+# A producer snapshot that covers truncated records must never be read again.
 
 
 def test_snapshots_of_what_was_cut_are_gone(open_log: OpenLog) -> None:
     log = open_log()
     for number in range(12):
         send(log, 7, number)
-    log.close()  # which leaves one at 12
+    log.close()  # writes a snapshot at offset 12
     log = open_log(clean=True)
     log.truncate_to(3)
     for number in range(20):

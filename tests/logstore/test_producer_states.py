@@ -1,4 +1,4 @@
-"""Idempotent producers: which batches are new, which are repetitions, and which cannot be right."""
+"""Idempotent producers: new, duplicate and invalid batches."""
 
 from __future__ import annotations
 
@@ -255,7 +255,7 @@ def test_a_damaged_snapshot_is_replaced_by_reading_the_log(memory: MemoryStorage
 
 
 def timeless(log: Log, sequence: int, when: int = NOW_MS, *, leader: bool = True) -> LogAppendInfo:
-    """Append a batch as some producers send it: the records have a time, the header no largest one."""
+    """Append a batch with record timestamps but no max timestamp, as some producers send."""
     data = bytearray(
         build_batch([(when, None, b"x")] * 2, producer_id=5, producer_epoch=0, base_sequence=sequence)
     )
@@ -270,7 +270,7 @@ def timeless(log: Log, sequence: int, when: int = NOW_MS, *, leader: bool = True
 def test_a_producer_without_times_in_its_headers_is_known_for_as_long_as_others(
     open_log: OpenLog, leader: bool
 ) -> None:
-    """A follower stores what the leader has: an earlier release left such headers as they came."""
+    """Followers copy the leader's bytes, and an earlier release stored such headers unchanged."""
     log = open_log(producer_id_expiration_ms=1000)
     first = timeless(log, 0, leader=leader)
     assert log.expire_producers(NOW_MS + 999) == 0
@@ -319,7 +319,7 @@ def test_a_leader_completes_the_header_from_the_records(open_log: OpenLog) -> No
 def test_a_producer_of_old_records_is_known_for_as_long_as_others(
     open_log: OpenLog, memory: MemoryStorage, seen: str
 ) -> None:
-    """Whoever copies last year's records may repeat a batch as well."""
+    """A producer that copies last year's records may also retry a batch."""
     log = open_log(producer_id_expiration_ms=1000)
     options: dict[str, Any] = {"producer_id": 5, "producer_epoch": 0, "base_sequence": 0}
     data = build_batch([(NOW_MS - 10**10, None, b"x")], **options)

@@ -1,4 +1,4 @@
-"""`compression.type`: what a leader makes of batches that are compressed in another way."""
+"""`compression.type`: a leader's handling of batches with a different codec."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_what_is_too_large_afterwards_is_refused(open_log: OpenLog, limit: str, 
 def test_what_does_not_decompress_is_refused(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(compression_type="lz4")
     damaged = bytearray(batch())
-    damaged[22] |= Compression.ZSTD  # plain records, called zstd
+    damaged[22] |= Compression.ZSTD  # uncompressed records marked as zstd
     damaged[17:21] = crc32c(damaged[21:]).to_bytes(4, "big")
     with pytest.raises(LongPreparation) as long:
         log.append_as_leader(damaged, 0, NOW_MS)

@@ -1,4 +1,4 @@
-"""No transaction begins in a partition that its coordinator has not vouched for."""
+"""A transaction begins in a partition only after its coordinator has verified it."""
 
 from __future__ import annotations
 

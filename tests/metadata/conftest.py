@@ -37,7 +37,7 @@ from metadata.records import Endpoint, LeaderRecoveryState, MetadataRecord, Peer
 
 
 class Cluster:
-    """Commands in short. `now` is moved by hand."""
+    """Shorthands for controller commands. Tests advance `now`."""
 
     def __init__(self, config: ControllerConfig) -> None:
         self.now = 100.0
@@ -67,7 +67,7 @@ class Cluster:
         return caught.value
 
     def take_over(self, **config: object) -> None:
-        """Another controller becomes active; `config` is where its file differs."""
+        """Fail over to another controller, with the overrides in `config`."""
         self.controller.config = replace(self.controller.config, **config)  # type: ignore[arg-type]
         self.controller.take_over(self.now)
 
@@ -134,7 +134,7 @@ class Cluster:
         self.epochs[broker_id] = self.broker(broker_id).epoch
 
     def replace_disk(self, broker_id: int, *left: UUID) -> None:
-        """From its next registration on the broker has a new log directory beside those that are `left`."""
+        """Give the broker a new log directory, besides those in `left`, from its next registration."""
         self.disks[broker_id] = (*left, UUID(int=self.disks[broker_id][-1].int + 1000))
 
     def create(self, name: str, *replicas: tuple[int, ...], **configs: str) -> TopicImage:
@@ -167,7 +167,7 @@ class Cluster:
         return AlterPartitionItem(**fields)  # type: ignore[arg-type]
 
     def alter_isr(self, item: AlterPartitionItem, sender: int | None = None) -> AlterPartitionResult:
-        """What comes of a proposal that the leader (or `sender`) makes."""
+        """The result of a proposal by the leader (or `sender`)."""
         broker_id = self.partition().leader if sender is None else sender
         before = self.image
         reply = self.ask(AlterPartition(broker_id, self.epochs[broker_id], (item,)))

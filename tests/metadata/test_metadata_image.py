@@ -1,4 +1,4 @@
-"""Images: what records do to them, what they share, and what two of them ask of a broker."""
+"""Metadata images: applying records, structural sharing, and deltas for brokers."""
 
 from __future__ import annotations
 
@@ -379,7 +379,7 @@ def test_the_loader_does_not_swallow_what_it_cannot_apply(base):
     assert loader.image is EMPTY_IMAGE
 
 
-# The invariants notice what they are for
+# The invariants detect violations
 
 
 def broken(base: MetadataImage, **changes: object) -> list[str]:

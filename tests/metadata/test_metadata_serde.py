@@ -43,13 +43,13 @@ from metadata.snapshot import decode_snapshot, encode_snapshot
 
 
 def whole(cls: type) -> st.SearchStrategy:
-    """Any value of a struct, those fields that have a default included, and so inside of it."""
+    """A strategy for a struct that also varies fields with defaults, recursively."""
     return st.builds(cls, **{field.name: ... for field in fields(cls)})
 
 
 for nested in (AlterConfigsResource, AlterPartitionItem, AlterPartitionResult, CreateTopicResult, NewTopic):
     st.register_type_strategy(nested, whole(nested))
-st.register_type_strategy(float, st.floats(allow_nan=False))  # which is not equal to itself
+st.register_type_strategy(float, st.floats(allow_nan=False))  # NaN is not equal to itself
 
 records = st.one_of([whole(cls) for cls in RECORD_TYPES.values()])
 wire_values = st.recursive(
@@ -67,7 +67,7 @@ wire_values = st.recursive(
 
 
 def complaint(decode: Callable[[bytes], object], data: bytes) -> str | None:
-    """The message of the one error that decoding may raise, None if it raises none."""
+    """The message of the only permitted decoding error; None if decoding succeeds."""
     try:
         decode(data)
     except MalformedError as error:
@@ -92,7 +92,7 @@ def test_every_record_has_a_number_and_every_command_a_name():
 
 
 def test_the_bytes_of_a_record_are_stable():
-    """A record that was written must be read for ever: this is one, as the first release wrote it."""
+    """Records must stay readable forever. The first release wrote these bytes."""
     record = PartitionChangeRecord(3, UUID(int=7), isr=(1, 2), leader=1)
     assert cbor2.loads(encode_record(record)) == [
         5,

@@ -14,7 +14,7 @@ from tests.own_nodes import OwnNodes
 
 @pytest.fixture
 async def start_nodes(tmp_path: Path) -> AsyncIterator[Callable[..., Awaitable[OwnNodes]]]:
-    """Starts so many controllers and brokers, but for the last `later` of them."""
+    """Starts the given numbers of controllers and brokers, except the last `later` nodes."""
     async with AsyncExitStack() as stack:
 
         async def start(controllers: int, brokers: int, *, later: int = 0) -> OwnNodes:

@@ -1,4 +1,4 @@
-"""A fetch may ask to wait for weeks; if its client goes away, nothing of it is left."""
+"""A fetch may wait for weeks, but is freed when its client disconnects."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int]
         request = FetchRequest(-1, 2**31 - 1, 1, 1000, 0, 0, -1, wanted, [], "")
         _, writer = await asyncio.open_connection("127.0.0.1", nodes.plan.nodes[0].kafka_port)
         writer.write(encode_fetch_request(12, 1, request))
-        # A fetch that is not to wait at all is answered at once, and so is one with a negative time.
+        # A fetch with a zero or negative wait is answered at once.
         for wait in (-1, -(2**31)):
             reader, hasty = await asyncio.open_connection("127.0.0.1", nodes.plan.nodes[0].kafka_port)
             hasty.write(encode_fetch_request(12, 7, request._replace(max_wait_ms=wait)))

@@ -1,4 +1,4 @@
-"""`kraft-node dev` whole: it says where to connect, serves, and leaves nothing behind."""
+"""`kraft-node dev` end to end: it prints its address, serves, and cleans up."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_nothing_is_left_when_the_terminal_is_closed(tmp_path: Path) -> None:
 
 
 def refused(bootstrap: str, *arguments: str) -> str:
-    """The one line that a command ends with that a cluster does not obey."""
+    """The error line of a command that the cluster rejects."""
     command = [sys.executable, "-m", "kraft", *arguments, "--bootstrap-server", bootstrap]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stdout) == (1, "")

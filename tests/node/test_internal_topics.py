@@ -1,4 +1,4 @@
-"""Internal topics are made in the cluster's own way, whoever asks for them first."""
+"""Internal topics get the cluster's settings, whichever client triggers their creation."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def topic_of(port: int, name: str, *, create: bool) -> Any:
 
 @pytest.mark.parametrize("name", ["__consumer_offsets", "__transaction_state"])
 async def test_a_reader_comes_first(start_nodes: Callable[[int, int], Awaitable[Any]], name: str) -> None:
-    """One that watches how groups come on, say, in a cluster that has none yet."""
+    """For example, a lag monitor in a cluster that has no groups yet."""
     nodes = await start_nodes(1, 1)
     (port,) = [node.kafka_port for node in nodes.plan.nodes if node.kafka_port is not None]
     missing = await topic_of(port, name, create=False)
@@ -51,7 +51,7 @@ async def test_a_reader_comes_first(start_nodes: Callable[[int, int], Awaitable[
 async def test_they_get_the_replicas_that_they_lacked_when_more_brokers_come(
     start_nodes: Callable[..., Awaitable[Any]],
 ) -> None:
-    """And keep their word about how many have to be in sync."""
+    """The topics also honour their min.insync.replicas."""
     names = ("__consumer_offsets", "__transaction_state")
     nodes = await start_nodes(1, 3, later=2)
     first = nodes.plan.nodes[1]

@@ -1,4 +1,4 @@
-"""Producer ids go on above those in a broker's logs, whatever its controllers remember."""
+"""New producer ids exceed those in a broker's logs, regardless of the controllers' state."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from logstore.log import Log
 
 NOW_MS = time.time_ns() // 1_000_000
 KNOWN = 5500
-"""The id of a producer that wrote while the controllers knew of more blocks than they do now."""
+"""A producer id from a block that the controllers no longer know."""
 INVENTED = 2**63 - 1
 """An id that a client made up. No ids are left above it."""
 

@@ -1,5 +1,7 @@
-"""A disk that stalls hurts everyone who waits for its broker, which goes on answering heartbeats: the broker
-itself has to give its leaderships away, where another one can have them."""
+"""A broker with a stalled disk blocks its clients while its heartbeats continue.
+
+The broker itself must give up leadership wherever another broker can take over.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ async def produce(client: Cluster, broker: int) -> ErrorCode:
 
 
 async def until_led_by_another(admin: Admin, leader: int) -> int:
-    """Who leads the topic once it is not `leader`."""
+    """Wait for a leader other than `leader`, and return it."""
     async with asyncio.timeout(15):
         while True:
             (partition,) = (await admin.topic(TOPIC)).partitions
@@ -48,7 +50,7 @@ async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> 
         assert await produce(client, first) is ErrorCode.NONE
 
         nodes.disks[first].stall = STALL
-        # The stalled write is acknowledged or not, as the leadership goes; either is right.
+        # The stalled write races with the leader change; either outcome is valid.
         assert await produce(client, first) in (ErrorCode.NONE, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         nodes.disks[first].stall = 0.0
         second = await until_led_by_another(admin, first)
@@ -74,7 +76,7 @@ async def test_a_broker_that_is_alone_goes_on(start_nodes: Start) -> None:
         nodes.disks[1].stall = STALL
         assert await produce(client, 1) is ErrorCode.NONE
         nodes.disks[1].stall = 0.0
-        # The controller hears a broker's requests in their order: the heartbeat comes before this one.
+        # The controller handles a broker's requests in order, so the heartbeat precedes this request.
         await admin.create_topic("later", partitions=1, replication_factor=1)
         (partition,) = (await admin.topic(TOPIC)).partitions
         assert partition.leader == 1

@@ -1,8 +1,6 @@
-"""A disk that takes no more: the client is told, the node stops with one line, and what it acknowledged is
-there when it is started again.
+"""A full disk: the client gets an error, the node exits with one line, and acknowledged records survive.
 
-The disk is "full" by the limit of the system on the size of the files of one process, which another process
-may set while that one runs.
+The per-process file size limit simulates the full disk, and can be set from another process.
 """
 
 from __future__ import annotations

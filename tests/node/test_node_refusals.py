@@ -1,4 +1,4 @@
-"""A node that cannot start says why in one line, and leaves what it found as it was."""
+"""A node that cannot start prints a one-line reason and changes nothing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
-    """Runs a node that is expected to end by itself; `settings` override what would let it start."""
+    """Runs a node that should exit by itself; `settings` override a working configuration."""
 
     def start(**settings: str) -> subprocess.CompletedProcess[str]:
         given = {
@@ -40,7 +40,7 @@ def run(tmp_path: Path) -> Run:
 
 
 def only_line(ended: subprocess.CompletedProcess[str]) -> str:
-    """What it said besides its log, which is one line; and it failed."""
+    """Check that the node failed, and return its only non-log line."""
     assert ended.returncode == 1, ended
     assert "Traceback" not in ended.stderr
     said = [line for line in ended.stderr.splitlines() if line.startswith("error: ")]
@@ -50,7 +50,7 @@ def only_line(ended: subprocess.CompletedProcess[str]) -> str:
 
 @pytest.fixture
 def listening() -> Iterator[socket.socket]:
-    """Somebody else's socket."""
+    """A socket that occupies a port."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield server
 

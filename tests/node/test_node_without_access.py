@@ -1,5 +1,7 @@
-"""A node whose data may not be written, or that has no room at all: it stops with one line that names the
-place, and everything that was stored is there when it is started again as it should be."""
+"""A node with read-only data or no disk space exits with one line that names the path.
+
+All data is intact after a normal restart.
+"""
 
 from __future__ import annotations
 
@@ -71,8 +73,10 @@ async def store(bootstrap: str) -> None:
 
 @pytest.fixture(scope="module")
 def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The data directory of a node that was stopped, with records in it. Whatever the tests did, each as the
-    disk was given back to it, they are there afterwards."""
+    """The data directory of a stopped node.
+
+    Its records must survive every test, once disk access is restored.
+    """
     directory = tmp_path_factory.mktemp("access")
     with asyncio.Runner() as runner:
         runner.run(with_a_node(directory, store))
@@ -92,7 +96,7 @@ async def stored(bootstrap: str) -> list[bytes | None]:
 
 
 def refused(data: Path, script: str) -> str:
-    """What the node of these data says, besides its log, when it does not start: one line."""
+    """The only non-log line of a node that fails to start on this data."""
     ended = subprocess.run(
         [
             *(sys.executable, "-c", script, "run", "--node-id", "1"),
@@ -134,7 +138,7 @@ def test_data_that_may_not_be_written(data: Path) -> None:
 
 
 def test_a_directory_whose_files_may_be_written_and_no_other(data: Path) -> None:
-    """What is opened can be had, what is made anew cannot."""
+    """Existing files can be opened, but new files cannot be created."""
     data.chmod(0o500)
     try:
         line = refused(data, WITHOUT_PRIVILEGE)
@@ -163,7 +167,7 @@ def test_no_room_for_what_a_start_writes(data: Path) -> None:
 
 
 def test_a_vote_that_cannot_be_read(data: Path) -> None:
-    """It is not taken for none: the node might vote twice."""
+    """An unreadable vote must not count as no vote: the node might vote twice."""
     (state,) = data.rglob("quorum-state")
     kept = state.read_bytes()
     state.write_bytes(kept[:-9])

@@ -1,4 +1,4 @@
-"""A broker whose controllers are no quorum waits, says so to whoever asks, and serves once there is one."""
+"""Without a controller quorum, a broker waits and reports why. It serves once a quorum exists."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[LocalCluster]:
 
 
 async def ask(port: int, path: str) -> tuple[int, Any]:
-    """What a node shows people; asks again until it listens."""
+    """Fetch a node's status output, retrying until the node listens."""
     backoff = Backoff()
     async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession() as session:
         while True:
@@ -41,7 +41,7 @@ async def ask(port: int, path: str) -> tuple[int, Any]:
 
 
 async def until_said(nodes: LocalCluster, node_id: int, event: str) -> str:
-    """Wait for a line in a node's log; there is one of the kind."""
+    """Wait for a line in a node's log, which must occur once."""
     path = nodes.processes[node_id].log_path
     backoff = Backoff()
     async with asyncio.timeout(TIMEOUT):
@@ -113,7 +113,7 @@ async def test_a_quorum_that_is_lost_changes_nothing_and_serves_what_there_is(no
 
 
 async def produce(client: Cluster, value: bytes) -> int:
-    """The offset of a record that was written to the topic that is there."""
+    """Produce a record to the existing topic and return its offset."""
     batch = memoryview(build_batch([(0, None, value)]))
     request = ProduceRequest(None, -1, 5000, [ProducePartition("there", 0, batch)])
     (result,) = (await client.call(1, ApiKey.PRODUCE, request, 6.0)).results

@@ -1,5 +1,5 @@
-"""A marker that is sent again, because its acknowledgement was lost, may come when the next transaction of
-its producer has begun. It must not end that one (KIP-890, second part)."""
+"""A marker retried after a lost acknowledgement must not end the producer's next transaction (KIP-890, part
+2)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Client:
         return await self.cluster.call(1, key, messages.request_class(key)(**values), 10.0)
 
     async def start(self) -> None:
-        """Ask until the coordinator is there, and be its producer."""
+        """Wait for the coordinator and initialise the producer."""
         async with asyncio.timeout(15):
             while True:
                 await self.call(ApiKey.FIND_COORDINATOR, key_type=1, coordinator_keys=[ID])
@@ -91,7 +91,7 @@ async def test_it_does_not_end_the_next_transaction(
         await client.produce(b"first")
         await client.commit()
         await client.produce(b"second")
-        # Of other tests some may be left.
+        # Writers from other tests may remain.
         writers = (each for each in gc.get_objects() if isinstance(each, MarkerWriter))
         (writer,) = (each for each in writers if each._replicas.get(topic, 0) is not None)
         partition = writer._replicas.find(topic, 0)

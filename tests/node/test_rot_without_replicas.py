@@ -1,4 +1,4 @@
-"""A batch that nobody else has: what a disk has made of it is not read, and everything around it is."""
+"""A corrupt batch without another replica is never served, but the batches around it are."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A quorum in virtual time, whose nodes write down what their state machines are told."""
+"""A quorum in virtual time whose nodes record their state machine events."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class RecordingNode(SimulatedNode):
 
 
 class Unwatched(QuorumInvariants):
-    """These tests make up their own records, and look for themselves."""
+    """Disables the invariants: these tests use their own records and checks."""
 
     def after_event(self, node_id: int, driver: QuorumDriver) -> None:
         pass
@@ -97,14 +97,14 @@ class Cluster:
             pass
 
     def until(self, holds: Callable[[], bool], bound: float = 10.0) -> float:
-        """Let time pass until something holds; the seconds that took. Fails after `bound`."""
+        """Advance time until the condition holds; return the elapsed seconds. Fails after `bound`."""
         begin = self.queue.time()
         while not holds():
             assert self.queue.step(begin + bound), f"not within {bound} s"
         return self.queue.time() - begin
 
     def leader(self) -> RecordingNode:
-        """The node that leads, once it says so."""
+        """Wait for a node to report that it leads, and return it."""
         self.until(lambda: any(self._leads(node) for node in self.nodes))
         return next(node for node in self.nodes if self._leads(node))
 
@@ -120,7 +120,7 @@ class Cluster:
         return outcomes
 
     def commit(self, records: Sequence[bytes]) -> None:
-        """Have records committed through whoever leads."""
+        """Commit records through the current leader."""
         outcomes = self.propose(self.leader(), records)
         self.until(lambda: bool(outcomes))
         assert outcomes == [Outcome.COMMITTED]

@@ -1,4 +1,4 @@
-"""Metadata offsets and Raft's entries are two scales; who has applied so many records has so many entries."""
+"""Mapping between metadata offsets and Raft entry indexes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def test_the_last_entry_is_the_last_that_brought_no_later_record(
     offsets, index, end = EntryOffsets(), 7, 10
     offsets.restart(index, end)
     seen = [(end, index)]
-    for entries, records in steps:  # entries without records may come before those that have some
+    for entries, records in steps:  # empty entries may precede entries with records
         index, end = index + entries, end + records
         offsets.applied(index, end)
         seen.append((end, index))

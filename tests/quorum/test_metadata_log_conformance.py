@@ -1,4 +1,4 @@
-"""What any implementation of `metadata.log.MetadataLog` has to keep, asked of the quorum."""
+"""The contract of `metadata.log.MetadataLog`, tested on the quorum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How soon a quorum has a leader again, and who does not disturb it."""
+"""Quorum failover time, and nodes that must not disrupt a leader."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_silent_leader_is_replaced_after_the_election_timeout(make_cluster, se
 
 
 def test_nobody_is_said_to_lead_while_nobody_can(make_cluster):
-    """Two of three are gone: the last one knows a leader of its term, who is dead."""
+    """Two of three nodes are down; the survivor's known leader is dead."""
     cluster = make_cluster(3)
     cluster.commit([b"a"])
     old = cluster.leader()
@@ -170,7 +170,7 @@ def test_a_fresh_quorum_of_three_has_a_leader_soon(make_cluster):
 
 
 def test_a_vote_that_is_repeated_counts_once(make_cluster):
-    """One voter's answer arrives three times, those of all others get lost: two of five have voted."""
+    """One vote arrives three times and all other votes are lost, so only two of five have voted."""
     cluster = make_cluster(5)
     arrives = {node.node_id: node.received for node in cluster.nodes}
 

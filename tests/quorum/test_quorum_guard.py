@@ -1,4 +1,4 @@
-"""The guards, against the rules of the Raft paper written down as directly as they can be."""
+"""The guards against a direct transcription of the Raft paper's rules."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def append(prev, prev_term, terms, commit=0, term=9):
 
 
 def as_pysyncobj_would(log, message):
-    """What pysyncobj makes of it: the terms by index, the index it asks for next, how far it may commit."""
+    """pysyncobj's result: terms by index, the next requested index, and the commit limit."""
     entries = {index: term for _, index, term in log[:]}
     prev = message["prevLogIdx"]
     if entries.get(prev) != message["prevLogTerm"]:
@@ -54,10 +54,10 @@ def as_raft_says(log, message):
 
 @st.composite
 def logs_and_messages(draw):
-    """A log, how much of it is committed, a message of a leader, and the leader's log.
+    """A log, its commit index, a leader's message, and the leader's log.
 
-    The logs are the same up to some point behind what is committed, and have no term in common after it: what
-    Raft calls log matching.
+    The logs match up to some point past the committed entries, and share no term after it (Raft's log
+    matching).
     """
     common = draw(st.lists(st.integers(0, 3), min_size=1, max_size=8).map(sorted))
     committed = draw(st.integers(1, len(common)))

@@ -1,4 +1,4 @@
-"""Which entries of the journal are durable, while changes are on their way to the disk."""
+"""Durability of journal entries while writes are in flight."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each limit, and its far side."""
+"""Behaviour at and beyond each limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a hostile or broken peer sends is dropped and counted, and its link closed."""
+"""Messages from a hostile or broken peer are dropped and counted, and its link is closed."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ class LoopbackLinks:
 
 
 class Machine:
-    """A listener that keeps the records, and tells who waits when something has changed."""
+    """A listener that keeps the records and notifies waiters of changes."""
 
     def __init__(self):
         self.records = []

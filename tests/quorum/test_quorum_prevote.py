@@ -1,4 +1,4 @@
-"""Who would get a vote, and who had better not ask."""
+"""Pre-vote: which candidates would get a vote, and which should not start an election."""
 
 from __future__ import annotations
 

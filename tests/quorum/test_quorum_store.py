@@ -1,4 +1,4 @@
-"""The journal on disk: what a node finds again, after which end."""
+"""The journal on disk: recovery after each kind of stop."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def open_store(storage):
 
 
 def write(store, journal):
-    """Hand the journal's changes to the disk, and see them land."""
+    """Write the journal's changes to disk and complete the write."""
     store.apply(journal.take())
     journal.landed()
 
@@ -47,7 +47,7 @@ def storage():
 
 
 class RecordingStorage(LocalStorage):
-    """Keeps the directories whose names were synced."""
+    """Records the directories that were synced."""
 
     def __init__(self):
         self.synced = set()
@@ -58,8 +58,8 @@ class RecordingStorage(LocalStorage):
 
 
 def test_the_name_of_a_new_journal_is_durable_before_it_is_used(tmp_path):
-    # A synced file in a directory whose own name was never synced may be gone with it. Found by cutting the
-    # power of a whole cluster, which came back without its metadata.
+    # A synced file can vanish if its directory's name was never synced. A cluster-wide power cut would then
+    # lose the metadata.
     storage = RecordingStorage()
     QuorumStore.open(storage, str(tmp_path), max_entry_bytes=4096, now_ms=0).close()
     assert {str(tmp_path), f"{tmp_path}/{LOG_DIRECTORY}"} <= storage.synced
@@ -125,7 +125,7 @@ def test_a_snapshot_stands_for_the_entries_before_it(storage):
 
 
 def test_entries_behind_a_snapshot_survive_if_the_power_goes_before_the_log_is_shortened(storage):
-    """pysyncobj's own would begin with an empty log here, and lose what it acknowledged."""
+    """pysyncobj's own implementation would start with an empty log and lose acknowledged entries."""
     store, journal = filled(storage, terms=(1, 1, 2, 2, 2))
     store.publish(Snapshot((journal.entry(2), journal.entry(3)), 17, b"state"))
     storage.crash()
@@ -202,7 +202,7 @@ steps = st.lists(
 
 @given(steps, steps, st.integers(0, 30), st.integers(0, 2**32))
 def test_after_a_power_cut_there_is_what_was_synced_and_a_part_of_the_rest(synced, lost, operations, seed):
-    """Every entry that is found was written at its place, and all that landed before is there."""
+    """Every recovered entry was written at its index, and all completed writes survive."""
     storage = CuttableStorage(random.Random(seed))
     store = open_store(storage)
     journal = Journal(store.entries, store.vote)
@@ -241,7 +241,7 @@ def _take_steps(journal, changes, term):
 
 
 def _truncations(changes, length):
-    """The lengths down to which the log was cut on the way."""
+    """The lengths to which the log was truncated."""
     for kind, amount in changes:
         if kind == "add":
             length += amount

@@ -52,7 +52,7 @@ def test_an_event_in_the_past_happens_now():
 
 
 class Listener:
-    """An endpoint that writes down what it is told."""
+    """An endpoint that records its notifications."""
 
     def __init__(self):
         self.seen = []
@@ -210,7 +210,7 @@ def test_what_fails_in_a_crash_is_nobodys_failure(queue):
         assert seen == []
         with contextlib.suppress(StorageError):
             write_and_sync(storage, "b")
-            refused += 1  # the one failure was that of the dying process
+            refused += 1  # the dying process consumed the injected failure
     assert refused
 
 

@@ -69,7 +69,7 @@ def _through_cbor(value: Any) -> Any:
 
 
 class Waiter:
-    """Keeps what it was told (see `Acknowledgement`)."""
+    """Records its notifications (see `Acknowledgement`)."""
 
     def __init__(self) -> None:
         self.told: list[ErrorCode] = []
@@ -79,7 +79,7 @@ class Waiter:
 
 
 class Host:
-    """Logs in memory (see `LogHost`); `journal` has what was asked, in order."""
+    """In-memory logs (see `LogHost`); `journal` lists the calls in order."""
 
     def __init__(self, seed: int) -> None:
         self.storage = MemoryStorage(random.Random(seed))
@@ -155,7 +155,7 @@ class Broker:
 
 @dataclass
 class Exchange:
-    """One replica fetch: what was asked, and what came of it."""
+    """One replica fetch: its request and result."""
 
     request: ReplicaFetch
     reply: ReplicaFetchReply | None
@@ -163,8 +163,10 @@ class Exchange:
 
 
 class Bench:
-    """Brokers 1 to `count`, unfenced, without a topic. `now` is moved by hand. `controllers` and `brokers`
-    are what stands in the files of either."""
+    """Unfenced brokers 1 to `count`, without a topic.
+
+    Tests advance `now`. `controllers` and `brokers` hold the static configs.
+    """
 
     def __init__(
         self,
@@ -270,7 +272,7 @@ class Bench:
         return self.partition(number, index).leads()
 
     def restart(self, number: int, *, power_lost: bool = False, clean: bool = False) -> None:
-        """Another process on the same disk; it registers, is unfenced and hears of the latest image."""
+        """Start a new process on the same disk. It registers, is unfenced and applies the latest image."""
         host = self.brokers[number].host
         if power_lost:
             host.storage.crash()
@@ -311,7 +313,7 @@ class Bench:
     # Replica fetches.
 
     def ask(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> Exchange:
-        """The follower's next request, as the leader takes and answers it; the answer is not delivered."""
+        """Let the leader handle the follower's next request, without delivering the response."""
         asking, asked = self.brokers[follower], self.brokers[leader]
         request = asking.replicas.fetchers[leader].next_request(asking.epoch, self.now, 500, max_bytes)
         return self.serve(leader, ReplicaFetch.from_wire(_through_cbor(request.to_wire())), asked)
@@ -331,7 +333,7 @@ class Bench:
         self.brokers[follower].replicas.fetchers[leader].apply(reply, memoryview(exchange.content), self.now)
 
     def fetch(self, follower: int, leader: int, times: int = 1, max_bytes: int = 1 << 20) -> Exchange:
-        """One replica fetch or several, there and back; returns the last."""
+        """Run one or more complete replica fetches; return the last."""
         for _ in range(times):
             exchange = self.ask(follower, leader, max_bytes)
             self.deliver(follower, leader, exchange)
@@ -343,7 +345,7 @@ class Bench:
     # ISR changes.
 
     def proposals(self, number: int) -> list[tuple[LocalReplica, IsrChange]]:
-        """Take what the outbox wants sent."""
+        """Take the pending proposals from the outbox."""
         broker = self.brokers[number]
         wanted = list(broker.replicas.outbox.isr_changes)
         broker.replicas.outbox.isr_changes.clear()
@@ -370,7 +372,7 @@ class Bench:
             partition.isr_change_refused(change, result.error_code, self.now)
 
     def alter(self, number: int) -> list[ErrorCode]:
-        """Send what waits and deliver the answers; returns the errors."""
+        """Send the pending proposals and deliver the responses; return the errors."""
         errors = []
         for partition, change in self.proposals(number):
             result = self.decide(number, change)
@@ -381,7 +383,7 @@ class Bench:
     # Syncs.
 
     def sync(self, number: int) -> None:
-        """Sync what the outbox wants synced."""
+        """Run the syncs pending in the outbox."""
         broker = self.brokers[number]
         wanted = list(broker.replicas.outbox.unsynced)
         broker.replicas.outbox.unsynced.clear()

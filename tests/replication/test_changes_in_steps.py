@@ -1,5 +1,4 @@
-"""What an image asks of thousands of partitions is done in steps, and the world goes on between two of
-them."""
+"""An image that changes thousands of partitions is applied in steps, with other events in between."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ Make = Callable[..., Any]
 
 
 def begin(bench: Any, *numbers: int) -> None:
-    """Brokers take in the latest image, and do nothing yet."""
+    """Give brokers the latest image without running any step."""
     for number in numbers:
         bench.brokers[number].replicas.begin(bench.image, bench.now)
 
@@ -35,7 +34,7 @@ def finish(bench: Any, *numbers: int) -> None:
 
 
 def take(steps: Iterator[Any], count: int) -> None:
-    """So many steps, with what they do aside."""
+    """Run the given number of steps, including their off-loop work."""
     for _ in range(count):
         step = next(steps)
         if step is not None:
@@ -175,7 +174,7 @@ def test_a_role_that_changes_while_the_log_is_opened_is_the_later_one(make_bench
 
 
 def test_a_replica_that_leaves_and_comes_back_before_its_turn_keeps_its_log(bench: Any) -> None:
-    """As if the broker had heard of both at once."""
+    """The result is as if the broker had received both changes at once."""
     bench.produce(1, acks=1)
     replicas, log = bench.brokers[1].replicas, bench.partition(1).log
     for targets in ((2, 3), (2, 3, 1)):

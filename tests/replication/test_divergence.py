@@ -1,4 +1,4 @@
-"""How a follower finds out where its log has parted from the leader's, and gives up what never committed."""
+"""A follower finds where its log diverges from the leader's, and truncates uncommitted records."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from replication.fetches.fetcher import LAST_RETRY_AFTER
 
 
 def fail_over(bench: Any, to: int) -> None:
-    """Everybody else is fenced for a moment, so that `to` leads; all know."""
+    """Briefly fence all other brokers so that `to` leads, and notify every broker."""
     others = [number for number in bench.brokers if number != to]
     bench.fence(*(number for number in others if not bench.image.brokers[number].fenced))
     bench.unfence(*others)
@@ -55,7 +55,7 @@ def test_a_follower_keeps_what_lies_above_its_high_watermark(make_bench: Callabl
 
 
 def test_a_deposed_leader_gives_up_its_uncommitted_tail(bench: Any) -> None:
-    """KIP-595: the fetch says in which epoch the follower's log ends, the answer where that epoch ended."""
+    """KIP-595: the fetch carries the follower's last epoch, and the response that epoch's end offset."""
     bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
@@ -82,9 +82,11 @@ def test_records_of_one_epoch_of_which_the_leader_has_fewer_go(bench: Any) -> No
 
 
 def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Callable[..., Any]) -> None:
-    """Row 2 (KIP-279): two fail-overs in quick succession. The leader never heard of the follower's epochs 3
-    and 1 and answers the largest one before; the follower, who lacks that, falls back to the end of its own
-    and asks again."""
+    """Row 2 (KIP-279): two quick failovers.
+
+    The leader lacks the follower's epochs 3 and 1, and returns the largest earlier epoch. The follower lacks
+    that epoch, falls back to the end of its own earlier epoch, and fetches again.
+    """
     bench = make_bench(2)
     bench.create((1, 2))
     follower, leader = bench.partition(1), bench.partition(2)
@@ -118,8 +120,11 @@ def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Ca
     ],
 )
 def test_what_is_kept_for_each_answer(bench: Any, answer: EpochEnd, kept: int) -> None:
-    """The log has epoch 1 up to 2 and epoch 2 up to 6. Of epochs that both have, the shorter counts; of an
-    epoch that we lack, our own end of the one before."""
+    """The log has epoch 1 up to 2 and epoch 2 up to 6.
+
+    For a shared epoch, the lower end applies. For an epoch that the follower lacks, the end of its previous
+    epoch applies.
+    """
     log = bench.partition(1).log
     for epoch, count in ((1, 2), (2, 4)):
         for _ in range(count):
@@ -143,7 +148,7 @@ def test_every_cut_is_told_at_once(bench: Any) -> None:
 
 
 def test_a_follower_behind_the_leaders_log_start_begins_anew(bench: Any) -> None:
-    """OFFSET_OUT_OF_RANGE on the low side: what it would fetch next was deleted long ago."""
+    """OFFSET_OUT_OF_RANGE on the low side: the follower's next records were deleted long ago."""
     bench.fetch(3, 1)
     for _ in range(3):
         bench.produce(1, b"a")
@@ -163,8 +168,10 @@ def test_a_follower_behind_the_leaders_log_start_begins_anew(bench: Any) -> None
 
 
 def test_an_empty_log_past_the_leaders_end_begins_anew(bench: Any) -> None:
-    """OFFSET_OUT_OF_RANGE on the high side, after an unclean election: an empty log has no epoch to compare,
-    and nothing to cut; it once asked for the same offset for ever."""
+    """OFFSET_OUT_OF_RANGE on the high side, after an unclean election.
+
+    An empty log has no epoch to compare and nothing to truncate, but must not fetch the same offset forever.
+    """
     bench.produce(1, b"a")
     bench.partition(3).restart_at(100)
     bench.lose_connection(3, 1)
@@ -196,7 +203,7 @@ def test_an_answer_from_the_leader_before_is_ignored(bench: Any) -> None:
 
 
 def test_an_answer_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) -> None:
-    """The same leader in a later epoch: the follower asks anew before it believes anything."""
+    """The same leader has a newer epoch, so the follower ignores the response and fetches again."""
     fail_over(bench, 1)
     all_in_sync(bench, 1)
     bench.produce(1, b"a")

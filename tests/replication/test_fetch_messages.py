@@ -1,4 +1,4 @@
-"""Replica fetches on the wire: what another node sends is checked before anything believes it."""
+"""Replica fetch messages from other nodes are validated before use."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ GOOD_REPLY: list[Any] = [0, 7, [[b"i" * 16, 0, 0, 0, 0, 0, -1, -1]]]
 
 
 def spoilt(value: list[Any], path: tuple[int, ...], by: object) -> list[Any]:
-    """A copy of `value` in which the item at `path` is another."""
+    """A copy of `value` with the item at `path` replaced."""
     copy = list(value)
     head, *rest = path
     copy[head] = spoilt(copy[head], tuple(rest), by) if rest else by

@@ -1,4 +1,4 @@
-"""flush.messages=1: nothing counts as held before it is synced, on leaders and followers alike."""
+"""flush.messages=1: leaders and followers count records only once they are synced."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_lost_connection_does_not_acknowledge_what_is_not_synced(durable: Any)
 
 
 def test_a_new_leader_epoch_does_not_acknowledge_what_is_not_synced(make_bench: Callable[..., Any]) -> None:
-    """The follower begins anew under another leader; what it has not synced it must not claim."""
+    """Under a new leader, the follower must still not acknowledge unsynced records."""
     bench = make_bench(3)
     bench.create((1, 2, 3), flush_messages=1)
     for number in (2, 3):
@@ -83,7 +83,7 @@ def test_a_new_leader_epoch_does_not_acknowledge_what_is_not_synced(make_bench: 
 
 
 def test_a_new_leader_syncs_what_it_has_not_synced(durable: Any) -> None:
-    """Nobody may write to it any more: what it owes has to be synced without that."""
+    """No further write may come, so the pending sync must not depend on a write."""
     durable.produce(1)
     durable.fetch(2, 1)
     durable.brokers[2].replicas.outbox.unsynced.clear()

@@ -1,4 +1,4 @@
-"""flush.messages above 1 and flush.ms: acknowledgements wait for no sync, but one is asked for in time."""
+"""flush.messages above 1 and flush.ms: syncs are requested on time, but acknowledgements do not wait."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from kafkawire.errors import ErrorCode
 
 
 def asked_for(bench: Any, number: int) -> bool:
-    """Whether the broker's shell was asked to sync since the last time."""
+    """Whether a sync was requested since the last call."""
     unsynced = bench.brokers[number].replicas.outbox.unsynced
     asked = bool(unsynced)
     unsynced.clear()

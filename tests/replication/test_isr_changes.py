@@ -1,4 +1,4 @@
-"""How the in-sync replica set grows and shrinks, and what happens when nobody knows whether it did."""
+"""ISR expansion and shrinking, including changes with unknown outcome."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_the_high_watermark_waits_for_a_proposed_member(bench: Any) -> None:
 
 
 def test_a_new_leader_does_not_wait_for_a_replica_that_was_not_in_sync(bench: Any) -> None:
-    """Nobody knows when it was caught up last, so nothing says that it is about to join."""
+    """The replica's last caught-up time is unknown, so nothing suggests that it is about to join."""
     bench.produce(1)
     bench.fetch(2, 1, times=2)
     out_of_sync(bench)
@@ -118,7 +118,7 @@ def test_a_replica_that_a_reassignment_adds_does_not_hold_the_high_watermark_bac
 
 
 def test_a_replica_that_joins_short_of_the_end_has_time_to_reach_it(make_bench: Callable[..., Any]) -> None:
-    """It has all that is committed, though it never was at the end of the leader's log."""
+    """The replica has all committed records, although it never reached the leader's log end."""
     bench = make_bench()
     bench.create((1, 2))
     bench.produce(1, b"a")
@@ -155,7 +155,7 @@ def test_the_high_watermark_waits_for_members_until_their_removal_is_committed(b
 
 
 def test_a_follower_that_reached_what_was_the_end_is_not_behind(bench: Any) -> None:
-    """A follower under constant load is caught up when it has reached the end of its fetch before."""
+    """Under constant load, a follower is caught up once it reaches the log end as of its previous fetch."""
     bench.produce(1)
     for _ in range(30):
         bench.now += 1.0
@@ -189,8 +189,10 @@ def test_a_lost_request_is_sent_again(bench: Any) -> None:
 
 
 def test_a_lost_answer_leaves_the_maximal_isr(bench: Any) -> None:
-    """Row 5 (KIP-497): the second request is refused because the first one was done; the leader must not fall
-    back to an ISR which the controller has left."""
+    """Row 5 (KIP-497): the retry is rejected because the first request succeeded.
+
+    The leader must not revert to an ISR that the controller has replaced.
+    """
     bench.fetch(2, 1)
     out_of_sync(bench)
     bench.fetch(3, 1)
@@ -242,7 +244,7 @@ def test_a_fenced_broker_is_not_proposed(bench: Any) -> None:
 
 
 def test_a_leaving_broker_is_not_added_back(bench: Any) -> None:
-    """Row 6 (KIP-841): neither is one in controlled shutdown."""
+    """Row 6 (KIP-841): a broker in controlled shutdown is not proposed either."""
     bench.create((3, 1, 2), name="u")
     bench.heartbeat(3, want_shutdown=True)
     bench.hear()
@@ -324,7 +326,7 @@ def test_a_proposal_names_the_process_that_caught_up(bench: Any) -> None:
 
 
 def test_a_new_leader_takes_no_acknowledgement_of_a_process_that_was_replaced(bench: Any) -> None:
-    """Row 8: what it had, the process that is in sync under its id now may lack."""
+    """Row 8: the broker's current in-sync incarnation may lack records that the old incarnation had."""
     bench.produce(1)
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
@@ -351,7 +353,7 @@ def test_members_are_named_with_the_epochs_in_which_they_fetched(bench: Any) -> 
 
 
 def test_a_zombie_leader_changes_no_isr(bench: Any) -> None:
-    """Row 8: what a deposed leader proposes is fenced by the leader epoch."""
+    """Row 8: the leader epoch fences a deposed leader's proposals."""
     out_of_sync(bench)
     bench.fetch(3, 1)
     ((_, change),) = bench.proposals(1)
@@ -390,8 +392,10 @@ def test_metadata_that_overtakes_the_answer_wins(bench: Any) -> None:
 def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966): both arrive in one image. Read with the old setting, the smaller ISR would commit what
-    the eligible replica lacks."""
+    """Row 9 (KIP-966): both changes arrive in one image.
+
+    Under the old setting, the smaller ISR would commit records that the eligible replica lacks.
+    """
     bench = make_bench(2)
     bench.create((1, 2), min_insync_replicas=1)
     bench.fetch(2, 1)
@@ -404,9 +408,9 @@ def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves
 
 
 def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable[..., Any]) -> None:
-    """Row 9 (KIP-966), seed 3661 of the simulation: min.insync.replicas was raised, so the controller keeps
-    the member that fell behind eligible. The leader hears of the shrink first, and with the old setting would
-    commit without it."""
+    """Row 9 (KIP-966), simulation seed 3661. min.insync.replicas was raised, so the lagging replica stays
+    eligible. The leader sees the shrink first, and under the old setting would commit without that replica.
+    """
     bench = make_bench(2)
     bench.create((1, 2), min_insync_replicas=1)
     bench.fetch(2, 1)
@@ -424,9 +428,10 @@ def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable
 def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_it(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966), seed 13296 of the simulation: min.insync.replicas was raised, so an ISR that has grown
-    is too small still, and who left it earlier stays eligible. The leader hears of the growth first, and with
-    the old setting would commit without them."""
+    """Row 9 (KIP-966), simulation seed 13296. min.insync.replicas was raised, so the expanded ISR is still
+    too small and former members stay eligible. The leader sees the expansion first, and under the old setting
+    would commit without them.
+    """
     bench = make_bench(3)
     bench.create((1, 2, 3), min_insync_replicas=2)
     bench.fetch(2, 1)
@@ -452,8 +457,10 @@ def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_
 def test_the_controllers_file_and_the_brokers_may_differ_about_min_insync_replicas(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966): a leader that goes by its own file commits alone, and the eligible replica that the
-    controller elects after it lacks what was acknowledged."""
+    """Row 9 (KIP-966): a leader that used its static config would commit alone.
+
+    The eligible replica elected next would lack acknowledged records.
+    """
     bench = make_bench(2, controllers={"min.insync.replicas": "2"}, brokers={"min.insync.replicas": "1"})
     bench.create((1, 2))
     bench.fetch(2, 1)
@@ -492,7 +499,7 @@ def test_a_partition_at_rest_takes_no_work_as_time_passes(bench: Any) -> None:
 
 
 def test_a_partition_whose_missing_replica_is_away_is_at_rest(bench: Any) -> None:
-    """Many are, for as long as a broker is away; when it is back, its replicas join."""
+    """Many partitions are in this state while a broker is down. Its replicas rejoin when it returns."""
     for _ in range(2):
         bench.fetch(2, 1)
         bench.fetch(3, 1)

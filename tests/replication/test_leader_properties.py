@@ -1,4 +1,4 @@
-"""What holds for every state of a leader and of those who wait for it."""
+"""Properties of every state of a leader and its waiting requests."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def isr_states(draw: Any) -> IsrState:
 
 @st.composite
 def leaders(draw: Any) -> LeaderRole:
-    """A leader at 50 s whose log ends at 20, followed in every way there is."""
+    """A leader at 50 s whose log ends at 20, with followers in arbitrary states."""
     leader = LeaderRole(1, 3, draw(st.integers(0, 20)), CommittedIsr(frozenset({1}), 5), EPOCHS.get)
     leader.assign(REPLICAS, 0.0)
     leader.isr = draw(isr_states())

@@ -1,4 +1,4 @@
-"""What a leader takes, when it acknowledges, and what it shows to whom."""
+"""A leader's appends, acknowledgements and read visibility."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_those_with_more_time_go_on_waiting(bench: Any) -> None:
 
 
 def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
-    """Row 19: a retry of what is there, uncommitted, is acknowledged only with it, at the same offset."""
+    """Row 19: a retry of an uncommitted batch is acknowledged with the original, at the same offset."""
     producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
     bench.fetch(2, 1)
     bench.fetch(3, 1)
@@ -141,7 +141,7 @@ def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
 
 
 def test_a_new_leader_remembers_the_producers_of_the_old_one(bench: Any, refused: Refused) -> None:
-    """Row 19 (KIP-360): a follower's log makes the same producer states, so that a retry is known."""
+    """Row 19 (KIP-360): a follower builds the same producer state, so it recognises a retry."""
     for sequence in range(3):
         bench.produce(1, b"%d" % sequence, producer_id=7, producer_epoch=0, base_sequence=sequence)
     bench.fetch(2, 1, times=4)
@@ -234,7 +234,7 @@ def test_a_client_of_another_epoch_is_fenced(
 def test_a_follower_judges_the_epoch_first(
     bench: Any, refused: Refused, claimed: int, code: ErrorCode
 ) -> None:
-    """Whoever knows a newer epoch may be right to ask here, and must not go back to an older leader."""
+    """A client with a newer epoch may have found the right broker, and must not return to an older leader."""
     bench.fence(1)
     bench.hear()
     follower = bench.partition(3)

@@ -1,4 +1,4 @@
-"""Deleting records: the leader starts later, the followers follow, and the leader hears that they did."""
+"""DeleteRecords: the leader advances its log start, and the followers follow and report back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Thousands of partitions are asked for in several fetches, those that are in use first."""
+"""Thousands of partitions are spread over several fetches, active partitions first."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Incremental replica fetches (KIP-227): what changed is listed, nothing is sent twice, nobody starves."""
+"""Incremental replica fetches (KIP-227): changes are listed, nothing is resent, no partition starves."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def test_idle_partitions_are_not_looked_at(many: Any) -> None:
 
 
 def test_a_new_session_tells_the_high_watermark_at_once(many: Any) -> None:
-    """A follower that came back holds all records but may know an old high watermark; no record will bring
-    the new one."""
+    """A returning follower may have all records but a stale high watermark, which no new record will
+    update."""
     many.produce(1, index=3)
     many.fetch(2, 1, times=2)
     assert many.partition(1, 3).high_watermark == 1
@@ -114,7 +114,8 @@ def test_a_patient_look_answers_for_records_but_not_for_high_watermarks_alone(ma
 
 
 def test_small_answers_take_the_partitions_in_turn(many: Any) -> None:
-    """What did not fit comes first the next time, even when the first ones always have more."""
+    """Partitions that did not fit go first next time, even if the earlier partitions always have more
+    data."""
     many.fetch(2, 1)
     for _ in range(4):
         for index in range(10):
@@ -233,7 +234,10 @@ def test_appends_wake_a_session_that_waits(many: Any) -> None:
 
 
 def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> None:
-    """3 knows of a leader epoch of which 1 has not heard: nothing is lost, 3 asks again after a while."""
+    """Broker 3 knows a newer leader epoch than broker 1.
+
+    Nothing is lost: broker 3 retries after a backoff.
+    """
     bench.fence(1)
     bench.hear(3)
     exchange = bench.fetch(3, 2)
@@ -320,7 +324,7 @@ def test_a_request_travels_as_it_is(many: Any) -> None:
 
 
 def test_a_batch_that_does_not_fit_comes_first_the_next_time_and_alone(many: Any) -> None:
-    """An answer has `max_bytes` at most, or one batch: two large ones together would be too much."""
+    """A response holds at most `max_bytes` or a single batch; two large batches would exceed the limit."""
     many.fetch(2, 1, times=2)
     many.produce(1, b"small", index=1)
     many.produce(1, b"x" * 5000, index=2)

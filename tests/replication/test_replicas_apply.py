@@ -1,4 +1,4 @@
-"""A broker becomes what an image says: logs open before roles change, and what is gone goes."""
+"""Applying an image: logs open before roles change, and removed replicas are deleted."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_each_replica_takes_its_role(bench: Any) -> None:
 
 
 def test_a_log_is_open_before_its_role_begins(make_bench: Callable[..., Any]) -> None:
-    """Whoever is told by a watcher, a fetcher or a reply that the partition is here finds its log open."""
+    """The log is open before any watcher, fetcher or reply announces the partition."""
     bench = make_bench()
     journal = bench.brokers[2].host.journal
     bench.brokers[2].replicas._on_fetcher = lambda fetcher: journal.append(f"follow {fetcher.leader_id}")
@@ -163,7 +163,7 @@ def test_another_topics_settings_change_nothing(bench: Any) -> None:
 
 
 def test_lowering_min_insync_replicas_releases_what_waited(make_bench: Callable[..., Any]) -> None:
-    """What the setting alone held back is committed once it is lowered; nothing more has to happen."""
+    """Records held back only by min.insync.replicas commit as soon as it is lowered."""
     bench = make_bench()
     bench.create((1, 2), min_insync_replicas=2)
     bench.fetch(2, 1)

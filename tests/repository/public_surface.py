@@ -1,6 +1,6 @@
-"""Lists what programs and people may rely on: `python -m tests.repository.public_surface` prints it as JSON.
+"""Lists the public API: `python -m tests.repository.public_surface` prints it as JSON.
 
-`public_surface.json` has the list of the released version; `test_public_surface.py` compares.
+`public_surface.json` holds the released version's list; `test_public_surface.py` compares the two.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def _events() -> dict[str, list[str]]:
 
 
 def _parameters(value: Any) -> list[str] | None:
-    """Parameters by name and place, with `?` behind those that may be left out; None of what has none."""
+    """Parameter names in order, with `?` after optional parameters; None without a signature."""
     if not callable(value):
         return None
     try:

@@ -1,4 +1,4 @@
-"""No module imports itself by way of others, nor for type checking alone, nor inside a function."""
+"""There are no import cycles, including type-checking imports and imports inside functions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PACKAGES = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))[
 
 
 def circle(imports: dict[str, set[str]]) -> list[str]:
-    """The modules of one circle in their order, the first again at the end; empty if there is none."""
+    """The modules of one cycle in order, with the first repeated at the end; empty if there is none."""
     try:
         TopologicalSorter(imports).prepare()
     except CycleError as error:

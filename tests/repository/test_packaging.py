@@ -1,4 +1,4 @@
-"""What is published: two packages, the server inside one of them, and it runs outside the checkout."""
+"""The distribution has two packages, one containing the server, and runs outside the checkout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests of one `xdist_group` run in one worker, one after the other: they may share what is exclusive."""
+"""Tests of one `xdist_group` run sequentially in one worker, so they can share exclusive resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nothing that the released version offers to programs and people is taken away."""
+"""Nothing is removed from the released public API."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RELEASED = json.loads(Path(__file__).with_name("public_surface.json").read_text(
 
 
 def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
-    """What callers of the old surface would miss in the new one."""
+    """Parts of the old API that the new API lacks."""
     for name, parameters in old["python"].items():
         if name not in new["python"]:
             yield name
@@ -32,7 +32,7 @@ def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
 
 
 def _broken_calls(name: str, old: list[str] | None, new: Any) -> Iterator[str]:
-    """Parameters that were removed, renamed, moved or made necessary."""
+    """Parameters that were removed, renamed, moved or made required."""
     if old is None:
         return
     if not isinstance(new, list):

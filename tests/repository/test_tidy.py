@@ -1,4 +1,4 @@
-"""What a linter does not know: sizes, names and habits that this code base keeps."""
+"""Project conventions that linters do not check: sizes, names and habits."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def sources(*folders: str) -> Iterator[tuple[str, Path]]:
 
 
 def functions(module: ast.Module) -> Iterator[tuple[str, ast.FunctionDef | ast.AsyncFunctionDef]]:
-    """Every function of a module with its dotted name; nested ones count into the one around them."""
+    """Every function of a module with its dotted name. Nested functions count towards the outer function."""
     pending: list[tuple[str, ast.stmt]] = [("", statement) for statement in module.body]
     while pending:
         prefix, node = pending.pop()
@@ -66,7 +66,7 @@ def body_lines(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
 
 
 def constructor_parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
-    """How many parameters a constructor takes, `self` apart."""
+    """Number of constructor parameters, excluding `self`."""
     return len(node.args.posonlyargs) + len(node.args.args) + len(node.args.kwonlyargs) - 1
 
 

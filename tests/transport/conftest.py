@@ -1,4 +1,4 @@
-"""A server and its peers on loopback, closed at the test's end, and events to wait for instead of time."""
+"""Loopback servers and peers that close after the test, and events to wait on instead of sleeping."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the configuration allows passes between nodes: the extremes are taken from the tables of keys."""
+"""The transport carries the largest sizes that the config key tables allow."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from tests.own_nodes import OwnNodes
 
 INT_MAX = 2**31 - 1
 CARRIED = re.compile(r"(?!queued\.)(.*\.)?(message|request|fetch|response)\.(.*\.)?bytes")
-"""Keys that say how large something may be that goes from node to node."""
+"""Config keys that limit the size of data sent between nodes."""
 KEY = (bytes(16), 0)
 NOW_MS = 1_700_000_000_000
 PATIENCE = 60.0

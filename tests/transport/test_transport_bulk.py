@@ -1,4 +1,4 @@
-"""Bulk answers: file ranges, memory, and what happens when the bytes do not come."""
+"""Bulk responses: file ranges, memory, and missing bytes."""
 
 from __future__ import annotations
 

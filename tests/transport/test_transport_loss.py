@@ -1,4 +1,4 @@
-"""Links that are lost: by restart, death, silence, congestion and decision."""
+"""Link loss through restart, crash, timeout, congestion or deliberate close."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def other_process(loopback: Any) -> tuple[asyncio.subprocess.Process, int]
 
 
 def recorded(loopback: Any, port: int) -> tuple[Any, asyncio.Queue[str]]:
-    """A peer that was started, and its ups and downs."""
+    """A started peer and its link state changes."""
     changes: asyncio.Queue[str] = asyncio.Queue()
     peer = loopback.peer(
         port, on_up=lambda: changes.put_nowait("up"), on_down=lambda: changes.put_nowait("down")
@@ -284,7 +284,7 @@ async def test_a_port_in_use_is_told_of(loopback: Any) -> None:
 
 
 async def test_a_ping_on_a_link_that_is_closing_loses_the_link_and_no_more(loopback: Any) -> None:
-    """A process that was paused finds a ping to answer on a link that its own heartbeat has just given up."""
+    """A resumed process finds a ping on a link that its own heartbeat has just timed out."""
     _, port = await echo_server(loopback)
     peer, changes = recorded(loopback, port)
     assert await changes.get() == "up"
@@ -299,7 +299,7 @@ async def test_a_ping_on_a_link_that_is_closing_loses_the_link_and_no_more(loopb
 async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
     loopback: Any, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A process that was busy finds a request for a link whose connection has ended meanwhile."""
+    """A busy process finds a link request whose connection has since closed."""
     server = loopback.server()
     open_session, left = server._gatekeeper.open, asyncio.Event()
 

@@ -1,4 +1,4 @@
-"""The wire form: what is encoded is decoded, and nothing else is."""
+"""Wire format: round trips, and rejection of all other input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Large messages go in parts: whole at the other end, others in between, limits kept."""
+"""Large messages are split into parts: reassembly, interleaving and limits."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def test_a_large_request_and_its_answer_arrive_whole(loopback: Any) -> Non
 
 
 async def test_a_release_without_parts_gets_large_messages_whole(loopback: Any) -> None:
-    """It would take a part for a broken link, and could not follow the partitions of upgraded brokers."""
+    """The old release would treat a part as a broken link, and could not replicate from upgraded brokers."""
     server = loopback.server()
     server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(17 << 20)]))
     port = await server.start("127.0.0.1", 0)

@@ -1,4 +1,4 @@
-"""Who gets in over a real socket, and what happens to those who do not."""
+"""Accepting and rejecting peers over real sockets."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ OTHER_SECRET = b"another secret, of equal length ."
 
 
 async def refused(loopback: Any, watch: Callable[[str], Any], port: int, **changed: Any) -> tuple[Any, Any]:
-    """A peer that was turned away, and the event that says why."""
+    """A rejected peer, and the event with the reason."""
     down = watch("peer.down")
     peer = loopback.peer(port, **changed)
     peer.start()
@@ -61,8 +61,9 @@ async def test_repeated_failures_are_logged_once(loopback: Any, watch: Callable[
 async def test_a_tagged_value_that_fails_in_a_way_of_its_own_is_refused(
     loopback: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A decimal fraction with an exponent that `decimal` refuses. Only some releases of cbor2 fail at these
-    bytes, so the failure is also put in.
+    """A decimal fraction whose exponent `decimal` rejects.
+
+    Only some cbor2 releases fail on these bytes, so the test also injects the failure.
     """
     port = await loopback.server().start("127.0.0.1", 0)
 
@@ -137,7 +138,7 @@ async def test_a_server_that_is_not_the_one_expected_is_named(
 
 
 class Raw:
-    """A peer by hand, which can say things twice."""
+    """A hand-written peer that can replay messages."""
 
     def __init__(self, http: aiohttp.ClientSession, port: int, loopback: Any) -> None:
         self.http = http

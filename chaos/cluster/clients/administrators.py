@@ -1,4 +1,4 @@
-"""Those who change the cluster while it is in use: topics, partitions, configurations, leaders, replicas."""
+"""Admin clients that change topics, partitions, configurations, leaders and replicas under load."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def create_topic(admin: Admin, topic: str, partitions: int) -> None:
 
 
 class Founder(Client):
-    """Creates the topics that everybody works on."""
+    """Creates the topics that all clients use."""
 
     async def work(self, cluster: Cluster) -> None:
         around = self.surroundings
@@ -48,7 +48,7 @@ class Founder(Client):
 
 
 class Administrator(Client):
-    """Does what the climate says, each kind of thing every so many seconds. Refusals are part of life."""
+    """Runs each kind of admin operation at the climate's interval. Rejections are expected."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         super().__init__(surroundings, number)

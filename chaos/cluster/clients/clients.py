@@ -1,5 +1,4 @@
-"""Clients of a simulated cluster: the SDK as it ships, each in a process of its own, and what they write down
-of it."""
+"""Clients of a simulated cluster. Each runs the real SDK in its own process and records its events."""
 
 from __future__ import annotations
 
@@ -36,17 +35,17 @@ from kraft.client.producing.producer import IdempotentProducer
 FIRST_CLIENT = 1001
 KEYS = 4
 BATCH_SIZES = (256 * 1024, 450)
-"""Bytes: the usual size, and one at which a burst is several batches on their way at a time."""
+"""Bytes: the usual batch size, and a size that splits a burst into several in-flight batches."""
 FETCH_WAIT = 1.5
-"""Seconds that a fetch waits for records: each that comes back with none is work for nothing."""
+"""Seconds that a fetch waits for records. Empty fetches waste simulation work."""
 SEEKS = 0.02
-"""How often a reader goes back after a poll, by up to FARTHEST records."""
+"""Probability that a reader seeks back after a poll, by up to FARTHEST records."""
 FARTHEST = 200
 
 
 @dataclass(slots=True)
 class Notebook:
-    """The history as it is written down."""
+    """Records the history."""
 
     world: World
     events: list[Event] = field(default_factory=list)
@@ -54,20 +53,23 @@ class Notebook:
     transactions: int = 0
 
     def new_transaction(self) -> int:
-        """A number for one more transaction."""
+        """Allocate a transaction number."""
         self.transactions += 1
         return self.transactions
 
     def new_record(self) -> int:
-        """A number for one more record."""
+        """Allocate a record number."""
         self.records += 1
         return self.records
 
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What all clients share. `bootstrap` are brokers' ids; what is written to `topic` is copied to
-    `copies`, which has as many partitions."""
+    """State shared by all clients.
+
+    `bootstrap` holds broker ids. Records of `topic` are copied to `copies`, which has the same partition
+    count.
+    """
 
     world: World
     streams: Streams
@@ -80,7 +82,7 @@ class Surroundings:
 
 
 class Client:
-    """A client's process. `work` is done on its own loop until `stop`."""
+    """A client process. Runs `work` on its own loop until `stop`."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         self.surroundings = surroundings
@@ -92,11 +94,11 @@ class Client:
         self.task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Begin; it happens on the client's own loop."""
+        """Start the client on its own loop."""
         self.loop.call_soon(self._start)
 
     def stop(self) -> None:
-        """Let it finish what it has begun."""
+        """Ask the client to stop after its current operation."""
         self.loop.call_soon(self.stopping.set)
 
     def _start(self) -> None:
@@ -104,7 +106,7 @@ class Client:
 
     @property
     def done(self) -> bool:
-        """Whether it has stopped of itself. Raises what its work raised."""
+        """Whether the client has finished. Re-raises any exception from `work`."""
         if self.task is None or not self.task.done():
             return False
         self.task.result()
@@ -120,11 +122,11 @@ class Client:
 
     @property
     def addresses(self) -> str:
-        """Where the brokers are."""
+        """The bootstrap addresses."""
         return ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.surroundings.bootstrap)
 
     async def work(self, cluster: Cluster) -> None:
-        """What the client does."""
+        """Run the client's workload."""
         raise NotImplementedError
 
     async def dial(self, make: Callable[[], Connection], name: str, port: int) -> None:
@@ -140,7 +142,7 @@ class Client:
         return EPOCH_MS + int(self.now * 1000)
 
     def note(self, event: Event) -> None:
-        """Write an event down."""
+        """Record an event."""
         self.surroundings.notebook.events.append(event)
 
     async def pause(self, mean: float) -> None:
@@ -148,14 +150,14 @@ class Client:
         await asyncio.sleep(self.rng.expovariate(1.0 / mean))
 
     async def sleep_until(self, when: float) -> None:
-        """Wait until then, or until it is to stop."""
+        """Sleep until `when`, or until the client is stopped."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(when):
                 await self.stopping.wait()
 
 
 class Writer(Client):
-    """Sends bursts of records with an idempotent producer, and another one when that cannot go on."""
+    """Sends bursts of records with an idempotent producer; replaces the producer after a fatal error."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         super().__init__(surroundings, number)
@@ -203,7 +205,7 @@ class Writer(Client):
 
 
 class LastWriter(Writer):
-    """Writes to every partition once more when all is mended: whoever refuses a record now, fails."""
+    """Writes to every partition after all faults are healed. A rejected record fails the history."""
 
     async def work(self, cluster: Cluster) -> None:
         async with IdempotentProducer(
@@ -215,7 +217,7 @@ class LastWriter(Writer):
 
 
 class Reader(Client):
-    """Reads every partition from its start, and goes back now and then."""
+    """Reads every partition from its start, and occasionally seeks back."""
 
     committed_only = False
 
@@ -238,20 +240,20 @@ class Reader(Client):
                     self.assign(consumer, {each: max(0, positions[each] - back) for each in partitions})
 
     def assign(self, consumer: Consumer, positions: dict[TopicPartition, int]) -> None:
-        """Read from there on, and write it down."""
+        """Assign these positions and record the assignment."""
         self._assignment += 1
         named = tuple((each.topic, each.partition) for each in positions)
         self.note(Assigned(self.name, self.now, self._assignment, named))
         consumer.assign(positions)
 
     def note_poll(self, fetched: list[Fetched]) -> None:
-        """Write down what a poll returned, unless that was nothing."""
+        """Record the result of a non-empty poll."""
         if fetched:
             self.note(Polled(self.name, self.now, self._assignment, reads(fetched), self.committed_only))
 
 
 class Auditor(Reader):
-    """Reads what is committed of the copies, while they are made."""
+    """Reads the committed copies while the copiers run."""
 
     committed_only = True
 
@@ -261,7 +263,7 @@ class Auditor(Reader):
 
 
 class LastReader(Reader):
-    """Reads all that there is, and is committed, when everything is over."""
+    """Reads all committed records at the end of a history."""
 
     committed_only = True
 
@@ -285,7 +287,7 @@ class LastReader(Reader):
 
 
 def reads(fetched: list[Fetched]) -> tuple[Read, ...]:
-    """What a poll returned, record by record."""
+    """Convert a poll's result to one `Read` per record."""
     return tuple(
         Read(
             each.partition.topic,

@@ -1,7 +1,8 @@
-"""Members of groups by the protocol of KIP-848: they send heartbeats and take what the coordinator assigns.
+"""KIP-848 group members: they send heartbeats and accept the coordinator's assignments.
 
-Two promises of a coordinator are checked. A member that keeps asking is not expired, whatever the coordinator
-can write meanwhile. And a partition belongs to one member at a time.
+Two guarantees are checked:
+- A member that keeps sending heartbeats is not expired, even while the coordinator cannot write.
+- A partition belongs to one member at a time.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ SETTINGS = {
     "group.consumer.heartbeat.interval.ms": str(round(INTERVAL * 1000)),
 }
 PATIENCE = 1.5
-"""Seconds that the answer to a heartbeat may take."""
+"""Heartbeat timeout in seconds."""
 LEAVES = 0.02
-"""How often a member leaves after a heartbeat, with or without a word."""
+"""Probability that a member leaves after a heartbeat, explicitly or silently."""
 
 JOINING, LEAVING = 0, -1
 Place = tuple[UUID, int]
@@ -43,14 +44,14 @@ Place = tuple[UUID, int]
 class _Claim(NamedTuple):
     member_id: str
     until: float
-    """The member's session lasts at least until then."""
+    """Earliest time at which the member's session can expire."""
 
 
 class ConsumerProtocolMember(Client):
-    """See the module."""
+    """A KIP-848 group member that checks session expiry and exclusive partition ownership."""
 
     owners: dict[Place, _Claim]
-    """Of every partition, by what its last owner knows; all members of a history share them."""
+    """The last owner's claim on each partition; shared by all members of a history."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         super().__init__(surroundings, number)
@@ -60,7 +61,7 @@ class ConsumerProtocolMember(Client):
         self._epoch = JOINING
         self._owned: Set[Place] = frozenset()
         self._heard: float | None = None
-        """Since when the coordinator has got a heartbeat in time, and answered it."""
+        """Time of the last heartbeat that the coordinator received in time and answered."""
 
     async def work(self, cluster: Cluster) -> None:
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, GROUP)
@@ -99,14 +100,15 @@ class ConsumerProtocolMember(Client):
         elif code is ErrorCode.NONE:
             self._take(response, asked)
         elif code in MOVED and code is not ErrorCode.COORDINATOR_NOT_AVAILABLE:
-            # The next coordinator counts a session from when it took over, and got none of these heartbeats.
+            # The next coordinator got none of these heartbeats; it starts the session when it takes over.
             coordinator.forget()
             self._heard = None
             return
         self._heard = asked
 
     def _check_expiry(self, code: ErrorCode, asked: float) -> None:
-        """Every heartbeat before this one was answered, and the last one less than a session ago."""
+        """Check for early expiry: all earlier heartbeats were answered, the last within the session
+        timeout."""
         if code is ErrorCode.UNKNOWN_MEMBER_ID and self._heard is not None and self._epoch > 0:
             silence = self.now - self._heard
             if silence < SESSION:

@@ -1,7 +1,8 @@
-"""Whoever deletes groups: what one had committed is gone with it, for good, and what others had is not.
+"""Clients that delete groups. A deleted group's offsets must stay deleted, and other groups' offsets must
+remain.
 
-Each group has a name that no other ever has, so that a request that is late hits nobody else. A commit is
-sent once and no more: one that is repeated may come true after the group is gone.
+Group names are never reused, so a late request cannot affect another group. Commits are never retried: a
+retry could take effect after the deletion.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from kraft.client.consuming.membership import GroupOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 
 EVERY = 8.0
-"""Seconds, on average, from one group to the next."""
+"""Mean seconds between two groups."""
 PATIENCE = 8.0
-"""Seconds that a request may take before the group is left to itself."""
+"""Request timeout in seconds; after a timeout the group is abandoned."""
 
 
 class Disbander(Client):
-    """Commits for a group, looks at what it committed, deletes the group, and looks again."""
+    """Commits offsets for a group, fetches them, deletes the group, and fetches them again."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         super().__init__(surroundings, number)
@@ -46,7 +47,7 @@ class Disbander(Client):
                 continue
 
     async def _found_and_delete(self, cluster: Cluster, group: str) -> None:
-        """Raises KafkaError and CONNECTION_FAILURES where nothing can be said of the group."""
+        """Raises KafkaError or CONNECTION_FAILURES if the group's state is unknown."""
         around = self.surroundings
         offsets = {
             TopicPartition(around.topic, i): self.rng.randrange(1000) for i in range(around.partitions)
@@ -64,7 +65,7 @@ class Disbander(Client):
             raise ViolationError(f"{group} was deleted and was told of {found}")
 
     async def _delete(self, coordinator: Coordinator, group: str) -> None:
-        """Where it is gone already, an attempt before had no answer."""
+        """Delete the group. If it is already gone, an earlier attempt lost its response."""
         request = DeleteGroupsRequest(groups_names=[group])
         try:
             await coordinator.ask(
@@ -79,7 +80,7 @@ class Disbander(Client):
 
 
 class LastWitness(Client):
-    """Looks once more when everything is over: what these groups had committed of the topic is gone."""
+    """Checks at the end of a history that these groups have no offsets left for the topic."""
 
     def __init__(self, surroundings: Surroundings, number: int, groups: Sequence[str]) -> None:
         super().__init__(surroundings, number)
@@ -94,7 +95,7 @@ class LastWitness(Client):
 
 
 async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[TopicPartition, int]) -> None:
-    """Commit for a group without members. Sent once and no more. Raises KafkaError, CONNECTION_FAILURES."""
+    """Commit for a group without members, with no retry. Raises KafkaError, CONNECTION_FAILURES."""
     (topic,) = {each.topic for each in offsets}
     positions = [CommittedPartition(each.partition, offset, -1, None) for each, offset in offsets.items()]
     request = OffsetCommitRequest(group, -1, "", None, -1, [CommittedTopic(topic, None, positions)])
@@ -109,7 +110,7 @@ async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[Top
 async def committed(
     cluster: Cluster, group: str, partitions: list[TopicPartition]
 ) -> dict[TopicPartition, int]:
-    """What the group has committed of these; partitions without an offset are left out. Raises KafkaError."""
+    """Fetch the group's committed offsets, omitting partitions that have none. Raises KafkaError."""
     consumer = GroupConsumer(cluster, [], GroupOptions(group, commit_timeout=PATIENCE))
     try:
         found = await consumer.committed(partitions)

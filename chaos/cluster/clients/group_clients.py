@@ -32,18 +32,18 @@ from kraft.client.producing.transactions import TransactionalProducer, Transacti
 READERS = "readers"
 COPIERS = "copiers"
 LEAVES = 0.02
-"""How often a member gives up its place after a poll, with or without a word."""
+"""Probability that a member leaves after a poll, explicitly or silently."""
 ABORTS = 0.1
 DAWDLES = 0.2
-"""How often a transaction stays open for a while when everything is sent."""
+"""Probability that a transaction stays open for a while after its last send."""
 FREEZE = 7.0
 """Seconds: long enough for another member to take over and copy the same records."""
 RIVALRIES = 0.5
-"""In how many histories all copiers go by one transactional id: each fences the one before."""
+"""Fraction of histories in which all copiers share one transactional id and fence each other."""
 
 
 class GroupClient(Client):
-    """Belongs to a group for as long as it works, with breaks."""
+    """A group member that occasionally leaves and rejoins."""
 
     group = READERS
     committed_only = False
@@ -79,7 +79,7 @@ class GroupClient(Client):
                 await consumer.close(leave=self.rng.random() < 0.5)
 
     async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:
-        """What it does as a member, until it stops or takes a break. KafkaError sends it in again."""
+        """Work as a member until the client stops or leaves. After a KafkaError the client rejoins."""
         raise NotImplementedError
 
     def _assigned(self, partitions: Iterable[TopicPartition]) -> None:
@@ -88,18 +88,18 @@ class GroupClient(Client):
         self.note(Assigned(self.name, self.now, self.assignment, named))
 
     def goes_on(self) -> bool:
-        """Whether it stays for another poll."""
+        """Whether the member stays for another poll."""
         return not self.stopping.is_set() and self.rng.random() >= LEAVES
 
     def note_poll(self, fetched: list[Fetched], transaction: int | None = None) -> tuple[Read, ...]:
-        """Write down what a poll returned, unless that was nothing."""
+        """Record the result of a non-empty poll."""
         records = reads(fetched)
         if records:
             self.note(Polled(self.name, self.now, self.assignment, records, self.committed_only, transaction))
         return records
 
     async def ask_for_offsets(self, consumer: GroupConsumer, partitions: Sequence[TopicPartition]) -> None:
-        """What the group has committed, written down."""
+        """Fetch and record the group's committed offsets."""
         began = self.now
         found = await consumer.committed(partitions)
         for each in partitions:
@@ -108,7 +108,7 @@ class GroupClient(Client):
 
 
 class Member(GroupClient):
-    """Reads with others, and commits how far it came."""
+    """Consumes in a group and commits its position."""
 
     async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:  # noqa: ARG002
         asked = self.assignment
@@ -207,7 +207,7 @@ class Copier(GroupClient):
         return offsets
 
     async def _end(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:
-        """Raises what tells the member that it has to begin anew, an abort included."""
+        """End the transaction. Raises if the member must start over, which includes an abort."""
         self.note(Ending(self.name, self.now, number, commit))
         outcome = Outcome.UNKNOWN
         try:
@@ -219,7 +219,7 @@ class Copier(GroupClient):
         finally:
             self.note(Ended(self.name, self.now, number, commit, outcome))
         if not commit:
-            # What was read has to be read again, from where the group stands.
+            # The records must be read again from the group's committed offsets.
             raise KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted")
 
     def _acknowledged(self, batch: Acknowledged) -> None:
@@ -251,7 +251,7 @@ class ZombieCopier(Copier):
 
 
 class Inquirer(GroupClient):
-    """Asks how far the groups have come when everything is over."""
+    """Fetches the groups' committed offsets at the end of a history."""
 
     async def work(self, cluster: Cluster) -> None:
         around = self.surroundings

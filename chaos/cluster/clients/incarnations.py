@@ -1,8 +1,8 @@
-"""Topics that are deleted and created anew under their name: each incarnation goes by a name of its own.
+"""Topics that are deleted and recreated under the same name. Each incarnation has its own alias.
 
-Clients and the history call an incarnation by that name; on the wire it is the id of its topic. A name on the
-wire would prove nothing: a broker that has not heard yet of what became of the topic answers for an earlier
-incarnation, and a request that was late reaches a later one. Both are as Kafka has it.
+Clients and the history use the alias; requests use the topic id. A topic name on the wire would prove
+nothing. A broker with stale metadata answers for an earlier incarnation, and a late request reaches a later
+incarnation. Kafka behaves the same way.
 """
 
 from __future__ import annotations
@@ -19,12 +19,11 @@ from kraft.client.connections import Connection, Dial, DisconnectedError
 BY_ID = {ApiKey.PRODUCE: 13, ApiKey.FETCH: 13}
 """The versions that refer to topics by their ids (KIP-516)."""
 NAMED = {ApiKey.LIST_OFFSETS: "name", ApiKey.OFFSET_FOR_LEADER_EPOCH: "topic"}
-"""Requests and responses that have names only, and what the field is called."""
+"""APIs that identify topics only by name, and the field that holds the name."""
 
 
 class Incarnation(NamedTuple):
-    """What one topic id stands for. `alias` is its name in the history, `topic` the one that it shares with
-    those before and after it."""
+    """One topic id. `alias` is its name in the history; `topic` is the name shared by all incarnations."""
 
     alias: str
     topic: str
@@ -33,7 +32,7 @@ class Incarnation(NamedTuple):
 
 
 class IncarnationCluster(Cluster):
-    """The cluster to a client that works on one incarnation and calls it by its alias; no other topic."""
+    """A client's view of the cluster, limited to one incarnation under its alias."""
 
     def __init__(
         self, bootstrap: str, options: ClusterOptions | None, dial: Dial, incarnation: Incarnation
@@ -43,11 +42,11 @@ class IncarnationCluster(Cluster):
 
     async def refresh(self, topics: Iterable[str] = ()) -> None:
         """See `Cluster`."""
-        del topics  # there is but one
+        del topics  # there is only one topic
         await super().refresh([self._incarnation.topic])
 
     def known_leader(self, topic: str, partition: int) -> Leader | None:
-        """See `Cluster`. There is none while whoever was asked last takes the name for another topic's."""
+        """See `Cluster`. None while the latest metadata maps the name to another topic id."""
         incarnation = self._incarnation
         assert topic == incarnation.alias
         known = self.topics.get(incarnation.topic)
@@ -66,7 +65,7 @@ class IncarnationCluster(Cluster):
 
 
 class _Interpreter(Connection):
-    """A connection to a broker, which hears of the incarnation as the wire has it."""
+    """A broker connection that translates the alias to the topic's real id or name."""
 
     def __init__(self, connection: Connection, incarnation: Incarnation) -> None:
         super().__init__("")
@@ -87,7 +86,7 @@ class _Interpreter(Connection):
         if not self.is_open:
             raise DisconnectedError("the connection is closed")
         if key in BY_ID:
-            # The client as it ships goes by names, and so does `send`.
+            # The real client, including its `send`, identifies topics by name.
             reply = self._connection._send(key, BY_ID[key], self._with_id(request))
         elif key in NAMED:
             self._rename(key, request, self._incarnation.topic)
@@ -114,7 +113,7 @@ class _Interpreter(Connection):
             return
         if failure is not None:
             understood.set_exception(failure)
-            understood.exception()  # whoever has stopped waiting is not to be told by a warning
+            understood.exception()  # suppress asyncio's warning if the caller has stopped waiting
             return
         response, alias = reply.result(), self._incarnation.alias
         if key in BY_ID:

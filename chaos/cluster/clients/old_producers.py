@@ -1,4 +1,4 @@
-"""Producers as older client libraries have them: the header of a batch names no time."""
+"""Producers that mimic older client libraries: batch headers have no max timestamp."""
 
 from __future__ import annotations
 
@@ -14,19 +14,21 @@ from kafkawire.produce import ProduceRequest
 from kraft.client.connections import Connection
 
 SETTINGS = {"log.retention.check.interval.ms": "700"}
-"""Brokers forget expired producers that often: between an append and its retry, if the answer was lost."""
+"""Brokers check for expired producers this often, so a check can fall between an append and its retry."""
 
 LOST_ANSWERS = 0.15
-"""How often a connection breaks after a Produce."""
+"""Probability that a connection breaks after a Produce."""
 ANSWER_TAKES = 0.004
-"""Seconds from the request to the break: the records are there, the answer mostly is not."""
+"""Seconds from request to disconnect: the records arrive, but the response usually does not."""
 ABSENCES = (0.0, 0.0, 1.0)
-"""Seconds before a new connection."""
+"""Seconds before reconnecting."""
 
 
 class OldWriter(Writer):
-    """A `Writer` whose batches have the `max_timestamp` -1, as those of sarama before 1.45.1, and whose
-    connections break now and then before the answer comes."""
+    """A `Writer` whose batches have `max_timestamp` -1, like sarama before 1.45.1.
+
+    Its connections sometimes break before the response arrives.
+    """
 
     async def dial(self, make: Callable[[], Connection], name: str, port: int) -> None:
         """See `Client`."""

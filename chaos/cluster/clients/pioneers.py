@@ -1,6 +1,6 @@
-"""Clients that use a topic as soon as it exists: the first record is part of a transaction.
+"""Clients that write a transaction to a topic as soon as it is created.
 
-Some brokers have not heard of such a topic yet, the transaction's coordinator perhaps among them.
+Some brokers do not know the topic yet, possibly including the transaction coordinator.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from kraft.client.producing.transactions import TransactionalProducer, Transacti
 PIONEERS = "pioneers"
 """The transactional id."""
 EVERY = 2.0
-"""Seconds, on average, from one topic to the next."""
+"""Mean seconds between two topics."""
 PATIENCE = 3.0
-"""Seconds that the creation of a topic may take."""
+"""Topic creation timeout in seconds."""
 RECORDS = 3
 
 
@@ -100,7 +100,7 @@ class Pioneer(Client):
 
 
 class LastReaderOfYoungTopics(LastReader):
-    """Reads everything that pioneers wrote when all is over."""
+    """Reads all records of the pioneers at the end of a history."""
 
     def __init__(self, surroundings: Surroundings, number: int, pioneer: Pioneer) -> None:
         super().__init__(replace(surroundings, partitions=1), number)

@@ -1,8 +1,7 @@
-"""Whoever deletes a topic and creates it anew, again and again, while it is written to and read.
+"""A client that repeatedly deletes and recreates a topic while other clients produce and consume.
 
-What was acknowledged in one incarnation has to be there for as long as that lives, nothing of it may ever be
-seen in a later one, and the offsets of each begin at 0: to the history every incarnation is a topic of its
-own, whose readers begin there.
+An acknowledged record must last as long as its incarnation and never appear in a later incarnation. The
+history treats each incarnation as a separate topic whose offsets and readers start at 0.
 """
 
 from __future__ import annotations
@@ -27,28 +26,28 @@ from kraft.client.coordinators import Coordinator, CoordinatorType
 TOPIC = "renewed"
 REPLICAS = 3
 LIVES = (2.0, 5.0)
-"""Seconds that an incarnation lives at least, and on average more."""
+"""Lifetime of an incarnation in seconds: the minimum, and the mean additional time."""
 FIRST_NUMBER = 200
-"""Numbers of the clients of incarnations begin there."""
+"""First client number for the clients of incarnations."""
 PATIENCE = 3.0
-"""Seconds that a change of the cluster may take, before it is asked for once more."""
+"""Seconds before an admin request is retried."""
 SETTINGS = {
     "replica.high.watermark.checkpoint.interval.ms": "1500",
     "log.flush.offset.checkpoint.interval.ms": "3000",
     "log.retention.check.interval.ms": "4000",
 }
-"""Brokers checkpoint their logs, and remove deleted ones, within a history."""
+"""Make brokers checkpoint logs and remove deleted logs within the length of a history."""
 
 
 class Renewer(Client):
-    """See the module. Its last incarnation outlives it."""
+    """Repeatedly deletes and recreates a topic. The last incarnation is not deleted."""
 
     def __init__(self, surroundings: Surroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.living: Incarnation | None = None
         self._partitions = self.rng.choice((1, 1, 2))
         self.groups: list[str] = []
-        """Each has committed offsets of an incarnation that is gone."""
+        """Groups that committed offsets for a deleted incarnation."""
         self.before_deletion: Callable[[], object] | None = None
         """Called when a group has committed offsets of the incarnation that is about to be deleted."""
         self._gone: set[bytes] = set()
@@ -63,23 +62,23 @@ class Renewer(Client):
                 await self._live(cluster, self.living)
 
     async def _create(self, cluster: Cluster) -> Incarnation | None:
-        """The incarnation that there is now; None if that cannot be said."""
+        """Create the topic and return its current incarnation; None if unknown."""
         admin = Admin(cluster, PATIENCE)
         try:
             await admin.create_topic(TOPIC, partitions=self._partitions, replication_factor=REPLICAS)
         except (KafkaError, *CONNECTION_FAILURES):
-            pass  # perhaps it was created all the same, or had been by a request that was late
+            pass  # this request or a late earlier request may still have created the topic
         try:
             found = await admin.topic(TOPIC)
         except (KafkaError, *CONNECTION_FAILURES):
             return None
         if found.topic_id in self._gone:
-            return None  # whoever was asked has not heard of the end of it
+            return None  # the broker has not seen the deletion yet
         alias = f"{TOPIC}@{len(self._gone)}"
         return Incarnation(alias, TOPIC, found.topic_id, len(found.partitions))
 
     async def _live(self, cluster: Cluster, incarnation: Incarnation) -> None:
-        """Use it until it is gone, or this client stops."""
+        """Use the incarnation until it is deleted or this client stops."""
         around = replace(self.surroundings, topic=incarnation.alias, partitions=incarnation.partitions)
         self._clients += 2
         number = FIRST_NUMBER + self._clients
@@ -104,19 +103,19 @@ class Renewer(Client):
                     raise outcome
 
     async def _commit(self, cluster: Cluster) -> None:
-        """In the name of a group that no other incarnation has."""
+        """Commit offsets for a group that is unique to this incarnation."""
         group = f"settlers-{len(self._gone)}"
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, group)
         try:
             await commit_once(coordinator, group, {TopicPartition(TOPIC, 0): 1 + self.rng.randrange(1000)})
             self.groups.append(group)
         except (KafkaError, *CONNECTION_FAILURES):
-            pass  # perhaps it comes true later
+            pass  # the commit may still take effect
         finally:
             coordinator.close()
 
     async def _delete(self, cluster: Cluster, incarnation: Incarnation) -> None:
-        """By its id: a request that is late must not hit the one after it."""
+        """Delete by topic id, so that a late request cannot delete the next incarnation."""
         state = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(bytes=incarnation.topic_id))
         request = DeleteTopicsRequest(topics=[state], topic_names=[], timeout_ms=int(PATIENCE * 1000))
         while True:
@@ -133,7 +132,7 @@ class Renewer(Client):
 
 
 class LastReaderOfIncarnation(LastReader):
-    """Reads all that there is in an incarnation when everything is over."""
+    """Reads all records of an incarnation at the end of a history."""
 
     def __init__(self, surroundings: Surroundings, number: int, incarnation: Incarnation) -> None:
         super().__init__(replace(surroundings, partitions=incarnation.partitions), number)

@@ -1,4 +1,4 @@
-"""Brokers that metadata reach late: the feed stands still for a while, and everything else goes on."""
+"""Brokers whose metadata feed stalls for a while as everything else keeps running."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ class LateBroker(BrokerServer):
     _missed: MetadataDelta | None = None
 
     def hold_back(self) -> None:
-        """Tell the broker of no new metadata."""
+        """Withhold new metadata from the broker."""
         self._is_held_back = True
 
     def catch_up(self) -> None:
-        """Tell the broker of everything that it missed, at once."""
+        """Deliver all withheld metadata at once."""
         self._is_held_back = False
         missed, self._missed = self._missed, None
         if missed is not None:
             self.on_metadata(missed)
 
     def on_metadata(self, delta: MetadataDelta) -> None:
-        """See `MetadataPublisher`. An image has all of those before it, so that the newest one is enough."""
+        """See `MetadataPublisher`. Images are cumulative, so the newest image is enough."""
         if self._is_held_back:
             self._missed = delta
         else:

@@ -1,7 +1,7 @@
-"""Node to node inside a simulation: the transport as it ships, over simulated connections.
+"""The real inter-node transport over simulated connections.
 
-Only the WebSocket and the handshake before it are left out. Messages are encoded, calls and streams are kept
-apart, answered, timed out and cancelled by `kraft.transport` itself.
+Only the WebSocket and its handshake are omitted. `kraft.transport` itself encodes messages, and multiplexes,
+answers, times out and cancels calls and streams.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from kraft.transport.server.link import Link
 
 @dataclass(frozen=True, slots=True)
 class Introduction:
-    """What the two sides of a real link prove to each other."""
+    """The identity that each side proves in a real handshake."""
 
     node_id: int
     role: str
@@ -35,9 +35,8 @@ class Introduction:
 
 
 class SimulatedSocket:
-    """The part of aiohttp's WebSocket that `kraft.transport.client.connection` sends with; also the session
-    and the connector that own it.
-    """
+    """Stands in for the aiohttp WebSocket, session and connector that `kraft.transport.client.connection`
+    sends with."""
 
     def __init__(self, end: End) -> None:
         self._end = end
@@ -48,10 +47,10 @@ class SimulatedSocket:
         self._end.send(data)
 
     def get_extra_info(self, _name: str) -> None:
-        """There is no kernel's socket: `Streams` says when a link is lost."""
+        """There is no kernel socket; `Streams` reports lost links."""
 
     async def ping(self) -> None:
-        """Nothing to keep awake."""
+        """Do nothing: simulated links need no keep-alive."""
 
     def abort(self) -> None:
         self._end.close()
@@ -61,7 +60,7 @@ class SimulatedSocket:
 
 
 class SimulatedConnection(PeerConnection):
-    """A `PeerConnection` that is handed each message as it arrives, where a WebSocket's has to be woken."""
+    """A `PeerConnection` that receives each message directly, without waking a WebSocket reader."""
 
     def __init__(self, end: End, url: URL, peer: Identity) -> None:
         socket = cast(Any, SimulatedSocket(end))
@@ -122,7 +121,7 @@ class SimulatedPeer(Peer):
 
 
 class SimulatedServer:
-    """Accepts links of other nodes and answers by `handlers`."""
+    """Accepts links from other nodes and dispatches their calls to `handlers`."""
 
     def __init__(self, on_mistake: Callable[[BaseException], None]) -> None:
         self.handlers = Handlers(DEFAULT_LIMITS, on_mistake)

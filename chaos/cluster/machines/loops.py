@@ -1,8 +1,7 @@
-"""Event loops of simulated processes: one for each, all driven by one `World` in virtual time.
+"""One event loop per simulated process, all driven by one `World` in virtual time.
 
-What a process does, down to its tasks and futures, is asyncio's own; only when it happens is decided here. A
-process that is killed never runs again, not even its `finally` blocks; one that is paused keeps what it
-would have done for later.
+Tasks and futures are asyncio's own; this module only schedules them. A killed process never runs again, not
+even its `finally` blocks. A paused process defers its callbacks.
 """
 
 from __future__ import annotations
@@ -17,15 +16,15 @@ from heapq import heappop, heappush
 from typing import Any, cast
 
 Executor = Callable[[Callable[[], Any], Callable[[Any, BaseException | None], None]], None]
-"""Does work aside, then tells its result or its failure."""
+"""Runs work off the loop, then reports its result or exception."""
 
 
 class DeadlockError(Exception):
-    """Everybody waits, and no timer will ever wake anybody."""
+    """All tasks are blocked and no timer is pending."""
 
 
 class _NumberedFuture(asyncio.Future[Any]):
-    """Sets of them have an order that does not depend on where they lie in memory."""
+    """A future whose order in a set does not depend on its memory address."""
 
     number: int
 
@@ -43,17 +42,17 @@ class _NumberedTask(asyncio.Task[Any]):
 
 
 class Life(Enum):
-    """Of a process."""
+    """The state of a process."""
 
     RUNNING = auto()
     BUSY = auto()
-    """At work that holds the loop."""
+    """Running work that blocks the loop."""
     PAUSED = auto()
     DEAD = auto()
 
 
 class Call:
-    """A callback to come; what asyncio calls a handle."""
+    """A scheduled callback, like `asyncio.Handle`."""
 
     __slots__ = ("_args", "_callback", "_context", "_loop", "_when", "cancelled_")
 
@@ -86,24 +85,25 @@ class Call:
 
 
 class World:
-    """Virtual time and everything that is to happen in it; `time` and `call_at` are a `Scheduler`'s."""
+    """Virtual time and all scheduled events. `time` and `call_at` implement `Scheduler`."""
 
     def __init__(self, start: float = 1000.0) -> None:
         self.began = start
         self.now = start
         self.ready: deque[Call] = deque()
         self.things = 0
-        """Futures and tasks so far."""
+        """Number of futures and tasks created."""
         self.turns = 0
-        """Callbacks so far."""
+        """Number of callbacks run."""
         self.dead: list[ProcessLoop] = []
-        """Kept to the end: what is thrown away runs its `finally` blocks, in whatever process runs then."""
+        """Dead loops, kept to the end: collecting them would run their `finally` blocks in another
+        process."""
         self._timers: list[tuple[float, int, Call]] = []
         self._order = 0
         self.host = ProcessLoop(self, "world")
-        """The loop of the simulation itself, which nobody kills."""
+        """The simulation's own loop, which is never killed."""
         self.checks: list[Callable[[], None]] = []
-        """What to look at when the present callback is over; what a check raises ends `run`."""
+        """Checks to run after the current callback. An exception from a check ends `run`."""
 
     def time(self) -> float:
         """Seconds, virtual."""
@@ -129,8 +129,9 @@ class World:
         return call
 
     def run(self, until: float, done: Callable[[], bool] | None = None) -> bool:
-        """Let things happen until the virtual time `until`, or until `done`, which is asked after each turn;
-        whether it ended for that. Whatever is raised outside of a task is raised here.
+        """Run until virtual time `until`, or until `done` is true after a callback.
+
+        Returns whether `done` ended the run. Exceptions raised outside tasks propagate.
         """
         ready, timers, checks, alive = self.ready, self._timers, self.checks, Life.RUNNING
         running: ProcessLoop | None = None
@@ -174,8 +175,10 @@ class World:
 
 
 class ProcessLoop:
-    """What a simulated process knows as its event loop. It has those of the methods of
-    `asyncio.AbstractEventLoop` that nodes and clients use; there are no sockets, signals or threads here.
+    """The event loop of a simulated process.
+
+    Implements the `asyncio.AbstractEventLoop` methods that nodes and clients use, without sockets, signals or
+    threads.
     """
 
     def __init__(self, world: World, name: str, executor: Executor | None = None) -> None:
@@ -187,10 +190,10 @@ class ProcessLoop:
         self._self = cast(asyncio.AbstractEventLoop, self)
         self._put_off: list[Call] = []
         self._tasks: list[asyncio.Task[Any]] = []
-        """Those that are not done, and some that are."""
+        """All pending tasks, and some finished tasks."""
         self._tasks_limit = 64
         self.remains: list[asyncio.Task[Any]] = []
-        """What a killed process left unfinished; it stays as it was, `finally` blocks and all."""
+        """Unfinished tasks of a killed process, kept so that their `finally` blocks never run."""
 
     # -- life -------------------------------------------------------------------------------------
 
@@ -200,7 +203,7 @@ class ProcessLoop:
             self.life = Life.PAUSED
 
     def work(self, seconds: float) -> None:
-        """The present callback takes so long: everything else on this loop waits."""
+        """Make the current callback block this loop for `seconds`."""
         if self.life is Life.RUNNING:
             self.life = Life.BUSY
             self.world.call_at(self.world.now + seconds, self._worked)
@@ -210,7 +213,7 @@ class ProcessLoop:
             self._go_on()
 
     def resume(self) -> None:
-        """SIGCONT: everything that waited happens now."""
+        """SIGCONT: run all deferred callbacks."""
         if self.life is Life.PAUSED:
             self._go_on()
 
@@ -227,7 +230,7 @@ class ProcessLoop:
         self.world.dead.append(self)
 
     def put_off(self, call: Call) -> None:
-        """A call that came while the process does not run."""
+        """Defer a call until the process runs again."""
         if self.life is not Life.DEAD:
             self._put_off.append(call)
 
@@ -266,7 +269,7 @@ class ProcessLoop:
         self, coro: Any, *, name: str | None = None, context: Context | None = None
     ) -> asyncio.Task[Any]:
         task = _NumberedTask.__new__(_NumberedTask)
-        # The number comes first: a task is a member of asyncio's set of all tasks from its beginning.
+        # Set the number first: initialising a task adds it to asyncio's set of all tasks.
         task.number = self.world.things = self.world.things + 1
         task.__init__(coro, loop=self._self, name=name or "", context=context)  # type: ignore[misc]
         if len(self._tasks) >= self._tasks_limit:

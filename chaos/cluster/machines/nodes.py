@@ -1,7 +1,6 @@
-"""Machines of a simulated cluster, and the node processes that live and die on them.
+"""Machines of a simulated cluster and their node processes.
 
-A process is put together as `kraft.node` does it, from the same parts: what differs is the network, the disk
-and the clock that they are given.
+A process is built from the same parts as in `kraft.node`. Only the network, disk and clock differ.
 """
 
 from __future__ import annotations
@@ -38,12 +37,12 @@ KAFKA_PORT = 9092
 LOG_DIR = "data"
 LEAVE_TIMEOUT = 3.0
 DIALS = (0.05, 1.0)
-"""Seconds between two attempts to reach a node, at first and at most."""
+"""Initial and maximum reconnect backoff in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What all nodes of one history share."""
+    """State shared by all nodes of one history."""
 
     world: World
     streams: Streams
@@ -52,10 +51,10 @@ class Site:
     controllers: tuple[int, ...]
     settings: Mapping[str, str]
     quorum: Mapping[str, float]
-    """How the quorum is tuned: fields of QuorumConfig."""
+    """Quorum settings, as fields of QuorumConfig."""
     on_failure: Callable[[NodeProcess, BaseException], None]
     on_start: Callable[[NodeProcess], None]
-    """Told of every process whose parts are there, before they run."""
+    """Called for each process after it is built and before it runs."""
 
 
 def host(machine: int) -> str:
@@ -64,7 +63,7 @@ def host(machine: int) -> str:
 
 
 class Machine:
-    """What outlives a process: the disk and the clock."""
+    """The disk and the clock, which outlive a process."""
 
     def __init__(self, site: Site, node_id: int, conditions: DiskConditions) -> None:
         self.site = site
@@ -76,23 +75,23 @@ class Machine:
         self.clock = SimulatedClock(site.world)
         self.process: NodeProcess | None = None
         self.power_was_lost = False
-        """Whether the last process died that way."""
+        """Whether the last process died in a power cut."""
         self.disks = 1
-        """Disks that this machine has had."""
+        """Number of disks that this machine has had."""
 
     @property
     def is_controller(self) -> bool:
         return self.node_id in self.site.controllers
 
     def start(self) -> NodeProcess:
-        """Start a process; None was running."""
+        """Start a process. No process may be running."""
         assert self.process is None
         process = self.process = NodeProcess(self)
         process.start()
         return process
 
     def crash(self, *, power_lost: bool) -> None:
-        """The process dies; with the power lost, so do the bytes that were not synced."""
+        """Kill the process. A power cut also discards unsynced bytes."""
         process, self.process = self.process, None
         if process is not None:
             process.loop.kill()
@@ -101,7 +100,7 @@ class Machine:
         self.power_was_lost = power_lost
 
     def replace_disk(self) -> None:
-        """The process is dead and its disk with it: the next one finds an empty directory."""
+        """Replace the disk of a dead process; the next process finds an empty directory."""
         assert self.process is None
         self.storage.replace()
         self.storage.make_directory(LOG_DIR)
@@ -171,7 +170,7 @@ class NodeProcess:
     # -- life -------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin; it happens on the process's own loop."""
+        """Start the process on its own loop."""
         self.loop.call_soon(self._start)
 
     def _start(self) -> None:
@@ -204,7 +203,7 @@ class NodeProcess:
         StreamTransport(end, connection, (host(end.other.machine), 40_000))
 
     def leave(self, left: Callable[[], None]) -> None:
-        """Begin a controlled shutdown, as SIGTERM does; `left` is called when only the exit is missing."""
+        """Begin a controlled shutdown, as on SIGTERM. Calls `left` when the process is ready to exit."""
         if not self._leaving:
             self._leaving = True
             self.loop.call_soon(lambda: self._spawn(self._leave(tuple(self._tasks), left)))
@@ -293,5 +292,5 @@ class NodeProcess:
 
 
 def is_the_worlds(error: BaseException) -> bool:
-    """Whether a process may end for this reason: its disk failed, or another process took its place."""
+    """Whether the error justifies an exit: the disk failed, or another process replaced the node."""
     return isinstance(error, StorageError | BrokerSupersededError)

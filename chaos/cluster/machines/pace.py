@@ -1,8 +1,7 @@
-"""How often the processes of a simulated cluster look whether there is something to do.
+"""Polling intervals of simulated processes.
 
-Pauses that are short on real machines, where an event costs a wait that nobody notices, are longer here: what
-would happen in between is all alike, and would be a good part of a history's work. None of them is as long as
-a session, and only how long they are is another than what ships.
+Short intervals are cheap on real machines, but identical idle polls would be much of a history's work. The
+simulation therefore lengthens the intervals and changes nothing else. All stay below the session timeout.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ PAUSES: tuple[tuple[ModuleType, str, float], ...] = (
     (cluster, "FIRST_BACKOFF", 0.03),
     (cluster, "LAST_BACKOFF", 0.3),
 )
-"""Whose, which one, and how long it is in a simulation, in seconds."""
+"""Module, constant name, and simulated value in seconds."""
 
 
 @contextmanager
 def longer_pauses() -> Iterator[None]:
-    """While inside, everybody looks less often."""
+    """Use the longer polling intervals inside the block."""
     usual = [(vars(module), name, vars(module)[name]) for module, name, _ in PAUSES]
     for module, name, seconds in PAUSES:
         vars(module)[name] = seconds

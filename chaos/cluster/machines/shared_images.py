@@ -1,7 +1,7 @@
-"""Metadata that every node works out for itself, worked out once.
+"""Computes metadata images once for all simulated nodes.
 
-All nodes of a cluster decode the same records and apply them to the same images. Both are values that nobody
-changes, so nodes in one process may share them.
+All nodes decode the same records and apply them to the same images. Records and images are immutable, so
+nodes in one process can share them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from metadata.records import MetadataRecord
 
 @contextmanager
 def shared_images() -> Iterator[None]:
-    """While inside, equal records are one record, and an image with records applied to it is one image."""
+    """Cache decoded records and the resulting images inside the block."""
     names = vars(loader)
     decode, replay = names["decode_record"], names["replay"]
     known: dict[tuple[int, ...], tuple[MetadataImage, Sequence[MetadataRecord], MetadataImage]] = {}
@@ -26,7 +26,7 @@ def shared_images() -> Iterator[None]:
         key = (id(image), first_offset, *map(id, records))
         found = known.get(key)
         if found is None:
-            # What the key names by its place in memory is kept, so that nothing else takes that place.
+            # The key holds object ids; keep the objects alive so that the ids are not reused.
             found = known[key] = (image, records, replay(image, records, first_offset))
         return found[2]
 

@@ -1,8 +1,7 @@
-"""Connections between simulated processes: in order, with delays, cuts and resets, like TCP.
+"""TCP-like connections between simulated processes: ordered, with delays, cuts and resets.
 
-What is sent on a connection whose direction is cut waits, as in the kernel's buffers; a cut that lasts for
-`dead_after` ends the connection for both sides, as keep-alives and heartbeats see to. A process that dies
-has its connections reset by its kernel; a machine without power says nothing to anybody.
+Data sent in a cut direction is buffered. A cut that lasts `dead_after` closes both sides, as keep-alives and
+heartbeats would. The connections of a dead process are reset, but a machine without power sends no reset.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from chaos.simulation.virtual_time import Randomness
 
 Address = tuple[str, int]
 Accept = Callable[["End", Any], None]
-"""Takes the server's end of a new connection and what the client said first."""
+"""Takes the server's end of a new connection and the client's first message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,40 +53,40 @@ class End:
         self.machine = machine
         self.closed = False
         self.silent = False
-        """Whether its machine lost its power: it does not even refuse what comes."""
+        """Whether the machine lost power, so that it does not even reject incoming data."""
         self._on_data: Callable[[bytes], None] | None = None
         self.on_lost: Callable[[], None] | None = None
         self.arrival = 0.0
-        """When the last of what was sent here arrives."""
+        """Arrival time of the last data sent."""
         self._stuck: list[bytes | None] = []
-        """What was under way when the direction was cut."""
+        """Data that was in flight when the direction was cut."""
         self._held: list[bytes | None] = []
-        """What was sent since."""
+        """Data sent since the cut."""
         self._early: list[bytes] = []
 
     def receive(self, on_data: Callable[[bytes], None], on_lost: Callable[[], None]) -> None:
-        """Hand on what arrives from now on, and what did before."""
+        """Deliver buffered and future data to `on_data`."""
         self._on_data = on_data
         self.on_lost = on_lost
         early, self._early = self._early, []
         for data in early:
             on_data(data)
         if self.closed:
-            self.loop.call_soon(on_lost)  # it was lost before anybody listened
+            self.loop.call_soon(on_lost)  # the connection was lost before `receive`
 
     def send(self, data: bytes) -> None:
-        """Everything that was not lost arrives, in order."""
+        """Send data. It arrives in order unless it is lost."""
         if not self.closed and self.loop.life is not Life.DEAD:
             self._network.send(self, data)
 
     def close(self) -> None:
-        """The other side learns of it after everything that was sent; this one is told nothing."""
+        """Close this side without a callback. The peer is notified after all data sent."""
         if not self.closed:
             self.closed = True
             self._network.closing(self)
 
     def arrive(self, data: bytes | None) -> None:
-        """Called when something reaches this side; None is the end."""
+        """Called when data reaches this side; None means end of stream."""
         if self.closed:
             return
         network = self._network
@@ -102,7 +101,7 @@ class End:
             self._on_data(data)
 
     def lose(self) -> None:
-        """The connection is gone, and this side hears of it."""
+        """Notify this side that the connection is lost."""
         if not self.closed:
             self.closed = True
             self._network.forget(self)
@@ -110,13 +109,13 @@ class End:
                 self.on_lost()
 
     def take_held(self) -> list[bytes | None]:
-        """What waited for a cut to be mended."""
+        """Take the data buffered during a cut."""
         held = self._stuck + self._held
         self._stuck, self._held = [], []
         return held
 
     def hold(self, data: bytes | None) -> None:
-        """Keep it until the cut is mended."""
+        """Buffer data until the cut is healed."""
         self._held.append(data)
 
 
@@ -145,7 +144,7 @@ class Streams:
         self._listening[address] = _Listening(loop, machine, accept)
 
     async def connect(self, machine: int, address: Address, hello: Any = None) -> End:
-        """From the process whose loop this runs on; raises ConnectionRefusedError. May never return."""
+        """Connect from the current process. Raises ConnectionRefusedError. May never return."""
         loop = current_process()
         established: asyncio.Future[End] = loop.create_future()
         self._later(self.world.host, self._knock, established, loop, machine, address, hello)
@@ -158,7 +157,7 @@ class Streams:
             return
         found = self._listening.get(address)
         if found is not None and self._is_cut(machine, found.machine):
-            # The system tries again, until the caller gives up.
+            # The kernel retries until the caller gives up.
             self.world.call_at(self.world.now + 0.1, self._knock, caller, loop, machine, address, hello)
             return
         if found is None or found.loop.life is Life.DEAD:
@@ -180,7 +179,7 @@ class Streams:
     # -- sending ----------------------------------------------------------------------------------
 
     def send(self, sender: End, data: bytes | None) -> None:
-        """Let it arrive on the other side."""
+        """Schedule delivery to the other side."""
         receiver = sender.other
         if (sender.machine, receiver.machine) in self.cuts:
             sender.hold(data)
@@ -188,18 +187,18 @@ class Streams:
         world = self.world
         low, high = self.conditions.latency
         arrival = world.now + low + (high - low) * self.rng.random()
-        arrival = max(arrival, sender.arrival)  # nothing overtakes
+        arrival = max(arrival, sender.arrival)  # preserve order
         sender.arrival = arrival
         if receiver.silent:
             return
         if receiver.closed:
-            # Whoever lives on that machine now does not know the connection.
+            # The machine's new process does not know the connection.
             world.timer(sender.loop, arrival, sender.lose, (), None)
         else:
             world.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
 
     def closing(self, end: End) -> None:
-        """One side is gone; the other hears of it at once, or when it notices the silence."""
+        """Close one side. The peer is notified at once, or after a timeout if the link is cut."""
         self.forget(end)
         if (end.machine, end.other.machine) in self.cuts:
             self._fall_silent(end)
@@ -211,7 +210,7 @@ class Streams:
         self.world.timer(end.other.loop, when, end.other.lose, (), None)
 
     def forget(self, end: End) -> None:
-        """This side knows that the connection is gone."""
+        """Remove this side from the open connections."""
         self._open.pop(end, None)
 
     # -- faults -----------------------------------------------------------------------------------
@@ -224,7 +223,7 @@ class Streams:
             self.world.call_at(when, self._give_up, end)
 
     def mend(self, sender: int, receiver: int) -> None:
-        """What waited goes on its way."""
+        """Heal the cut and deliver the buffered data."""
         self.cuts.discard((sender, receiver))
         for end in self._between(sender, receiver):
             for data in end.take_held():
@@ -243,7 +242,7 @@ class Streams:
             self._reset(end.other)
 
     def process_died(self, loop: ProcessLoop, *, silently: bool) -> None:
-        """Its connections end; nobody is told by a machine that lost its power."""
+        """End the process's connections. After a power cut the peers are not notified."""
         for address, found in tuple(self._listening.items()):
             if found.loop is loop:
                 del self._listening[address]

@@ -71,7 +71,7 @@ async def produce(task: Task, journal: Journal, stop: Stop) -> None:
                 future = await producer.send(task.topic, value, key=on_wire, partition=partition)
                 future.add_done_callback(functools.partial(delivered, record))
         await producer.flush()
-        await asyncio.sleep(0)  # what is delivered has its callbacks still to come
+        await asyncio.sleep(0)  # let pending delivery callbacks run
     finally:
         journal.flush()
         await producer.stop()
@@ -108,7 +108,7 @@ async def read(task: Task, journal: Journal, stop: Stop) -> None:
 
 
 class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
-    """Writes down what the consumer is assigned, and forgets what it has not committed."""
+    """Records the consumer's assignments and discards its uncommitted offsets."""
 
     def __init__(self, journal: Journal, to_commit: dict[TopicPartition, int]) -> None:
         self._journal = journal
@@ -116,7 +116,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
 
     async def on_partitions_revoked(self, revoked: Any) -> None:
         """Called by aiokafka."""
-        del revoked  # all of them: its rebalances are eager
+        del revoked  # aiokafka rebalances eagerly and revokes all partitions
         self._to_commit.clear()
         self._journal.assigned(())
 

@@ -1,8 +1,8 @@
-"""A client in a process of its own: `python -m chaos.harness.clients.client_process TASK`.
+"""A client in its own process: `python -m chaos.harness.clients.client_process TASK`.
 
-SIGTERM asks it to come to an end: a producer sends no more and waits for what is under way, a reader stops, a
-group or a copier goes on until everything is committed. It ends with status 0 then; 3 means that the library
-gave up or hung, and that another process should go on in its place.
+SIGTERM asks the client to finish and exit with status 0. A producer waits for its in-flight records, and a
+reader stops. A group member or copier continues until everything is committed. Status 3 means that the
+library failed or hung, and a new process should take over.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Stop:
     def __init__(self) -> None:
         self.asked = False
         signal.signal(signal.SIGTERM, self._ask)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # who presses Ctrl-C means the run, which ends us
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the harness, which stops us
 
     def _ask(self, *_: object) -> None:
         self.asked = True
@@ -67,4 +67,4 @@ def main() -> int:
 if __name__ == "__main__":
     status = main()
     sys.stdout.flush()
-    os._exit(status)  # a library's threads need not be waited for
+    os._exit(status)  # do not wait for the library's threads

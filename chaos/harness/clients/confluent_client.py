@@ -1,4 +1,4 @@
-"""librdkafka, by confluent-kafka: blocking calls, so every wait is short and looks at `stop`."""
+"""librdkafka through confluent-kafka. Its calls block, so every wait is short and checks `stop`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from chaos.judge.history import Outcome, Read, encode_value, record_of
 
 
 class StuckError(Exception):
-    """The library does nothing any more."""
+    """The library has stopped making progress."""
 
 
 FAILURES = (KafkaException, StuckError)
@@ -29,13 +29,13 @@ POLL = 0.2
 BATCH = 500
 COMMIT_EVERY = 0.5
 ROOM = 10_000
-"""Bytes that a record may have beside its payload."""
+"""Bytes allowed per record in addition to the payload."""
 
 STUCK_AFTER = 12.0
 """librdkafka 2.16 may hang in `send_offsets_to_transaction` when the group's coordinator dies meanwhile."""
 
 WITHOUT_PARTITIONS = 25.0
-"""Seconds without an assignment after which a member is taken for stuck: there are enough for all."""
+"""Seconds without an assignment before a member counts as stuck. There are partitions for every member."""
 
 _FENCED = {
     KafkaError.ILLEGAL_GENERATION,
@@ -136,7 +136,7 @@ def read(task: Task, journal: Journal, stop: Stop) -> None:
 
 
 class _Member:
-    """A consumer in a group that writes down what it is assigned."""
+    """A group consumer that records its assignments."""
 
     def __init__(self, task: Task, journal: Journal) -> None:
         self._task = task
@@ -170,10 +170,10 @@ class _Member:
         self._journal.assigned(())
 
     def poll(self) -> list[Read]:
-        """What came next. Raises StuckError if the member has been without partitions for too long.
+        """Poll for records. Raises StuckError if the member has had no partitions for too long.
 
-        librdkafka 2.16 may never connect again after a Metadata response without brokers: the logical broker
-        of the group's coordinator counts as a connection that is on its way.
+        librdkafka 2.16 may never reconnect after a Metadata response without brokers. It counts the group
+        coordinator's logical broker as a pending connection.
         """
         since = self._without_partitions_since
         if since is not None and time.monotonic() > since + WITHOUT_PARTITIONS:
@@ -181,13 +181,13 @@ class _Member:
         return _reads(self.consumer.consume(BATCH, POLL), self._journal)
 
     def close(self) -> None:
-        """Leave the group; who hangs in it is left behind."""
+        """Leave the group; abandon the consumer if it hangs."""
         leaving = threading.Thread(target=self.consumer.close, daemon=True)
         leaving.start()
         leaving.join(SHORT_PATIENCE)
 
     def rewind(self) -> None:
-        """Go back to what is committed: what was read since was not dealt with."""
+        """Seek to the committed offsets; later records were not processed."""
         self.to_commit.clear()
         places = self.consumer.assignment()
         self._journal.assigned((each.topic, each.partition) for each in places)
@@ -291,7 +291,7 @@ class _Copier:
         self._pad = payload(task)
 
     def copy(self, reads: list[Read]) -> None:
-        """One transaction; raises KafkaException for what only a new producer heals."""
+        """Run one transaction. Raises KafkaException for errors that require a new producer."""
         task, journal, number = self._task, self._journal, self._transaction
         self._transaction += 1
         journal.polled(reads, committed_only=True, transaction=number)

@@ -1,6 +1,6 @@
-"""The clients of a run: processes that are started, followed by their journals, and brought to an end.
+"""Starts the client processes of a run, follows their journals and stops them.
 
-When a library gives up, another process takes over from where its journal ends.
+When a library fails, a new process resumes from the end of the journal.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from chaos.launch import module_command
 from kraft.processes import ManagedProcess, StartError
 
 MOST_PROCESSES = 50
-"""That may take each other's place, for one client."""
+"""Maximum number of successive processes per client."""
 
 RECORDS_PER_PROCESS = 10**8
 RECORDS_PER_CLIENT = MOST_PROCESSES * RECORDS_PER_PROCESS
@@ -27,7 +27,7 @@ DRAIN_TIMEOUT = 150.0
 
 
 class ClientError(Exception):
-    """A client did not do what it was to do; says which one, and its last words."""
+    """A client failed. The message has its name and last output."""
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class _Member:
 
 
 class Crew:
-    """All clients; an async context manager that leaves none behind."""
+    """All clients of a run; an async context manager that ends their processes on exit."""
 
     def __init__(self, directory: Path, observations: Observations) -> None:
         self._directory = directory
@@ -86,7 +86,7 @@ class Crew:
         return ManagedProcess(task.name, arguments, self._directory / f"{task.name}.log")
 
     async def _watch(self, member: _Member) -> None:
-        """Until the client has done its part; raises ClientError if it cannot."""
+        """Supervise a client until it finishes. Raises ClientError if it cannot."""
         while (status := await member.process.wait()) != 0:
             if status != GAVE_UP or member.number >= MOST_PROCESSES:
                 said = member.process.log_path.read_text(errors="replace").strip().splitlines()
@@ -104,7 +104,7 @@ class Crew:
             member.is_ready = True
 
     def _successor(self, member: _Member) -> Task:
-        """What is left to be done, for a process of the next number."""
+        """The remaining work, as a task for the client's next process."""
         task, number = member.task, member.number
         sent = self._observations.clients[task.name].sent
         return replace(
@@ -116,7 +116,7 @@ class Crew:
         )
 
     def look(self) -> None:
-        """Take in what the journals have that is new; raises ClientError if a client has failed."""
+        """Read new journal lines. Raises ClientError if a client has failed."""
         for path, tail in self._tails.items():
             for line in tail.lines():
                 self._observations.take(path.stem, line)
@@ -125,7 +125,7 @@ class Crew:
                 member.watch.result()
 
     def running(self, *roles: Role) -> list[str]:
-        """The clients of these roles that are at work."""
+        """The running clients with these roles."""
         return [member.task.name for member in self._of(roles) if not _over(member)]
 
     def _of(self, roles: Sequence[Role]) -> list[_Member]:
@@ -138,13 +138,13 @@ class Crew:
         self.look()
 
     async def finish(self, *roles: Role, timeout: float = DRAIN_TIMEOUT) -> None:
-        """Ask the clients of these roles to come to an end, and wait for it; raises ClientError."""
+        """Ask the clients with these roles to finish, and wait for them. Raises ClientError."""
         members = [member for member in self._of(roles) if not _over(member)]
         try:
             async with asyncio.timeout(timeout):
                 while not all(map(_over, members)):
                     for member in members:
-                        # Again and again: a process that took over has not been asked yet.
+                        # Repeat the signal: a replacement process has not received it yet.
                         if member.is_ready:
                             member.process.ask_to_end()
                     waiting = [member.watch for member in members if member.watch is not None]

@@ -1,8 +1,8 @@
-"""What a client process writes down: lines of text, several records on each, that become events again.
+"""The journal of a client process: text lines, each covering several records, that parse into events.
 
-A line begins with its kind and the time (seconds of the machine's monotonic clock, which all processes
-share). Consecutive numbers of records and offsets stand as a first one and a length, so that a run of
-millions of records is tens of megabytes, and whoever follows the file while it grows need not look at each.
+A line starts with its kind and time, in seconds of the monotonic clock that all processes share. Consecutive
+record numbers and offsets are stored as start and length. Millions of records thus take tens of megabytes,
+and a live reader need not handle each record.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class SentRun(NamedTuple):
 
 
 class SettledRun(NamedTuple):
-    """Records `first` … are settled; `offset` is that of the first, NONE if it is not known."""
+    """Outcome of the records from `first` on. `offset` is the first record's, or NONE if unknown."""
 
     outcome: Outcome
     first: int
@@ -65,7 +65,7 @@ class ReadRun(NamedTuple):
 
 
 class Journal:
-    """Written by one client. Every line is with the system before the next thing happens."""
+    """One client's journal. Each line reaches the operating system before the client continues."""
 
     def __init__(self, path: Path, clock: Callable[[], float] = time.monotonic) -> None:
         self._file = open(path, "a", buffering=1, encoding="utf-8")  # noqa: SIM115 — closed by `close`
@@ -74,7 +74,7 @@ class Journal:
         self._assignment = 0
 
     def close(self) -> None:
-        """Nothing more will be written."""
+        """Close the journal."""
         self.flush()
         self._file.close()
 
@@ -82,12 +82,12 @@ class Journal:
         self._file.write(f"{kind} {self._clock():.4f} {' '.join(map(str, fields))}\n")
 
     def sent(self, run: SentRun) -> None:
-        """About to be handed to the producer."""
+        """Log records before they are handed to the producer."""
         self.flush()
         self._write("S", *run)
 
     def settled(self, record: int, outcome: Outcome, offset: int = NONE, count: int = 1) -> None:
-        """The producer's word on records; lines are put together until `flush`."""
+        """Log a delivery report. Reports are merged until `flush`."""
         run = self._pending
         if run is not None and record == run.first + run.length and outcome is run.outcome:
             expected = NONE if run.offset == NONE else run.offset + run.length
@@ -98,32 +98,32 @@ class Journal:
         self._pending = SettledRun(outcome, record, count, offset)
 
     def flush(self) -> None:
-        """Write what `settled` has put together."""
+        """Write the reports that `settled` has merged."""
         if self._pending is not None:
             outcome, first, count, offset = self._pending
             self._pending = None
             self._write("D", _LETTERS[outcome], first, count, offset)
 
     def assigned(self, partitions: Iterable[tuple[str, int]]) -> None:
-        """The consumer has these from now on, or has moved to another place in them."""
+        """Log a new assignment or a seek."""
         self._assignment += 1
         self._write("G", self._assignment, ",".join(f"{topic}:{index}" for topic, index in partitions))
 
     def polled(
         self, records: Iterable[Read], *, committed_only: bool = False, transaction: int = NONE
     ) -> None:
-        """What one poll returned."""
+        """Log the result of one poll."""
         runs = ";".join(",".join(map(str, run)) for run in runs_of(records))
         if runs:
             self._write("P", self._assignment, int(committed_only), transaction, runs)
 
     def committing(self, transaction: int, *, commit: bool) -> None:
-        """The end of a transaction will be asked for."""
+        """Log that a commit or abort is about to be requested."""
         self.flush()
         self._write("N", transaction, int(commit))
 
     def ended(self, transaction: int, outcome: Outcome, *, commit: bool) -> None:
-        """The answer to that."""
+        """Log the outcome of a commit or abort."""
         self.flush()
         self._write("E", transaction, int(commit), _LETTERS[outcome])
 
@@ -135,24 +135,24 @@ class Journal:
         began: float,
         transaction: int = NONE,
     ) -> None:
-        """`place` (group, topic, partition) has this offset, if `outcome` says so."""
+        """Log an offset commit for `place` (group, topic, partition) and its outcome."""
         self._write("C", f"{began:.4f}", *place, offset, _LETTERS[outcome], transaction)
 
     def fetched(self, place: tuple[str, str, int], offset: int, began: float) -> None:
-        """The committed offset of (group, topic, partition), as its coordinator told it, or NONE."""
+        """Log the committed offset that the coordinator returned for (group, topic, partition), or NONE."""
         self._write("F", f"{began:.4f}", *place, offset)
 
     def read_back(self, topic: str, partition: int, end: int) -> None:
-        """All of a partition, up to `end`, has been polled."""
+        """Log that a whole partition has been read, up to `end`."""
         self._write("R", topic, partition, end)
 
     def note(self, text: str) -> None:
-        """Something that people may want to know; no event."""
+        """Log a remark for human readers; it is not an event."""
         self._write("B", text.replace("\n", " "))
 
 
 def runs_of(records: Iterable[Read]) -> Iterator[ReadRun]:
-    """Put consecutive records together."""
+    """Merge consecutive records into runs."""
     run: ReadRun | None = None
     for topic, partition, offset, record in records:
         if run is not None:
@@ -194,15 +194,15 @@ class Line(NamedTuple):
 
 
 def parse_line(text: str) -> Line:
-    """A line without its newline."""
+    """Parse a line that has no trailing newline."""
     kind, at, rest = text.split(" ", 2)
     return Line(kind, float(at), (rest,) if kind == "B" else rest.split(" "))
 
 
 def events(journals: Iterable[Path], start: float) -> Iterator[Event]:
-    """The events of all journals in the order of time, `at` counted from `start`.
+    """Yield the events of all journals in time order, with `at` relative to `start`.
 
-    A client is named as its file. A last line that is not whole, because its writer was killed, is left out.
+    Clients are named after their files. An incomplete last line from a killed writer is skipped.
     """
     merged = heapq.merge(*(_lines(path) for path in journals), key=lambda each: each[0].at)
     for line, client in merged:

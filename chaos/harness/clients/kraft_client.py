@@ -85,7 +85,7 @@ async def read(task: Task, journal: Journal, stop: Stop) -> None:
 
 
 async def read_back(task: Task, journal: Journal, stop: Stop) -> None:
-    """Everything from the start of every partition to the end that it has now."""
+    """Read every partition from its start to its current end."""
     places = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
     async with connect(task) as cluster, Consumer(cluster, COMMITTED) as consumer:
         consumer.assign(await consumer.offsets(places, EARLIEST))

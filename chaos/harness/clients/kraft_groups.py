@@ -28,7 +28,7 @@ COMMIT_TIMEOUT = 10.0
 
 
 class _Member:
-    """A consumer in a group that writes down what it is assigned and what it has still to commit."""
+    """A group consumer that records its assignments and tracks its uncommitted offsets."""
 
     def __init__(self, task: Task, journal: Journal, cluster: Cluster) -> None:
         self._task = task
@@ -60,11 +60,11 @@ class _Member:
         self._journal.assigned(())
 
     async def poll(self) -> list[Read]:
-        """What came next."""
+        """Poll for records."""
         return reads_of(await self.consumer.poll(POLL, BATCH))
 
     async def rewind(self) -> None:
-        """Go back to what is committed: what was read since was not dealt with."""
+        """Seek to the committed offsets; later records were not processed."""
         places = self.consumer.assignment
         committed = await self.consumer.committed(places)
         starts = await self._ends.offsets([place for place in places if place not in committed], EARLIEST)
@@ -73,7 +73,7 @@ class _Member:
             self.consumer.seek(place, committed[place].offset if place in committed else starts[place])
 
     async def everything_is_committed(self) -> bool:
-        """True if the group has committed the end of every partition; False as well if nobody can tell."""
+        """Whether the group has committed the end of every partition; False if unknown."""
         began = time.monotonic()
         try:
             committed = await self.consumer.committed(self._places)
@@ -123,7 +123,7 @@ async def _commit(task: Task, member: _Member, journal: Journal) -> None:
         journal.note(f"commit: {failure!r}")
     except KafkaError as failure:
         outcome = Outcome.REFUSED
-        member.to_commit.clear()  # somebody else reads it again, or this member does
+        member.to_commit.clear()  # this or another member will read the records again
         journal.note(f"commit: {failure!r}")
     for place, offset in wanted.items():
         journal.committed((task.group, *place), offset, outcome, began)
@@ -162,7 +162,7 @@ class _Copier:
         self._pad = payload(task)
 
     async def copy(self, reads: list[Read]) -> None:
-        """One transaction; raises KafkaError for what only a new producer heals."""
+        """Run one transaction. Raises KafkaError for errors that require a new producer."""
         journal, number = self._journal, self._transaction
         self._transaction += 1
         journal.polled(reads, committed_only=True, transaction=number)
@@ -225,7 +225,8 @@ class _Copier:
             await self._producer.init()
 
     async def _begin_again(self) -> None:
-        """After an end that nobody answered: what it was is settled by `init`, and the offsets say it."""
+        """Recover from an unanswered commit or abort: `init` resolves it, and the offsets show the
+        outcome."""
         if isinstance(self._producer.state, Dead):
             raise self._producer.state.error
         await self._producer.init()

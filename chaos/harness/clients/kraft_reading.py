@@ -1,4 +1,4 @@
-"""What our client's roles share when they read."""
+"""Reading helpers shared by the roles of our client."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def connect(task: Task) -> Cluster:
 
 
 def reads_of(fetched: Iterable[Fetched]) -> list[Read]:
-    """What a poll returned, as it is written down."""
+    """Convert a poll's result to journal form."""
     return [
         Read(*each.partition, record.offset, record_of(record.value, record.key or b""))
         for each in fetched

@@ -1,4 +1,4 @@
-"""What is seen of a run while it goes on: counts, latencies and waits, out of the clients' journals."""
+"""Live counts, latencies and waits of a run, taken from the clients' journals."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from chaos.judge.history import Outcome
 from chaos.waits import WaitMeter
 
 MAX_TAIL_BYTES = 4 * 1024 * 1024
-"""Read from one journal at a time, at most."""
+"""Maximum bytes per read of a journal."""
 
 
 READ_BACK = "read-back"
-"""The client that reads everything in the end: what it reads is no part of what flows."""
+"""The client of the final read-back. Its reads do not count as throughput."""
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class Second:
 
 @dataclass(slots=True)
 class ClientCounts:
-    """Of one client, all its processes together; `committed` and `aborted` count transactions."""
+    """Totals over all processes of one client. `committed` and `aborted` count transactions."""
 
     sent: int = 0
     acknowledged: int = 0
@@ -44,7 +44,7 @@ class ClientCounts:
 
 @dataclass(slots=True)
 class _SentRuns:
-    """What a client has sent, to be found by number."""
+    """A client's sent records, indexed by number."""
 
     firsts: list[int] = field(default_factory=list)
     runs: list[tuple[float, SentRun]] = field(default_factory=list)
@@ -54,7 +54,7 @@ class _SentRuns:
         self.runs.append((at, run))
 
     def parts(self, first: int, count: int) -> Iterator[tuple[float, SentRun, int]]:
-        """(when sent, run, how many of it) for the records `first` …"""
+        """Yield (send time, run, record count) for the records from `first` on."""
         index = bisect_right(self.firsts, first) - 1
         while count > 0 and 0 <= index < len(self.runs):
             at, run = self.runs[index]
@@ -66,9 +66,10 @@ class _SentRuns:
 
 
 class Observations:
-    """Told of every line of every journal, in each journal's order. Pure; times are those of the lines.
+    """Aggregates the lines of all journals, each journal in order. Pure; times come from the lines.
 
-    Waits are those of producers alone: what becomes of a transaction's records is decided when it ends.
+    Waits cover plain producers only: the outcome of transactional records is decided when the transaction
+    ends.
     """
 
     def __init__(self) -> None:
@@ -84,7 +85,7 @@ class Observations:
 
     @property
     def read(self) -> int:
-        """Records that consumers got, as often as they got them."""
+        """Records delivered to consumers, including redeliveries."""
         return sum(each.read for each in self.clients.values())
 
     def take(self, client: str, line: Line) -> None:

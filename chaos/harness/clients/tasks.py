@@ -1,4 +1,4 @@
-"""What one client process is to do; goes to it as JSON on its command line."""
+"""The task of one client process, passed as JSON on its command line."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 
 MAX_UNSETTLED = 20_000
-"""Records that a producer may have under way: what an outage can pile up."""
+"""Maximum in-flight records per producer; bounds the backlog during an outage."""
 
 BURST = 100
-"""Records that go to one partition before the next one's turn, at most."""
+"""Maximum records sent to one partition before moving to the next."""
 
 KEYS = 7
 
@@ -24,7 +24,7 @@ class Library(StrEnum):
 
 
 class Role(StrEnum):
-    """What a client does all the time."""
+    """The role of a client."""
 
     PRODUCE = "produce"
     READ = "read"
@@ -35,9 +35,11 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One client. `topic` is what it works on, `target` where a copier writes, `topics` what is read back.
+    """One client's task. The client works on `topic`; a copier writes to `target`; the read-back reads
+    `topics`.
 
-    A producer sends `records`, `rate` a second, numbered from `first_record`. `size` is the payload in bytes.
+    A producer sends `records` at `rate` per second, numbered from `first_record`. `size` is the payload in
+    bytes.
     """
 
     name: str
@@ -63,12 +65,12 @@ class Task:
 
 
 def encode_task(task: Task) -> str:
-    """As text."""
+    """Encode a task as JSON."""
     return json.dumps(asdict(task))
 
 
 def decode_task(text: str) -> Task:
-    """From text; ValueError, TypeError or KeyError if it is none."""
+    """Decode a task. Raises ValueError, TypeError or KeyError for invalid text."""
     fields = json.loads(text)
     fields["library"], fields["role"] = Library(fields["library"]), Role(fields["role"])
     fields["topics"] = tuple((str(name), int(count)) for name, count in fields["topics"])
@@ -76,7 +78,8 @@ def decode_task(text: str) -> Task:
 
 
 class Pace:
-    """How much is due: `rate` records a second, `records` in all, bursts in turn to every partition."""
+    """Paces a producer: `records` in total at `rate` per second, in round-robin bursts over the
+    partitions."""
 
     def __init__(self, task: Task, now: float) -> None:
         self._task = task
@@ -91,10 +94,10 @@ class Pace:
         return self._sent >= self._task.records
 
     def next_burst(self, now: float) -> tuple[int, int, int, int] | None:
-        """(partition, key, first record, count) of what is to be sent now; None if nothing is."""
+        """The burst due now, as (partition, key, first record, count), or None."""
         due = min(self._task.records, int((now - self._began) * self._task.rate) + 1)
         count = min(due - self._sent, BURST, MAX_UNSETTLED - self.unsettled)
-        # A few records at a time are no burst, unless they are the last or as many as a second brings.
+        # Hold back a small burst, unless it is the last or a full second's worth.
         if count <= 0 or (count < min(BURST // 4, self._task.rate) and due < self._task.records):
             return None
         first = self._task.first_record + self._sent
@@ -106,7 +109,7 @@ class Pace:
 
 
 def payload(task: Task) -> bytes:
-    """What a record carries beside its number."""
+    """The payload that a record carries besides its number."""
     return b"x" * task.size
 
 

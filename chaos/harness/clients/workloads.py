@@ -1,4 +1,4 @@
-"""Which clients a run has, and which topics they need."""
+"""The clients of a run and the topics they need."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from chaos.harness.options import RunOptions, Workload
 PARTITIONS = 3
 MEMBERS = 2
 COPIERS = {Library.CONFLUENT, Library.KRAFT}
-"""Libraries with transactions that are worth it; aiokafka's commit offsets without the group's generation."""
+"""Libraries used for transactions. aiokafka commits transactional offsets without the group generation."""
 LARGE_SIZE = 70_000_000
 LARGE_EVERY = 15.0
 """Seconds between two large records of one producer."""
 
 MOST_LARGE = 20
-"""Large records of one producer, however long the run is: each takes its size on three disks."""
+"""Maximum large records per producer, regardless of run length: each is stored on three disks."""
 
 LARGE_CONFIGS = {"max.message.bytes": "80000000", "segment.bytes": "200000000"}
 LARGE_LIBRARIES = {Library.CONFLUENT, Library.KRAFT}
@@ -30,7 +30,7 @@ SHARE_OF_TIME = 0.95
 
 @dataclass(frozen=True, slots=True)
 class Cast:
-    """The clients of a run, its topics (name, partitions) and groups. `configs` has what some topics need."""
+    """The clients, topics (name, partitions) and groups of a run. `configs` holds topic overrides."""
 
     tasks: tuple[Task, ...]
     topics: tuple[tuple[str, int], ...]
@@ -39,14 +39,14 @@ class Cast:
 
     @property
     def records(self) -> int:
-        """How many will be acknowledged: what is produced, and once more what is copied."""
+        """Expected number of acknowledged records: originals plus copies."""
         copied = {task.topic for task in self.tasks if task.role is Role.COPY}
         producers = [task for task in self.tasks if task.role is Role.PRODUCE]
         return sum(task.records * (2 if task.topic in copied else 1) for task in producers)
 
 
 def cast(options: RunOptions, bootstrap: str, directory: Path) -> Cast:
-    """Everybody: for each library of each workload a topic and those who work on it."""
+    """Plan one topic and its clients for each workload and library."""
     casting = _Casting(options, bootstrap, directory)
     for workload in options.workloads:
         match workload:
@@ -72,7 +72,7 @@ class _Casting:
         self._configs: dict[str, Mapping[str, str]] = {}
 
     def done(self) -> Cast:
-        """Records and rate are shared out among the producers that have none of their own."""
+        """Divide the records and the rate among producers without their own quota."""
         producers = sum(task.role is Role.PRODUCE and not task.records for task in self._tasks)
         share, rest = divmod(self._options.records, max(1, producers))
         rate = self._options.records / self._options.duration / SHARE_OF_TIME / max(1, producers)
@@ -86,7 +86,7 @@ class _Casting:
         return Cast(tuple(tasks), tuple(self._topics), tuple(self._groups), self._configs)
 
     def produce(self) -> None:
-        """Each library writes a topic, and reads that of the next one along."""
+        """Each library writes one topic and reads the next library's topic."""
         libraries = self._options.libraries
         topics = [self._topic(f"produced-{library}") for library in libraries]
         for index, library in enumerate(libraries):
@@ -142,6 +142,6 @@ class _Casting:
 
 
 def read_back_task(plan: Cast, bootstrap: str, directory: Path) -> Task:
-    """Who reads everything in the end."""
+    """The task of the final read-back client."""
     journal = str(directory / f"{READ_BACK}.journal")
     return Task(READ_BACK, Library.KRAFT, Role.READ_BACK, bootstrap, journal, plan.topics)

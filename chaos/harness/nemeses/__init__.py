@@ -1,1 +1,1 @@
-"""What can be done to a cluster, one small class each; `registry` has them by name."""
+"""Nemeses: one small class per fault kind, listed by name in `registry`."""

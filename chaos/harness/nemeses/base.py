@@ -1,4 +1,4 @@
-"""What every nemesis is."""
+"""The base class of nemeses."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from chaos.harness.stage import Stage
 
 
 class Nemesis(ABC):
-    """One thing that is done once and undone once. Whom it hits is drawn from `rng` alone, and is `hit` then.
+    """A fault that is injected once and healed once. Targets are drawn only from `rng` and stored in `hit`.
 
-    `hold` is how many seconds may lie between the two. The caller bounds the time of injecting and healing.
+    `hold` gives the seconds allowed between injecting and healing. The caller applies timeouts to both steps.
     """
 
     name: ClassVar[str]
@@ -26,24 +26,24 @@ class Nemesis(ABC):
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """Why this cannot be done here, in one line; None if it can."""
+        """A one-line reason why this nemesis cannot run here; None if it can."""
         del controllers, brokers
         return None
 
     @abstractmethod
     async def inject(self) -> str:
-        """Do it; returns who was hit, in a few words."""
+        """Inject the fault and return a short description of its targets."""
 
     @abstractmethod
     async def heal(self) -> None:
-        """Undo it. The cluster may need time to recover, which is not part of it."""
+        """Undo the fault, without waiting for the cluster to recover."""
 
 
 def needs_three_brokers(brokers: int) -> str | None:
-    """The refusal of what needs a majority of brokers to stay."""
+    """`refusal` for nemeses that need a majority of brokers to survive."""
     return None if brokers >= 3 else "needs three brokers at least"
 
 
 def needs_two_nodes(controllers: int, brokers: int) -> str | None:
-    """The refusal of what happens between two nodes."""
+    """`refusal` for nemeses that act between two nodes."""
     return "needs two nodes at least" if controllers == brokers == 1 else None

@@ -1,4 +1,4 @@
-"""A controller that comes back so far behind that only a snapshot helps, when it is needed for a majority."""
+"""A restarted controller that must catch up from a snapshot just when the majority depends on it."""
 
 from __future__ import annotations
 
@@ -10,14 +10,13 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.alter_client_quotas import AlterClientQuotasRequest
 
 AT_ONCE = 0.5
-"""Seconds between the start of the controller that is behind and the death of the active one, at most."""
+"""Maximum seconds between starting the lagging controller and killing the active controller."""
 
 RECORDS = 1000
-"""Records of one change: quotas of so many users, whom nobody else knows."""
+"""Records per change: one quota for each of this many otherwise unused users."""
 
 SNAPSHOT_BYTES = 200_000
-"""Bytes of metadata records after which controllers make a snapshot in a run with this nemesis: a few
-thousand records."""
+"""Metadata bytes between snapshots in runs with this nemesis: a few thousand records."""
 
 
 class ControllerBehind(Nemesis):
@@ -29,12 +28,12 @@ class ControllerBehind(Nemesis):
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """A majority is needed while one is away."""
+        """Requires a majority while one controller is down."""
         del brokers
         return None if controllers >= 3 else "needs three controllers at least"
 
     async def inject(self) -> str:
-        """Returns when the others, of whom one was behind, have an active controller again."""
+        """Returns when the survivors, including the lagging controller, have elected an active controller."""
         observer, faults = self.stage.observer, self.stage.faults
         active = await observer.active_controller()
         behind = self.rng.choice([node_id for node_id in self.stage.controllers if node_id != active])
@@ -55,7 +54,7 @@ class ControllerBehind(Nemesis):
         return f"node {behind}, {records:,} records behind, and the active controller {active} killed"
 
     async def _write_until_snapshots(self, behind: int) -> int:
-        """Write records until all others have made a snapshot; returns how many it took."""
+        """Write records until all other controllers have taken a snapshot; return the record count."""
         others = [node_id for node_id in self.stage.controllers if node_id != behind]
         before = {node_id: self._snapshots(node_id) for node_id in others}
         count = 0
@@ -65,7 +64,7 @@ class ControllerBehind(Nemesis):
         return count
 
     async def _write(self, quota: int) -> None:
-        """Give RECORDS users another quota each."""
+        """Change the quota of RECORDS users."""
         make = AlterClientQuotasRequest.EntryData
         entries = [
             make(
@@ -91,5 +90,5 @@ class ControllerBehind(Nemesis):
         return {path.name for path in self.stage.home(node_id).rglob("*.checkpoint")}
 
     async def heal(self) -> None:
-        """Start the one that was killed."""
+        """Restart the killed controller."""
         await self.stage.faults.restart(self.hit[-1])

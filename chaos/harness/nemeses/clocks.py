@@ -1,4 +1,4 @@
-"""Wall clocks that are wrong."""
+"""Wall clock skew."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.skewed_node import set_offset
 
 LEAST, MOST = 1.0, 1800.0
-"""Seconds; beyond an hour a broker refuses the timestamps of clients whose clocks are right."""
+"""Skew in seconds. Beyond an hour, a broker rejects timestamps from clients with correct clocks."""
 
 
 class ClockSkew(Nemesis):
@@ -16,7 +16,7 @@ class ClockSkew(Nemesis):
     hold = (2.0, 5.0)
 
     async def inject(self) -> str:
-        """Set it."""
+        """Skew the clock."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         seconds = self.rng.choice([-1, 1]) * LEAST * (MOST / LEAST) ** self.rng.random()
@@ -24,6 +24,6 @@ class ClockSkew(Nemesis):
         return f"node {victim}, {part}, by {seconds:+.0f} s"
 
     async def heal(self) -> None:
-        """Set it right."""
+        """Reset the clock."""
         for node_id in self.hit:
             set_offset(self.stage.clock_file(node_id), 0.0)

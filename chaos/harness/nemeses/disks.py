@@ -1,6 +1,6 @@
-"""Disks that are full, and files that change while nobody looks.
+"""Full disks and silent file corruption.
 
-Only one replica is ever damaged, and a broker's: what a controller has synced it may not lose (Raft).
+Only one replica is ever damaged, always on a broker: Raft assumes that a controller never loses synced data.
 """
 
 from __future__ import annotations
@@ -15,40 +15,40 @@ MOST_CUT = 64 * 1024
 
 
 class FullDisk(Nemesis):
-    """The largest log that a node writes to can grow no further: the node has to stop, and loses nothing."""
+    """A node's largest active log cannot grow. The node must stop without losing data."""
 
     name = "full-disk"
 
     async def inject(self) -> str:
-        """Fill it."""
+        """Fill the disk."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         size = self.stage.faults.fill_disk(victim)
         return f"node {victim}, {part}, at {size:,} bytes"
 
     async def heal(self) -> None:
-        """There is room again; a node that has stopped is started."""
+        """Free the disk, and restart the node if it has stopped."""
         for node_id in self.hit:
             await self.stage.faults.empty_disk(node_id)
 
 
 class _DamagedFile(Nemesis):
-    """A broker is ended, a segment of one of its replicas is changed, and it is started again."""
+    """Stops a broker, damages one of its segments, and restarts the broker."""
 
     hold = (0.5, 2.0)
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """The others have to have what is damaged."""
+        """Requires other brokers that hold the damaged records."""
         del controllers
         return needs_three_brokers(brokers)
 
     async def kill_one(self) -> Path | None:
-        """Kill a broker; returns a segment of one of its replicas that has something in it."""
+        """Kill a broker and return one of its non-empty segments."""
         return await self._end_one(self.stage.faults.kill)
 
     async def stop_one(self) -> Path | None:
-        """The same after a clean stop: it will believe what it finds."""
+        """Like `kill_one`, with a clean shutdown, so the broker trusts its files at restart."""
         return await self._end_one(self.stage.faults.stop)
 
     async def _end_one(self, end: Callable[[int], Awaitable[object]]) -> Path | None:
@@ -59,13 +59,13 @@ class _DamagedFile(Nemesis):
         return self.rng.choice(found) if found else None
 
     async def heal(self) -> None:
-        """Start it."""
+        """Restart the broker."""
         for node_id in self.hit:
             await self.stage.faults.restart(node_id)
 
 
 def flip_bit(path: Path, position: int, bit: int) -> None:
-    """Turn one bit of a file round."""
+    """Flip one bit of a file."""
     with open(path, "r+b") as file:
         file.seek(position)
         (byte,) = file.read(1)
@@ -74,12 +74,12 @@ def flip_bit(path: Path, position: int, bit: int) -> None:
 
 
 class BitFlip(_DamagedFile):
-    """One bit of a segment is another one."""
+    """Flips one bit of a segment."""
 
     name = "bit-flip"
 
     async def inject(self) -> str:
-        """Flip it."""
+        """Flip the bit."""
         path = await (self.kill_one() if self.rng.random() < 0.5 else self.stop_one())
         if path is None:
             return f"node {self.hit[0]}, which has nothing yet"
@@ -94,7 +94,7 @@ class Truncation(_DamagedFile):
     name = "truncation"
 
     async def inject(self) -> str:
-        """Cut it."""
+        """Truncate the segment."""
         path = await self.kill_one()
         if path is None:
             return f"node {self.hit[0]}, which has nothing yet"

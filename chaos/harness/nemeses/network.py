@@ -1,4 +1,4 @@
-"""Links that are cut or slow. Processes go on; who cannot be heard has to be taken for dead, and is not."""
+"""Cut or slow links. An unreachable node must be treated as dead although it keeps running."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ FASTEST = 0.05
 
 
 class _OnLinks(Nemesis):
-    """What is undone by letting everything flow."""
+    """Base of nemeses that are healed by restoring all links."""
 
     hold = (3.5, 6.0)
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """Two nodes at least."""
+        """Requires at least two nodes."""
         return needs_two_nodes(controllers, brokers)
 
     async def heal(self) -> None:
-        """Everything flows; what was held back arrives late."""
+        """Restore all links. Buffered data arrives late."""
         await self.stage.network.heal()
 
     def others(self, *members: int) -> list[int | str]:
-        """All other nodes; every second time the clients as well."""
+        """All other nodes, plus the clients half of the time."""
         others: list[int | str] = [node for node in self.stage.everybody if node not in members]
         return [*others, CLIENT] if self.rng.random() < 0.5 else others
 
 
 class Cut(_OnLinks):
-    """A minority of controllers and brokers is on one side, everybody else on the other."""
+    """Separates a minority of controllers and brokers from the rest."""
 
     name = "cut"
 
@@ -50,7 +50,7 @@ class Cut(_OnLinks):
 
 
 class OneWayCut(_OnLinks):
-    """One node is heard and hears nothing, or hears and is not heard."""
+    """One node can send but not receive, or the reverse."""
 
     name = "one-way-cut"
 
@@ -67,7 +67,7 @@ class OneWayCut(_OnLinks):
 
 
 class PartialCut(_OnLinks):
-    """Some links only: who is reachable depends on whom one asks."""
+    """Cuts only some links, so nodes disagree about which nodes are reachable."""
 
     name = "partial-cut"
 
@@ -88,32 +88,32 @@ class _Isolate(_OnLinks):
 
 
 class IsolateLeader(_Isolate):
-    """The leader of a partition is alone."""
+    """Isolates a partition leader."""
 
     name = "isolate-leader"
 
     async def inject(self) -> str:
-        """Isolate it."""
+        """Isolate the leader."""
         return await self._isolate(await self.stage.a_leader(self.rng))
 
 
 class IsolateController(_Isolate):
-    """The active controller is alone."""
+    """Isolates the active controller."""
 
     name = "isolate-controller"
 
     async def inject(self) -> str:
-        """Isolate it."""
+        """Isolate the controller."""
         return await self._isolate(await self.stage.observer.active_controller())
 
 
 class IsolateCoordinator(_Isolate):
-    """The coordinator of a group is alone."""
+    """Isolates a group coordinator."""
 
     name = "isolate-coordinator"
 
     async def inject(self) -> str:
-        """Isolate it."""
+        """Isolate the coordinator."""
         return await self._isolate(await self.stage.a_coordinator(self.rng))
 
 
@@ -124,7 +124,7 @@ class SlowLink(_OnLinks):
     hold = (3.0, 8.0)
 
     async def inject(self) -> str:
-        """Delay it both ways."""
+        """Delay the node's traffic in both directions."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         delay = self.rng.uniform(FASTEST, SLOWEST)

@@ -1,4 +1,4 @@
-"""The power goes out: what was not synced may be gone."""
+"""Power cuts, which may lose unsynced data."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from chaos.harness.power import mounting
 
 
 class PowerCut(Nemesis):
-    """One node, or every third time all of them, die and lose what they had not synced."""
+    """Kills one node, or all nodes a third of the time, and discards unsynced data."""
 
     name = "power-cut"
     hold = (0.5, 2.0)
@@ -17,12 +17,12 @@ class PowerCut(Nemesis):
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """A file system of ours has to be mounted."""
+        """Requires mounting our FUSE file system."""
         del controllers, brokers
         return mounting.refusal()
 
     async def inject(self) -> str:
-        """Kill, and let the disks forget."""
+        """Kill the nodes and discard unsynced data."""
         everybody = self.rng.random() < 1 / 3
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = self.stage.everybody if everybody else [victim]
@@ -32,5 +32,5 @@ class PowerCut(Nemesis):
         return f"{who}, {sum(lost):,} changes gone"
 
     async def heal(self) -> None:
-        """Start them."""
+        """Restart the nodes."""
         await asyncio.gather(*map(self.stage.faults.restart, self.hit))

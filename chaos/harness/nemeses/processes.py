@@ -8,55 +8,55 @@ from chaos.harness.nemeses.base import Nemesis
 
 
 class Kill(Nemesis):
-    """SIGKILL to a leader, the active controller, a coordinator, or any; then it is started again."""
+    """SIGKILL and restart of a leader, the active controller, a coordinator or a random node."""
 
     name = "kill"
     hold = (0.5, 3.0)
 
     async def inject(self) -> str:
-        """Kill it."""
+        """Kill the node."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         await self.stage.faults.kill(victim)
         return f"node {victim}, {part}"
 
     async def heal(self) -> None:
-        """Start it."""
+        """Restart the node."""
         await asyncio.gather(*map(self.stage.faults.restart, self.hit))
 
 
 class KillAll(Nemesis):
-    """SIGKILL to every node at once; what was acknowledged is in the page cache."""
+    """SIGKILL to every node at once. Acknowledged records survive in the page cache."""
 
     name = "kill-all"
     hold = (0.2, 1.0)
 
     async def inject(self) -> str:
-        """Kill them."""
+        """Kill all nodes."""
         self.hit = self.stage.everybody
         await asyncio.gather(*map(self.stage.faults.kill, self.hit))
         return "every node"
 
     async def heal(self) -> None:
-        """Start them."""
+        """Restart all nodes."""
         await asyncio.gather(*map(self.stage.faults.restart, self.hit))
 
 
 class Pause(Nemesis):
-    """SIGSTOP to one node: its connections stay, nothing moves on them. Afterwards it goes on as a zombie."""
+    """SIGSTOP to one node: its connections stay open but stall. The node later resumes as a zombie."""
 
     name = "pause"
     hold = (2.0, 5.0)
 
     async def inject(self) -> str:
-        """Stop it."""
+        """Pause the node."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
         self.stage.faults.pause(victim)
         return f"node {victim}, {part}"
 
     async def heal(self) -> None:
-        """Let it go on."""
+        """Resume the node."""
         for node_id in self.hit:
             self.stage.faults.resume(node_id)
 
@@ -68,7 +68,7 @@ class RollingRestart(Nemesis):
     hold = (0.0, 0.0)
 
     async def inject(self) -> str:
-        """Restart all in an order that is drawn."""
+        """Restart all nodes in random order."""
         order = self.rng.sample(self.stage.everybody, len(self.stage.everybody))
         self.hit = order
         for node_id in order:
@@ -78,7 +78,7 @@ class RollingRestart(Nemesis):
         return "every node in turn"
 
     async def heal(self) -> None:
-        """Everybody is back already."""
+        """Do nothing: all nodes are already running."""
 
 
 __all__ = ["Kill", "KillAll", "Pause", "RollingRestart"]

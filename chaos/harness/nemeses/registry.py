@@ -50,9 +50,9 @@ EVERY = "all"
 
 
 def choose(text: str | None, controllers: int, brokers: int) -> tuple[str, ...]:
-    """The names that `--nemesis` means; without it, those that are in the default and can be done here.
+    """Parse `--nemesis`. Without the option, return the default nemeses that can run here.
 
-    Raises OptionError for an unknown name and for one that cannot be done here.
+    Raises OptionError for a nemesis that is unknown or cannot run here.
     """
     if text is None or text.strip() == EVERY:
         wanted = [nemesis for nemesis in ALL if text is not None or nemesis.in_default]
@@ -66,6 +66,6 @@ def choose(text: str | None, controllers: int, brokers: int) -> tuple[str, ...]:
 
 
 def refused(controllers: int, brokers: int) -> dict[str, str]:
-    """What cannot be done here, and why."""
+    """Nemeses that cannot run here, with the reasons."""
     told = {name: nemesis.refusal(controllers, brokers) for name, nemesis in NEMESES.items()}
     return {name: reason for name, reason in told.items() if reason is not None}

@@ -1,4 +1,4 @@
-"""A broker whose disk was replaced, in a cluster of which nobody else is there yet."""
+"""A broker that starts with a replaced disk while all other brokers are down."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def empty(directory: Path) -> None:
 
 
 class ReplacedDisk(Nemesis):
-    """All brokers are killed. One comes back first, with an empty disk, and the others after it.
+    """Kills all brokers, then restarts one with an empty disk before the others.
 
-    Every second time the one with the empty disk is the last that was alive, and led everything. All that is
-    acknowledged is on two disks of three, so the others have it.
+    Half of the time the wiped broker was the last survivor and led every partition. Every acknowledged record
+    is on two of three disks, so the other brokers have it.
     """
 
     name = "replaced-disk"
@@ -40,12 +40,12 @@ class ReplacedDisk(Nemesis):
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """Two others have to have what is lost."""
+        """Requires two other brokers that hold the lost records."""
         del controllers
         return needs_three_brokers(brokers)
 
     async def inject(self) -> str:
-        """Kill them, and empty one disk."""
+        """Kill all brokers and wipe one disk."""
         order = self.rng.sample(self.stage.brokers, len(self.stage.brokers))
         is_last = self.rng.random() < 0.5
         victim = order[-1] if is_last else await self.stage.a_leader(self.rng)
@@ -61,7 +61,7 @@ class ReplacedDisk(Nemesis):
         return f"all brokers; node {victim}, {part}, has lost its disk"
 
     async def heal(self) -> None:
-        """Start the one without data, and after a while the others."""
+        """Start the wiped broker, and the other brokers a while later."""
         victim, *others = self.hit
         self._first = asyncio.create_task(self.stage.faults.restart(victim))
         await asyncio.sleep(self.rng.uniform(*ALONE))

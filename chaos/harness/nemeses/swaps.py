@@ -1,7 +1,8 @@
-"""Two minorities in turn: whoever comes back has to learn from the one that was there all the time.
+"""Two minorities fail in turn, so the returning node must catch up from the node that stayed.
 
-One member is away, another dies, and nothing can be acknowledged. Then the first comes back and the second,
-started again, is away: the majority is now the one that missed the last records and the one that has them.
+1. A is unreachable and B dies; nothing can be acknowledged.
+2. A returns. B restarts but is unreachable.
+3. The majority is now A, which missed the last records, and C, which has them.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ class _Swap(Nemesis):
 
     @classmethod
     def refusal(cls, controllers: int, brokers: int) -> str | None:
-        """A majority without two of its members needs three."""
+        """Requires three members, since two of them fail."""
         return (
             None if controllers >= 3 or brokers >= 3 else "needs three controllers or three brokers at least"
         )
 
     async def inject(self) -> str:
-        """One is away, another killed; then the two change places."""
+        """Make one member unreachable and kill another, then swap them."""
         for members in (self.stage.controllers, self.stage.brokers):
             if len(members) >= 3:
                 first, second = self.rng.sample(members, 2)
@@ -50,15 +51,15 @@ class _Swap(Nemesis):
 
     @abstractmethod
     async def send_away(self, members: list[int]) -> None:
-        """Nobody hears of them any more."""
+        """Make the members unreachable."""
 
     @abstractmethod
     async def bring_back(self, members: list[int]) -> None:
-        """They are here again."""
+        """Make the members reachable again."""
 
     @abstractmethod
     async def start_away(self, members: list[int]) -> None:
-        """They run again, away from everybody."""
+        """Restart the members but keep them unreachable."""
 
 
 class PartKill(_Swap):
@@ -67,24 +68,24 @@ class PartKill(_Swap):
     name = "part-kill"
 
     async def send_away(self, members: list[int]) -> None:
-        """Cut them off."""
+        """Cut the members off."""
         others: list[int | str] = [node for node in self.stage.everybody if node not in members]
         await self.stage.network.cut(both_ways(members, [*others, CLIENT]))
 
     async def bring_back(self, members: list[int]) -> None:
-        """Let everything flow."""
-        del members  # nobody else is away
+        """Restore all links."""
+        del members  # no other node is cut off
         await self.stage.network.heal()
 
     async def start_away(self, members: list[int]) -> None:
-        """Start them, cut off: they are not ready before they are healed."""
+        """Start the members while cut off. They become ready only after healing."""
         await self.send_away(members)
         self._starting: list[asyncio.Task[Fault]] = [
             asyncio.create_task(self.stage.faults.restart(node_id)) for node_id in members
         ]
 
     async def heal(self) -> None:
-        """Let everything flow, and wait until those that started are ready."""
+        """Restore all links and wait until the restarted nodes are ready."""
         await self.stage.network.heal()
         await asyncio.gather(*self._starting)
 
@@ -95,20 +96,20 @@ class PauseKill(_Swap):
     name = "pause-kill"
 
     async def send_away(self, members: list[int]) -> None:
-        """Pause them."""
+        """Pause the members."""
         for node_id in members:
             self.stage.faults.pause(node_id)
 
     async def bring_back(self, members: list[int]) -> None:
-        """Let them go on."""
+        """Resume the members."""
         for node_id in members:
             self.stage.faults.resume(node_id)
 
     async def start_away(self, members: list[int]) -> None:
-        """Start them, and pause them as soon as they are there."""
+        """Start the members and pause them as soon as they are up."""
         await asyncio.gather(*map(self.stage.faults.restart, members))
         await self.send_away(members)
 
     async def heal(self) -> None:
-        """Let them go on."""
+        """Resume the paused members."""
         await self.bring_back(self._second)

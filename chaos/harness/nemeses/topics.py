@@ -1,4 +1,4 @@
-"""Topics of a thousand partitions, which come and go beside the topics that clients work on."""
+"""Creates and deletes topics of a thousand partitions alongside the clients' topics."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MOST_REPLICAS = 3
 
 
 async def create_big_topic(stage: Stage, rng: Random) -> str:
-    """Create a topic of PARTITIONS partitions; returns its name, which no other topic has."""
+    """Create a topic with PARTITIONS partitions and return its unique name."""
     topic = f"big-{rng.getrandbits(48):012x}"
     replicas = min(MOST_REPLICAS, len(stage.brokers))
     try:
@@ -25,7 +25,7 @@ async def create_big_topic(stage: Stage, rng: Random) -> str:
 
 
 async def delete_big_topic(stage: Stage, topic: str) -> None:
-    """Delete such a topic."""
+    """Delete a topic made by `create_big_topic`."""
     try:
         await stage.observer.admin.delete_topic(topic)
     except KafkaError as error:
@@ -34,13 +34,13 @@ async def delete_big_topic(stage: Stage, topic: str) -> None:
 
 
 class BigTopics(Nemesis):
-    """A topic of a thousand partitions is created and deleted, every second time before it is in sync."""
+    """Creates a topic of a thousand partitions and deletes it, half of the time before it is in sync."""
 
     name = "big-topics"
     hold = (0.5, 3.0)
 
     async def inject(self) -> str:
-        """Create it."""
+        """Create the topic."""
         self._topic = await create_big_topic(self.stage, self.rng)
         waits = self.rng.random() < 0.5
         if waits:
@@ -48,5 +48,5 @@ class BigTopics(Nemesis):
         return f"{self._topic} of {PARTITIONS:,} partitions{', all in sync' if waits else ''}"
 
     async def heal(self) -> None:
-        """Delete it."""
+        """Delete the topic."""
         await delete_big_topic(self.stage, self._topic)

@@ -1,9 +1,8 @@
-"""Who is at the other end of a loopback connection, asked of the kernel.
+"""Identifies the process at the other end of a loopback connection.
 
-All nodes dial from 127.0.0.1, and the addresses that a broker registers are the same for everybody. So a
-proxy in front of a destination has to find out which node dials it: `/proc/net/tcp` has the inode of the
-peer's socket, and one of our processes holds that inode among its descriptors. Neither the nodes nor the
-clients need to know that they are behind a proxy.
+All nodes connect from 127.0.0.1 to the same registered addresses, so a proxy must ask the kernel for the
+caller. `/proc/net/tcp` gives the inode of the peer's socket, and one of our processes holds a descriptor for
+that inode. Nodes and clients need not know about the proxy.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 OUTSIDE = "outside"
-"""A caller that is none of ours: the observer, or somebody who looks on with a tool."""
+"""A caller that is neither a node nor a workload client: the observer or an external tool."""
 
 CLIENT = "client"
 
@@ -26,10 +25,10 @@ Address = tuple[str, int]
 
 
 def callers(addresses: Collection[Address], parent_pid: int) -> dict[Address, str]:
-    """For each address whose socket is bound to it: the id of the node, CLIENT, or OUTSIDE.
+    """Map each bound address to its owner: a node id, CLIENT or OUTSIDE.
 
-    `parent_pid` is the process whose children our nodes and clients are. The kernel takes milliseconds to
-    list its sockets, however many are looked for.
+    `parent_pid` is the parent of our nodes and clients. Listing the kernel's sockets takes milliseconds,
+    regardless of the number of addresses.
     """
     found = dict.fromkeys(addresses, OUTSIDE)
     wanted = _sockets(addresses)
@@ -41,7 +40,7 @@ def callers(addresses: Collection[Address], parent_pid: int) -> dict[Address, st
 
 
 def children(parent_pid: int) -> list[int]:
-    """The processes that `parent_pid` has started and that run still."""
+    """The running children of `parent_pid`."""
     found = []
     with contextlib.suppress(OSError):
         for task in os.listdir(f"/proc/{parent_pid}/task"):
@@ -53,7 +52,7 @@ def children(parent_pid: int) -> list[int]:
 
 
 def _sockets(addresses: Iterable[Address]) -> dict[str, Address]:
-    """The IPv4 TCP sockets that are bound to these addresses, by their names among descriptors."""
+    """The IPv4 TCP sockets bound to these addresses, keyed by descriptor link target."""
     wanted = {}
     for address in addresses:
         packed = int.from_bytes(socket.inet_aton(address[0]), "little")
@@ -68,7 +67,7 @@ def _sockets(addresses: Iterable[Address]) -> dict[str, Address]:
 
 
 def _held(pid: int) -> Iterator[str]:
-    """What the descriptors of a process are."""
+    """The link targets of a process's file descriptors."""
     directory = f"/proc/{pid}/fd"
     with contextlib.suppress(OSError):
         for descriptor in os.listdir(directory):

@@ -1,7 +1,7 @@
-"""One proxied connection: two directions, each of which may flow, be held back, or be late.
+"""One proxied connection. Each direction can be open, cut or delayed.
 
-A cut drops nothing that TCP would not have sent again: bytes wait, and so does the end of the connection,
-until the link is healed. What waits is bounded: a direction that is cut or full is not read from any more.
+TCP would retransmit, so a cut drops nothing: data and the close wait until the link is healed. Buffers are
+bounded, because the proxy stops reading from a cut or full direction.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ CUT = math.inf
 MAX_QUEUED_BYTES = 1024 * 1024
 
 Delay = Callable[[], float]
-"""The present delay of a direction in seconds; 0.0 flows, CUT does not flow at all."""
+"""The current delay of a direction in seconds: 0.0 for none, CUT for blocked."""
 
 
 class Direction:
-    """Bytes from one end to the other, as they come, late, or later."""
+    """Forwards bytes one way: at once, after a delay, or after a cut is healed."""
 
     def __init__(self, source: End, target: End, delay: Delay) -> None:
         self._source = source
@@ -40,7 +40,7 @@ class Direction:
         return not (self._source.is_open or self._target.is_open)
 
     def received(self, data: bytes) -> None:
-        """The source sent something."""
+        """Handle data from the source."""
         delay = self._delay()
         if not self._queue and delay == 0.0:
             self._target.write(data)
@@ -50,17 +50,17 @@ class Direction:
         self.look()
 
     def ended(self) -> None:
-        """The source is gone: so will the target be, when everything has arrived."""
+        """Handle the source's close: the target is closed after all data is delivered."""
         self._ended = True
         self.look()
 
     def full(self, is_full: bool) -> None:
-        """The target takes no more, or takes more again."""
+        """Apply or release backpressure from the target."""
         self._target_is_full = is_full
         self.look()
 
     def look(self) -> None:
-        """Send what is due under the present delay; called again when that has changed."""
+        """Send the data that is due under the current delay. Called again when the delay changes."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -89,7 +89,7 @@ class End(asyncio.Protocol):
         self._said_end = False
         self.is_open = False
         self.early: list[bytes] = []
-        """What came before the other end was there: Python 3.11.2 reads once although told to pause."""
+        """Data received before the other end connected: Python 3.11.2 reads once even when paused."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Called by the event loop; nothing is read before `read_on`."""
@@ -124,19 +124,19 @@ class End(asyncio.Protocol):
         return True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Called by the event loop; however it ended, there is no more to come."""
+        """Called by the event loop; errors and clean closes are treated alike."""
         del exc
         self.is_open = False
         if self.out is not None:
             self.out.ended()
 
     def write(self, data: bytes) -> None:
-        """Send; nothing happens if it is closed."""
+        """Send data, unless the socket is closed."""
         if self._transport is not None and self.is_open:
             self._transport.write(data)
 
     def read_on(self, wanted: bool) -> None:
-        """Read from it, or let the kernel's buffers fill."""
+        """Resume reading, or pause and let the kernel's buffers fill."""
         if self._transport is None or not self.is_open or self._heard_end or wanted == self._reads:
             return
         self._reads = wanted
@@ -146,7 +146,7 @@ class End(asyncio.Protocol):
             self._transport.pause_reading()
 
     def end(self, *, lost: bool) -> None:
-        """Say that no more comes, when everything written has left; if the other end is lost, close."""
+        """Send EOF after all pending data; close instead if the other end is lost."""
         if self._transport is None or not self.is_open:
             return
         if lost:
@@ -161,7 +161,7 @@ class End(asyncio.Protocol):
             self._transport.close()
 
     def abort(self) -> None:
-        """Close it with a reset, as a port does that nobody listens on."""
+        """Reset the connection, like a port without a listener."""
         if self._transport is not None:
             at_once = struct.pack("ii", 1, 0)
             self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, at_once)

@@ -1,4 +1,4 @@
-"""The network between the processes of a run, which can be cut and slowed, pair by pair and way by way."""
+"""The network between the processes of a run. Each direction of each link can be cut or delayed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ANSWER_TIMEOUT = 10.0
 
 
 def behind_proxies(plan: ClusterPlan) -> ClusterPlan:
-    """The same nodes, reached by everybody through ports of a proxy."""
+    """The same plan, with every node reached through proxy ports."""
     return replace(
         plan,
         nodes=tuple(
@@ -32,9 +32,9 @@ def behind_proxies(plan: ClusterPlan) -> ClusterPlan:
 
 
 class Network:
-    """The proxies of a plan, one process; an async context manager that starts and ends it.
+    """An async context manager for the process that runs all proxies of a plan.
 
-    A link has a way there and a way back. Names are node ids; CLIENT is all clients together.
+    A link has two directions. Names are node ids; CLIENT stands for all clients.
     """
 
     def __init__(self, plan: ClusterPlan, log_path: Path) -> None:
@@ -72,11 +72,11 @@ class Network:
 
     @property
     def broken(self) -> int:
-        """How many ways are cut or slow."""
+        """Number of cut or delayed directions."""
         return len(self._delays)
 
     async def cut(self, ways: Iterable[tuple[int | str, int | str]]) -> None:
-        """Let nothing through from the one to the other of each pair."""
+        """Block traffic for each (source, target) pair."""
         self._delays |= {(str(source), str(target)): None for source, target in ways}
         await self._tell()
 
@@ -86,7 +86,7 @@ class Network:
         await self._tell()
 
     async def heal(self) -> None:
-        """Everything flows again; what was held back arrives now."""
+        """Restore all links and deliver buffered data."""
         self._delays.clear()
         await self._tell()
 
@@ -102,7 +102,7 @@ class Network:
 
 
 def both_ways(ones: Iterable[int | str], others: Iterable[int | str]) -> list[tuple[int | str, int | str]]:
-    """Every way between the one side and the other."""
+    """All (source, target) pairs between the two sides, in both directions."""
     others = list(others)
     return [way for one in ones for other in others for way in ((one, other), (other, one))]
 

@@ -1,9 +1,8 @@
-"""The process that stands between everybody: `python -m chaos.harness.network.proxy`.
+"""The proxy process for all connections: `python -m chaos.harness.network.proxy`.
 
-For each listener of a node there is a port here, which is the one that others are told. Who dials is found
-out (`chaos.harness.network.callers`), and so each pair of ends, and each direction of it, can be cut or
-delayed. The present rules come on a control connection, all of them on a JSON line each time; a line back
-says that they hold.
+Each node listener has a proxy port, which the node advertises. `chaos.harness.network.callers` identifies the
+caller, so each direction of each link can be cut or delayed. A control connection sends the full rule set as
+one JSON line. A reply line confirms that the rules apply.
 """
 
 from __future__ import annotations
@@ -27,20 +26,20 @@ MAX_RULES_BYTES = 1024 * 1024
 
 
 class Rules:
-    """The delay from one name to another, in seconds: 0.0 unless something else is said."""
+    """The delay from one name to another, in seconds; 0.0 by default."""
 
     def __init__(self) -> None:
         self._delays: Mapping[tuple[str, str], float] = {}
 
     def replace(self, rules: list[list[Any]]) -> None:
-        """Take over `[[from, to, seconds or null for a cut], …]`."""
+        """Replace the rules with `[[from, to, seconds or null for a cut], …]`."""
         self._delays = {
             (str(source), str(target)): CUT if delay is None else float(delay)
             for source, target, delay in rules
         }
 
     def delay(self, source: str, target: str) -> float:
-        """What holds from `source` to `target` now."""
+        """The current delay from `source` to `target`."""
         return self._delays.get((source, target), 0.0)
 
 
@@ -56,7 +55,7 @@ class Proxy:
         self._unnamed: dict[Address, asyncio.Future[str]] = {}
 
     async def listen(self, port: int, target: str, target_port: int) -> None:
-        """Forward what comes to `port` to the node `target`; raises OSError."""
+        """Forward connections on `port` to the node `target`. Raises OSError."""
         loop = asyncio.get_running_loop()
 
         def accepted() -> End:
@@ -65,14 +64,14 @@ class Proxy:
         await loop.create_server(accepted, HOST, port)
 
     def forward(self, end: End, peer: tuple[str, int], target: str, target_port: int) -> None:
-        """A connection has come."""
+        """Forward a new connection."""
         task = asyncio.get_running_loop().create_task(self._forward(end, peer, target, target_port))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _forward(self, end: End, peer: tuple[str, int], target: str, target_port: int) -> None:
         name = await self._name_of(peer)
-        # Without both directions there is no handshake, whichever of them is cut.
+        # A handshake needs both directions.
         while CUT in (self._rules.delay(name, target), self._rules.delay(target, name)):
             await self._changed.wait()
         upstream = End()
@@ -93,8 +92,11 @@ class Proxy:
         self._directions.update(both)
 
     def _name_of(self, peer: Address) -> asyncio.Future[str]:
-        """Who dials. All who come at one time are looked up at once: on a busy machine connections would
-        otherwise be given up, and dialled anew, faster than they are looked up."""
+        """Identify the caller.
+
+        Lookups are batched: otherwise, on a busy machine, callers would time out and reconnect faster than
+        they are identified.
+        """
         loop = asyncio.get_running_loop()
         if not self._unnamed:
             loop.call_soon(self._name_all)
@@ -106,7 +108,7 @@ class Proxy:
             unnamed[peer].set_result(name)
 
     async def control(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve the one who makes the rules."""
+        """Serve the control connection."""
         with contextlib.suppress(ConnectionError):
             while line := await reader.readline():
                 self._rules.replace(json.loads(line))

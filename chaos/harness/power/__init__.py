@@ -1,1 +1,1 @@
-"""Disks that forget, at a power cut, what was never synced: a file system of ours, spoken to over FUSE."""
+"""A FUSE file system that loses unsynced data in a power cut."""

@@ -17,9 +17,9 @@ ANSWER_TIMEOUT = 30.0
 
 
 class Disks:
-    """A volume, mounted once, of which every node has a directory for its data; an async context manager.
+    """An async context manager for one mounted volume with a data directory per node.
 
-    The process has to be in a mount namespace of its own (`enter_private_mounts`).
+    The process must be in its own mount namespace (`enter_private_mounts`).
     """
 
     def __init__(self, plan: ClusterPlan, volume: Path) -> None:
@@ -43,7 +43,7 @@ class Disks:
         return self
 
     def _bind(self) -> None:
-        # In a thread: each call waits for the process that serves it.
+        # Use a thread: each call blocks on the file system's process.
         for node in self._plan.nodes:
             source, directory = self._volume / node.name, self._plan.directory / node.name
             source.mkdir()
@@ -69,7 +69,7 @@ class Disks:
             await self._process.kill()
 
     async def cut_power(self, node_id: int, seed: str) -> int:
-        """The disk of a node whose process is dead is as a power cut left it; returns how much it lost."""
+        """Apply a power cut to a dead node's disk; return the number of lost changes."""
         if self._streams is None:
             raise ValueError("the disks are not mounted")
         reader, writer = self._streams

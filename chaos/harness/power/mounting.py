@@ -1,8 +1,8 @@
-"""Mounts that nobody else sees, and that are gone with the processes that see them.
+"""Private mounts that disappear with the processes that use them.
 
-A run enters a mount namespace of its own before it starts anything (as root, or in a user namespace where
-the system allows that), so that no mount is left behind, however it ends. The kernel is spoken to directly:
-neither libfuse nor fusermount is needed.
+A run first enters its own mount namespace, as root or through a user namespace where permitted. No mount is
+left behind, however the run ends. The module calls the kernel directly and needs neither libfuse nor
+fusermount.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def _libc() -> ctypes.CDLL:
 
 
 def enter_private_mounts() -> None:
-    """From now on mounts of this process and its children are theirs alone; raises OSError."""
+    """Make future mounts private to this process and its children. Raises OSError."""
     libc = _libc()
     user, group = os.geteuid(), os.getegid()
     _check(libc.unshare(_CLONE_NEWNS | (0 if user == 0 else _CLONE_NEWUSER)))
@@ -58,18 +58,18 @@ def mount_fuse(directory: Path) -> int:
 
 
 def bind(source: Path, directory: Path) -> None:
-    """Let `directory` be `source`; raises OSError."""
+    """Bind-mount `source` on `directory`. Raises OSError."""
     _check(_libc().mount(bytes(source), bytes(directory), None, _MS_BIND, None))
 
 
 def unmount(directory: Path) -> None:
-    """Take a mount away, whoever uses it; raises OSError."""
+    """Unmount, even if the mount is in use. Raises OSError."""
     _check(_libc().umount2(bytes(directory), _MNT_DETACH))
 
 
 @functools.cache
 def refusal() -> str | None:
-    """Why there can be no such mount here, in one line; None if there can. Tries it in another process."""
+    """Try a mount in another process. Returns a one-line reason if it fails, else None."""
     if not os.path.exists(DEVICE):
         return f"needs FUSE, and there is no {DEVICE} here"
     tried = subprocess.run(

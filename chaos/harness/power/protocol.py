@@ -37,7 +37,7 @@ DIRENT = struct.Struct("<QQII")
 
 
 class Opcode(IntEnum):
-    """What the kernel may ask; what is not here is answered with ENOSYS."""
+    """Supported kernel requests. Other requests get ENOSYS."""
 
     LOOKUP = 1
     FORGET = 2
@@ -86,7 +86,7 @@ def parse_request(data: memoryview) -> Request:
 
 
 def names(data: memoryview) -> list[str]:
-    """The names that end in a zero byte each; bytes that are no UTF-8 are kept as surrogates."""
+    """Split NUL-terminated names. Invalid UTF-8 bytes are kept as surrogates."""
     return [part.decode(errors="surrogateescape") for part in bytes(data).split(b"\0")[:-1]]
 
 
@@ -96,12 +96,12 @@ def answer(unique: int, *parts: bytes) -> bytes:
 
 
 def failure(unique: int, number: int) -> bytes:
-    """A reply that says that it did not work."""
+    """An error reply."""
     return OUT_HEADER.pack(OUT_HEADER.size, -number, unique)
 
 
 def attributes(number: int, size: int, mode: int, changed_at: float, *, directory: bool, owner: int) -> bytes:
-    """What stat(2) says."""
+    """Encode the attributes for stat(2)."""
     seconds, rest = divmod(changed_at, 1)
     times = (int(seconds),) * 3
     nanoseconds = (int(rest * 1e9),) * 3
@@ -113,7 +113,7 @@ def attributes(number: int, size: int, mode: int, changed_at: float, *, director
 
 
 def directory_entry(number: int, position: int, name: str, *, directory: bool) -> bytes:
-    """A name for READDIR; `position` is where the next one is asked for."""
+    """Encode a READDIR entry; `position` is the offset of the next entry."""
     encoded = name.encode(errors="surrogateescape")
     kind = (stat.S_IFDIR if directory else stat.S_IFREG) >> 12
     padded = encoded + bytes(-len(encoded) % 8)

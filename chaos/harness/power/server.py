@@ -1,7 +1,7 @@
-"""The process that is the disk of a cluster: `python -m chaos.harness.power.server DIRECTORY`.
+"""The FUSE server for a cluster's disks: `python -m chaos.harness.power.server DIRECTORY`.
 
-It mounts a `Volume` and answers the kernel, one request after the other. On a control connection it is told
-of power cuts: a line `NAME SEED` each, answered by a line with the number of changes that are gone.
+Mounts a `Volume` and serves kernel requests sequentially. A line `NAME SEED` on the control connection
+triggers a power cut. The reply line gives the number of lost changes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kraft.readiness import NodeAddresses, announce_ready
 
 CAPACITY = 4 * 1024**3
 AT_ONCE = 64
-"""Requests that are answered before somebody else has a turn."""
+"""Requests served before yielding to the event loop."""
 
 NONE = b""
 
@@ -65,7 +65,7 @@ class FileServer:
         }
 
     def serve(self, request: Request) -> bytes | None:
-        """The whole reply, None if there is to be none."""
+        """Return the complete reply, or None if the request takes no reply."""
         if request.opcode in protocol.UNANSWERED:
             return None
         handler = self._handlers.get(request.opcode)
@@ -91,7 +91,7 @@ class FileServer:
         )  # fmt: skip
 
     def _entry(self, node: Node) -> bytes:
-        # Nothing is valid for longer than this answer: after a power cut all may be different.
+        # Disable caching: a power cut may change anything.
         return protocol.ENTRY_OUT.pack(node.number, 0, 0, 0, 0, 0) + self._stat(node)
 
     def _attributes(self, node: Node) -> bytes:
@@ -181,7 +181,7 @@ class FileServer:
 
 
 def answer_kernel(descriptor: int, server: FileServer) -> None:
-    """Answer what is waiting; ends the process when the file system is unmounted."""
+    """Serve pending requests. Exits the process when the file system is unmounted."""
     for _ in range(AT_ONCE):
         try:
             data = os.read(descriptor, protocol.BUFFER)
@@ -191,11 +191,11 @@ def answer_kernel(descriptor: int, server: FileServer) -> None:
             if error.errno == errno.ENODEV:
                 raise SystemExit(0) from None
             if error.errno in (errno.ENOENT, errno.EINTR):
-                continue  # the request was taken back
+                continue  # the request was cancelled
             raise
         reply = server.serve(parse_request(memoryview(data)))
         if reply is not None:
-            with contextlib.suppress(FileNotFoundError):  # nobody waits for it any more
+            with contextlib.suppress(FileNotFoundError):  # the request was cancelled
                 os.write(descriptor, reply)
 
 

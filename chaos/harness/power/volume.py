@@ -1,8 +1,8 @@
-"""A tree of files in memory that knows what of it would survive a power cut.
+"""An in-memory file tree that tracks which data would survive a power cut.
 
-What was written is there for everybody at once, as in a page cache; what was not synced since may be gone
-after `power_cut`. A file's content is durable after fsync of the file, its name after fsync of the directory:
-as strict as POSIX is, and stricter than most file systems. Pure: time and chance are passed in.
+Writes are visible at once, as in a page cache, but `power_cut` may discard unsynced writes. A file's content
+is durable after fsync of the file, and its name after fsync of the directory. This follows POSIX and is
+stricter than most file systems. Pure: time and randomness are passed in.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ROOT = 1
 
 
 class VolumeError(Exception):
-    """What a system call would fail with: an errno."""
+    """A failed system call, with its errno."""
 
     def __init__(self, number: int) -> None:
         super().__init__(errno.errorcode[number])
@@ -25,7 +25,7 @@ class VolumeError(Exception):
 
 
 class Change(NamedTuple):
-    """How to undo one write or truncation: `old` was at `offset`, and the file was `size` bytes long."""
+    """Undo record of a write or truncation: `old` was at `offset`, and the file had `size` bytes."""
 
     offset: int
     old: bytes
@@ -34,7 +34,10 @@ class Change(NamedTuple):
 
 @dataclass(slots=True)
 class Node:
-    """A file or a directory. `names` are those of a directory; `unsynced` the changes of a file, in order."""
+    """A file or directory.
+
+    `names` holds a directory's entries; `unsynced` holds a file's changes, in order.
+    """
 
     number: int
     mode: int
@@ -48,7 +51,7 @@ class Node:
     opens: int = 0
 
     def sync(self) -> None:
-        """Everything up to now survives."""
+        """Make all changes so far durable."""
         self.unsynced.clear()
         self.durable_names = dict(self.names)
 
@@ -63,7 +66,7 @@ class Volume:
         self._next = ROOT + 1
 
     def node(self, number: int) -> Node:
-        """By its number; raises VolumeError(ESTALE)."""
+        """Look up a node by number. Raises VolumeError(ESTALE)."""
         node = self.nodes.get(number)
         if node is None:
             raise VolumeError(errno.ESTALE)
@@ -97,10 +100,10 @@ class Volume:
         into.names[name] = node.number
         node.links += 1
         if into.number == ROOT:
-            into.durable_names[name] = node.number  # what is mounted was there before the power came
+            into.durable_names[name] = node.number  # mounted directories are durable from the start
 
     def remove(self, parent: int, name: str, *, directory: bool = False) -> None:
-        """Take a name away; raises VolumeError(ENOENT, ENOTEMPTY, EISDIR, ENOTDIR)."""
+        """Remove a directory entry. Raises VolumeError(ENOENT, ENOTEMPTY, EISDIR, ENOTDIR)."""
         node = self.look_up(parent, name)
         if directory != node.is_directory:
             raise VolumeError(errno.ENOTDIR if directory else errno.EISDIR)
@@ -122,7 +125,7 @@ class Volume:
         self._link(into, new_name, node)
 
     def write(self, number: int, offset: int, data: bytes | memoryview, now: float) -> None:
-        """Write to a file; raises VolumeError(ENOSPC). Without bytes nothing changes, as in pwrite(2)."""
+        """Write to a file. Raises VolumeError(ENOSPC). An empty write changes nothing, as in pwrite(2)."""
         node = self.node(number)
         if not data:
             return
@@ -135,7 +138,7 @@ class Volume:
         node.changed_at = now
 
     def truncate(self, number: int, size: int, now: float) -> None:
-        """Make a file that long; raises VolumeError(ENOSPC)."""
+        """Set a file's size. Raises VolumeError(ENOSPC)."""
         node = self.node(number)
         before = len(node.data)
         if size == before:
@@ -154,7 +157,7 @@ class Volume:
         self.used += size
 
     def collect(self) -> None:
-        """Forget what neither has a name, nor had one that is durable, nor is open."""
+        """Free nodes that are not open and have no current or durable name."""
         durable = {number for node in self.nodes.values() for number in node.durable_names.values()}
         for node in list(self.nodes.values()):
             if node.number != ROOT and not node.links and not node.opens and node.number not in durable:
@@ -162,9 +165,10 @@ class Volume:
                 del self.nodes[node.number]
 
     def power_cut(self, name: str, rng: Random) -> int:
-        """All below `name` in the root is as it would be found afterwards; returns how many changes are gone.
+        """Apply a power cut to the top-level directory `name`; return the number of lost changes.
 
-        Of each file's unsynced changes all, or the later ones, are lost; the first lost one may be torn.
+        Each file loses all of its unsynced changes or only the later changes. The first lost change may be
+        torn.
         """
         lost = 0
         for node in list(self._below(self.look_up(ROOT, name))):
@@ -196,7 +200,7 @@ class Volume:
             node.data[change.offset : change.offset + len(change.old)] = change.old
             del node.data[change.size :]
         if torn and len(after) > len(node.data):
-            # The first change that is lost was on its way: its beginning is there, and some of what it added.
+            # Tear the first lost change: keep its beginning and part of the file growth.
             size = rng.randint(len(node.data), len(after))
             if size > len(node.data):
                 node.data[:] = after[:size]

@@ -1,4 +1,4 @@
-"""A classic group: its members, its state, and what can be said of both (Kafka's `ClassicGroup`)."""
+"""A classic group's members and state (Kafka's `ClassicGroup`)."""
 
 from __future__ import annotations
 
@@ -15,16 +15,17 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class Empty(msgspec.Struct, frozen=True):
-    """No members; maybe offsets."""
+    """The group has no members, and may have offsets."""
 
     name = "Empty"
 
 
 class PreparingRebalance(msgspec.Struct, frozen=True):
-    """Members are asked to join again.
+    """Members must rejoin.
 
-    `initial_left` is None but for a group that was empty: it waits for more members before it begins, as
-    long as new ones come, for so many more seconds. `newcomers`: one came since the wait began.
+    A previously empty group delays its first rebalance while new members arrive, for up to `initial_left`
+    more seconds; otherwise `initial_left` is None. `newcomers` is whether a member arrived during the current
+    delay.
     """
 
     initial_left: float | None = None
@@ -34,19 +35,19 @@ class PreparingRebalance(msgspec.Struct, frozen=True):
 
 
 class CompletingRebalance(msgspec.Struct, frozen=True):
-    """Everybody has joined; the leader is about to bring the assignment."""
+    """All members have joined, and wait for the leader's assignment."""
 
     name = "CompletingRebalance"
 
 
 class Stable(msgspec.Struct, frozen=True):
-    """Everybody may have its assignment."""
+    """The assignment is available to all members."""
 
     name = "Stable"
 
 
 class Removed(msgspec.Struct, frozen=True):
-    """The group was removed; nobody finds it any more."""
+    """The group was deleted."""
 
     name = "Dead"
 
@@ -64,13 +65,12 @@ _MEMBER_OVERHEAD: Final = 24
 
 
 def metadata_sizes(protocols: tuple[Protocol, ...]) -> dict[str, int]:
-    """Bytes that a member says under each protocol. Where it names one twice, the first counts."""
+    """The size of a member's metadata for each protocol. The first entry of a repeated protocol counts."""
     return {each.name: len(each.metadata) for each in reversed(protocols)}
 
 
 class ClassicGroupMember(msgspec.Struct):
-    """A member. `is_new` until its first rebalance is over: until then it does not know its id, so that it
-    cannot send heartbeats."""
+    """A member. While `is_new`, before its first rebalance ends, it lacks its id and sends no heartbeats."""
 
     member_id: str
     instance_id: str | None
@@ -83,23 +83,25 @@ class ClassicGroupMember(msgspec.Struct):
     is_new: bool = False
 
     def metadata(self, protocol: str | None) -> bytes:
-        """What it says to the leader under `protocol`; empty if it does not offer that."""
+        """The member's metadata for `protocol`; empty if the protocol is not offered."""
         return next((each.metadata for each in self.protocols if each.name == protocol), b"")
 
     def matches(self, protocols: tuple[Protocol, ...]) -> bool:
-        """Whether it offers exactly these."""
+        """Whether the member offers exactly these protocols."""
         return self.protocols == protocols
 
     def size(self) -> int:
-        """Bytes that it takes in the group's record, without what it says under a protocol, and without its
-        assignment."""
+        """The member's bytes in the group's record, without protocol metadata and assignment."""
         names = (self.member_id, self.instance_id or "", self.client_id, self.client_host)
         return _MEMBER_OVERHEAD + sum(map(len, names))
 
 
 class ClassicGroup(msgspec.Struct):
-    """The members in the order of their joining. `pending` were given an id and have not come back with it;
-    `joining` and `syncing` wait for a reply; `unsynced` have not asked for their assignment yet."""
+    """A group, with its members in joining order.
+
+    `pending` members got an id and have not rejoined with it. `joining` and `syncing` members wait for a
+    reply. `unsynced` members have not sent SyncGroup yet.
+    """
 
     group_id: str
     since_ms: int = -1
@@ -115,19 +117,19 @@ class ClassicGroup(msgspec.Struct):
     syncing: dict[str, Ticket] = msgspec.field(default_factory=dict)
     unsynced: set[str] = msgspec.field(default_factory=set)
     offered: Counter[str] = msgspec.field(default_factory=Counter)
-    """How many members offer each protocol."""
+    """The number of members that offer each protocol."""
     said: Counter[str] = msgspec.field(default_factory=Counter)
-    """Bytes that the members say under each protocol."""
+    """The total bytes of the members' metadata for each protocol."""
     size: int = 0
-    """Sum of `ClassicGroupMember.size`. All three are kept up to date, since everybody who joins asks."""
+    """Sum of `ClassicGroupMember.size`. These three totals are maintained because every join needs them."""
     topics: frozenset[str] | None = None
-    """What the members subscribe to; None if that is not known."""
+    """The subscribed topics, or None if unknown."""
     written: bool = False
-    """Whether the log says anything of this group, if only an offset."""
+    """Whether the log has any record of this group, including offsets."""
 
     @classmethod
     def from_value(cls, group_id: str, value: GroupValue) -> ClassicGroup:
-        """The group that was written; stable if it has members."""
+        """Restore a group from its record. A group with members is stable."""
         group = cls(group_id, since_ms=value.since_ms, generation=value.generation, written=True)
         group.protocol_type = value.protocol_type or None
         group.protocol = value.protocol
@@ -153,7 +155,7 @@ class ClassicGroup(msgspec.Struct):
         return group
 
     def value(self) -> GroupValue:
-        """How it is written."""
+        """The group's record value."""
         members = tuple(
             MemberValue(
                 member.member_id,
@@ -182,7 +184,7 @@ class ClassicGroup(msgspec.Struct):
 
     @property
     def forgettable(self) -> bool:
-        """Nobody is or was there."""
+        """Whether the group has neither members nor records."""
         return self.state == EMPTY and not self.members and not self.pending and not self.written
 
     @property
@@ -191,19 +193,20 @@ class ClassicGroup(msgspec.Struct):
 
     @property
     def rebalance_timeout(self) -> float:
-        """Seconds that members have for joining again: the longest that one of them wants."""
+        """The longest rebalance timeout of all members, in seconds."""
         return max((each.rebalance_timeout_ms for each in self.members.values()), default=0) / 1000
 
     def is_full(self, member_id: str, max_size: int) -> bool:
-        """Whether there is no place for the member. Whoever was given an id takes none before it comes back
-        with it, which it may never do."""
+        """Whether the group has no room for the member.
+
+        Pending members do not count: they may never return.
+        """
         if isinstance(self.state, PreparingRebalance):
             return member_id not in self.joining and len(self.joining) >= max_size
         return member_id not in self.members and len(self.members) >= max_size
 
     def least_size_with(self, command: JoinGroup) -> int:
-        """Bytes that the group's record takes at least when the member has joined: under the protocol with
-        which it is smallest, and without the assignments, which nobody knows yet."""
+        """Lower bound of the group record's bytes after this join: smallest protocol, no assignments."""
         member_id = self.static.get(command.instance_id or "", command.member_id)
         known = self.members.get(member_id)
         said_before = {} if known is None else metadata_sizes(known.protocols)
@@ -216,7 +219,7 @@ class ClassicGroup(msgspec.Struct):
         return self.size - (0 if known is None else known.size()) + min(possible, default=0)
 
     def supports(self, protocol_type: str, protocols: tuple[Protocol, ...]) -> bool:
-        """Whether one that offers these can be a member beside the others."""
+        """Whether a member with these protocols is compatible with the other members."""
         if not protocol_type or not protocols:
             return False
         if not self.members:
@@ -226,7 +229,7 @@ class ClassicGroup(msgspec.Struct):
         return any(self.offered[each.name] == len(self.members) for each in protocols)
 
     def elected_protocol(self) -> str:
-        """What most members like best among what all of them offer."""
+        """The protocol that most members prefer, among the protocols that all offer."""
         candidates = {name for name, count in self.offered.items() if count == len(self.members)}
         votes: Counter[str] = Counter()
         for member in self.members.values():
@@ -234,7 +237,7 @@ class ClassicGroup(msgspec.Struct):
         return votes.most_common(1)[0][0]
 
     def subscribed(self) -> frozenset[str] | None:
-        """The topics that the members subscribe to; None if they are no consumers or it cannot be read."""
+        """The subscribed topics; None for non-consumers or unreadable subscriptions."""
         if not self.uses_consumer_protocol:
             return None
         if self.members and self.protocol is None:
@@ -242,18 +245,18 @@ class ClassicGroup(msgspec.Struct):
         return subscribed_topics(member.metadata(self.protocol) for member in self.members.values())
 
     def uses_topic(self, topic: str) -> bool:
-        """Whether offsets of `topic` are in use; where it is not known, they are if these are consumers."""
+        """Whether offsets of `topic` are in use. Consumers with unknown subscriptions use all topics."""
         return self.uses_consumer_protocol if self.topics is None else topic in self.topics
 
     def joined_members(self) -> tuple[JoinedMember, ...]:
-        """What the leader is told."""
+        """The members as the leader's JoinGroup response lists them."""
         return tuple(
             JoinedMember(each.member_id, each.instance_id, each.metadata(self.protocol))
             for each in self.members.values()
         )
 
     def check_member(self, member_id: str, instance_id: str | None) -> ClassicGroupMember:
-        """Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID (another has the instance id now)."""
+        """Raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id."""
         if instance_id is not None:
             known = self.static.get(instance_id)
             if known is None:
@@ -268,8 +271,10 @@ class ClassicGroup(msgspec.Struct):
     def check_commit(
         self, generation: int, who: MemberIdentity, *, transactional: bool
     ) -> ClassicGroupMember | None:
-        """Whether offsets may be committed in the name of `who`, and who that is, if a member. Raises
-        KafkaError (`ClassicGroup.validateOffsetCommit`)."""
+        """Validate a commit by `who`, and return its member, if any (`ClassicGroup.validateOffsetCommit`).
+
+        Raises KafkaError.
+        """
         empty = isinstance(self.state, Empty)
         if generation < 0 and empty:
             return None
@@ -292,7 +297,7 @@ class ClassicGroup(msgspec.Struct):
         self.since_ms = now_ms
 
     def add(self, member: ClassicGroupMember) -> None:
-        """A new member; the first one leads."""
+        """Add a member. The first member becomes the leader."""
         self.members[member.member_id] = member
         self._count(member, 1)
         self.pending.discard(member.member_id)
@@ -302,7 +307,7 @@ class ClassicGroup(msgspec.Struct):
             self.leader = member.member_id
 
     def remove(self, member_id: str) -> ClassicGroupMember:
-        """A member leaves; another one leads, if it did. Whoever waits for its replies is the caller's."""
+        """Remove a member, and pass on its leadership. The caller answers its waiting requests."""
         member = self.members.pop(member_id)
         self._count(member, -1)
         self.joining.pop(member_id, None)
@@ -315,7 +320,7 @@ class ClassicGroup(msgspec.Struct):
         return member
 
     def rename(self, member: ClassicGroupMember, member_id: str) -> None:
-        """A static member came back and has another id."""
+        """Give a returning static member its new id."""
         self.members = {(member_id if each is member else key): each for key, each in self.members.items()}
         if self.leader == member.member_id:
             self.leader = member_id
@@ -328,7 +333,7 @@ class ClassicGroup(msgspec.Struct):
             self.static[member.instance_id] = member_id
 
     def change(self, member: ClassicGroupMember, command: JoinGroup) -> None:
-        """A member joins again, and may offer something else."""
+        """Update a rejoining member's protocols."""
         self._count(member, -1)
         member.protocols = command.protocols
         member.session_timeout_ms = command.session_timeout_ms
@@ -337,11 +342,11 @@ class ClassicGroup(msgspec.Struct):
         self._count(member, 1)
 
     def assign(self, member: ClassicGroupMember, assignment: bytes) -> None:
-        """A member has this from now on."""
+        """Set a member's assignment."""
         member.assignment = assignment
 
     def _count(self, member: ClassicGroupMember, by: int) -> None:
-        """Count a member in, or out."""
+        """Add a member to the totals, or subtract it."""
         self.size += by * member.size()
         for name, size in metadata_sizes(member.protocols).items():
             self.offered[name] += by
@@ -350,14 +355,14 @@ class ClassicGroup(msgspec.Struct):
                 del self.offered[name], self.said[name]
 
     def elect_joined_leader(self) -> bool:
-        """Let one lead who has joined; False if nobody has."""
+        """Make a joined member the leader; return False if no member has joined."""
         if self.leader in self.joining:
             return True
         self.leader = next((each for each in self.members if each in self.joining), self.leader)
         return self.leader in self.joining
 
     def begin_generation(self, now_ms: int) -> None:
-        """Everybody who has joined makes up the next generation."""
+        """Start the next generation with the members that have joined."""
         self.generation += 1
         self.unsynced = set(self.members)
         self.protocol = self.elected_protocol() if self.members else None

@@ -1,8 +1,8 @@
-"""Classic groups: what becomes of JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+"""Handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic groups.
 
-Membership is soft: a member is written when the leader brings the assignment of its generation. A
-coordinator that takes over finds the last generation whole, and goes on with it. Error codes, and their
-order, are those of Kafka's `GroupMetadataManager` and `ClassicGroup`.
+Members are soft state until the leader sends their generation's assignment. A new coordinator continues with
+the last written generation. Error codes and their order follow Kafka's `GroupMetadataManager` and
+`ClassicGroup`.
 """
 
 from __future__ import annotations
@@ -43,12 +43,14 @@ _CLIENT_ID_KEPT = 256
 
 _RENEWED_BY_COMMITS = Stable | PreparingRebalance
 _MAX_PENDING = 10_000
-"""Members of one group that were given an id and have not come back with it."""
+"""Limit of a group's members that got an id and have not rejoined with it."""
 
 
 class ClassicGroups:
-    """The classic groups of one shard. `new_id` returns a text that nobody else ever gets, such as a UUID;
-    `room` says how many bytes of records fit into one decision."""
+    """The classic groups of one shard.
+
+    `new_id` returns unique ids; `room` returns a decision's byte limit.
+    """
 
     def __init__(self, config: GroupConfig, new_id: Callable[[], str], room: Callable[[], int]) -> None:
         self.config = config
@@ -60,17 +62,17 @@ class ClassicGroups:
     # -- what the log says ------------------------------------------------------------------------
 
     def restore(self, group_id: str, value: GroupValue) -> None:
-        """While loading: the group is what the record says."""
+        """Replace a group by its record, while loading."""
         self.groups[group_id] = ClassicGroup.from_value(group_id, value)
 
     def written(self, group_id: str) -> None:
-        """While running: a record of ours about the group was appended."""
+        """Note that a record of the running group was appended."""
         group = self.groups.get(group_id)
         if group is not None:
             group.written = True
 
     def ensure(self, group_id: str) -> ClassicGroup:
-        """The group; an empty one is made for somebody who commits offsets without being a member."""
+        """Get the group, or create an empty group for a commit without membership."""
         group = self.groups.get(group_id)
         if group is None:
             group = self.groups[group_id] = ClassicGroup(group_id)
@@ -78,7 +80,7 @@ class ClassicGroups:
         return group
 
     def forget(self, group_id: str) -> None:
-        """The group was deleted."""
+        """Drop a deleted group."""
         group = self.groups.pop(group_id, None)
         if group is not None:
             for member_id in (None, *group.members, *group.pending):
@@ -86,7 +88,7 @@ class ClassicGroups:
             group.state = DEAD
 
     def loaded(self, now: float, now_ms: int) -> None:
-        """Every member gets a session to come back in."""
+        """Start a new session for every member."""
         for group in self.groups.values():
             if group.since_ms < 0 and group.written:
                 group.since_ms = now_ms
@@ -96,7 +98,7 @@ class ClassicGroups:
     # -- time -------------------------------------------------------------------------------------
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[None]]:
-        """Sessions and phases whose time is over."""
+        """Expire sessions and rebalance phases."""
         for group_id, member_id in self.rebalancing.timers.due(now):
             group = self.groups.get(group_id)
             if group is None:
@@ -113,7 +115,7 @@ class ClassicGroups:
 
     @staticmethod
     def _waits_here(group: ClassicGroup, member: ClassicGroupMember) -> bool:
-        # It waits for our reply, which renews its session; a new one may wait in vain (see `expect_join`).
+        # The pending reply will renew the session. Only new members time out here (see `expect_join`).
         waits = member.member_id in group.joining or member.member_id in group.syncing
         return waits and not member.is_new
 
@@ -124,7 +126,7 @@ class ClassicGroups:
     # -- JoinGroup --------------------------------------------------------------------------------
 
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
-        """Raises KafkaError with the code of the reply."""
+        """Handle JoinGroup. Raises KafkaError."""
         self.check_join(command)
         group = self.groups.get(command.group_id)
         if group is None:
@@ -159,7 +161,7 @@ class ClassicGroups:
     def _turned_out(
         self, group: ClassicGroup, member_id: str, now: float, now_ms: int
     ) -> ShardDecision[JoinReply]:
-        """There is no place for the member, and the others do not wait for it."""
+        """Reject a member of a full group, so that the rebalance does not wait for it."""
         if member_id not in group.members and member_id not in group.pending:
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         out, known = Effects(), member_id in group.members
@@ -168,7 +170,7 @@ class ClassicGroups:
         return out.decision(JoinReply(ErrorCode.GROUP_MAX_SIZE_REACHED, member_id))
 
     def _fits(self, group: ClassicGroup) -> bool:
-        """Whether the group can be written as it is."""
+        """Whether the group's record fits into a batch."""
         record = LogRecord(encode_group_key(group.group_id), encode_group(group.value()))
         return size_of((record,)) <= self.room()
 
@@ -249,7 +251,7 @@ class ClassicGroups:
     ) -> Ticket:
         waiting = group.joining.pop(member.member_id, None)
         if waiting is not None:
-            # Its client asked again, so nobody reads the first reply.
+            # The client has retried, and does not read the first reply.
             out.answer(waiting, JoinReply(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
         group.change(member, command)
         ticket = group.joining[member.member_id] = Ticket()
@@ -259,7 +261,7 @@ class ClassicGroups:
     def _replace(
         self, group: ClassicGroup, command: JoinGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> JoinReply | Ticket:
-        """A static member comes back without its id (KIP-345): the one that had its place is fenced."""
+        """Replace a static member that rejoins without its id, and fence the old member (KIP-345)."""
         assert command.instance_id is not None
         member = group.members[group.static[command.instance_id]]
         old_id, old_leader = member.member_id, group.leader
@@ -275,7 +277,7 @@ class ClassicGroups:
             if command.skips_assignment:
                 told = group.joined_members() if leads else ()
                 return self.rebalancing.joined(group, member, told, skip=leads)
-            # Whoever does not know how to skip must not find out that it leads, or it would assign anew.
+            # A client that cannot skip the assignment must not learn that it leads, or it would reassign.
             return self.rebalancing.joined(group, member, leader=old_leader)
         ticket = group.joining[member_id] = Ticket()
         self.rebalancing.recompose(group, out, now, now_ms)
@@ -284,7 +286,7 @@ class ClassicGroups:
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
 
     def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
-        """Raises KafkaError with the code of the reply."""
+        """Handle SyncGroup. Raises KafkaError."""
         group, member = self._member(
             command.group_id, command.generation, command.member_id, command.instance_id
         )
@@ -329,7 +331,7 @@ class ClassicGroups:
         self.rebalancing.hand_out(group, out, now, now_ms)
 
     def heartbeat(self, command: Heartbeat, now: float) -> ErrorCode:
-        """NONE, or REBALANCE_IN_PROGRESS: join again. Raises KafkaError with any other code."""
+        """Return NONE, or REBALANCE_IN_PROGRESS if the member must rejoin. Other errors raise KafkaError."""
         group, member = self._member(
             command.group_id, command.generation, command.member_id, command.instance_id
         )
@@ -353,7 +355,7 @@ class ClassicGroups:
         return group, member
 
     def leave(self, command: LeaveGroup, now: float, now_ms: int) -> ShardDecision[LeaveReply]:
-        """Each member leaves on its own. Raises KafkaError with the code of the whole."""
+        """Remove members, with an error code for each. An error of the whole request raises KafkaError."""
         if not command.group_id:
             raise KafkaError(ErrorCode.INVALID_GROUP_ID)
         group = self.groups.get(command.group_id)
@@ -374,7 +376,7 @@ class ClassicGroups:
             self.rebalancing.lose_pending(group, member_id, out, now, now_ms)
             return ErrorCode.NONE
         if member_id == UNKNOWN_MEMBER and who.instance_id is not None:
-            # An administrator takes out a static member, whatever its id is now.
+            # An administrator removes a static member by its instance id.
             member_id = group.static.get(who.instance_id, UNKNOWN_MEMBER)
         try:
             group.check_member(member_id, who.instance_id)

@@ -1,12 +1,11 @@
-"""How a classic group gets from one generation to the next.
+"""Moves a classic group from one generation to the next.
 
     Empty ──join──> PreparingRebalance ──all joined──> CompletingRebalance ──leader syncs──> Stable
-      ^                 |    ^          or time over           |                               |
-      └── nobody left ──┘    └── a member joins, leaves, is lost, or changes what it offers ───┘
+      ^                 |    ^           or timeout            |                               |
+      └── no members ───┘    └── a member joins, leaves, expires, or changes its protocols ────┘
 
-Members are told by their heartbeats (REBALANCE_IN_PROGRESS) to join again. A cooperative protocol is the same
-to the coordinator: members keep what they own while they do so. Source: Kafka's
-`GroupMetadataManager.classicGroup…`.
+Heartbeat responses (REBALANCE_IN_PROGRESS) make members rejoin. Cooperative members keep their partitions
+meanwhile, which makes no difference to the coordinator. Source: Kafka's `GroupMetadataManager.classicGroup…`.
 """
 
 from __future__ import annotations
@@ -34,14 +33,14 @@ from coordinator.group.timers import Timers
 from kafkawire.errors import ErrorCode
 
 SHORTEST_WAIT: Final = 1.0
-"""Seconds before a group that nobody joins is looked at again, at least."""
+"""Minimum seconds between checks of a group that no member rejoins."""
 
 TimerKey = tuple[str, str | None]
-"""A member's session, or, without a member, the phase that its group is in."""
+"""Identifies a member's session timer or, without a member, a group's phase timer."""
 
 
 class Rebalancing:
-    """Moves groups on. Its only state is `timers`."""
+    """Drives rebalances. Its only state is `timers`."""
 
     def __init__(self, config: GroupConfig) -> None:
         self.config = config
@@ -50,18 +49,20 @@ class Rebalancing:
     # -- sessions ---------------------------------------------------------------------------------
 
     def heard_of(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
-        """The member lives: its session begins anew."""
+        """Renew a member's session."""
         self.timers.put((group.group_id, member.member_id), now + member.session_timeout_ms / 1000)
 
     def expect_join(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
-        """A new member waits for its first rebalance and cannot send heartbeats. If its client went away it
-        will come back under another id; this is how the old one ends."""
+        """Start the join timeout of a new member, which cannot send heartbeats yet.
+
+        A reconnecting client gets another id, and this timeout removes the old id.
+        """
         self.timers.put(
             (group.group_id, member.member_id), now + self.config.new_member_join_timeout_ms / 1000
         )
 
     def resumed(self, groups: Mapping[str, ClassicGroup], now: float) -> None:
-        """Members could not join, since nothing could be written. Deadlines that have passed begin anew."""
+        """Restart the deadlines that expired while the partition was unwritable."""
         for group_id, member_id in tuple(self.timers.due(now)):
             group = groups.get(group_id)
             if group is None:
@@ -71,14 +72,14 @@ class Rebalancing:
             self.timers.put((group_id, member_id), now + max(seconds, SHORTEST_WAIT))
 
     def lose(self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int) -> None:
-        """A member is gone, and the others share its work."""
+        """Remove a member and rebalance."""
         self._take_out(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
         self.recompose(group, out, now, now_ms)
 
     def lose_pending(
         self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> None:
-        """Somebody who was given an id does not come back with it."""
+        """Remove a pending member that did not rejoin with its id."""
         group.pending.discard(member_id)
         self.timers.drop((group.group_id, member_id))
         if isinstance(group.state, PreparingRebalance):
@@ -90,7 +91,7 @@ class Rebalancing:
         self.timers.drop((group.group_id, member_id))
 
     def turn_away(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
-        """Answer what the member waits for with an error."""
+        """Fail the member's waiting requests."""
         joining = group.joining.pop(member_id, None)
         if joining is not None:
             out.answer(joining, JoinReply(error, member_id))
@@ -101,7 +102,7 @@ class Rebalancing:
     # -- phases -----------------------------------------------------------------------------------
 
     def recompose(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """The members or what they offer changed: begin a rebalance, or go on with the one that runs."""
+        """Start or continue a rebalance after a change of members or protocols."""
         match group.state:
             case Stable() | CompletingRebalance():
                 self.prepare(group, out, now, now_ms)
@@ -116,7 +117,7 @@ class Rebalancing:
                 assert_never(group.state)
 
     def prepare(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """Ask everybody to join again."""
+        """Start a rebalance: all members must rejoin."""
         if isinstance(group.state, CompletingRebalance):
             self.withhold_assignments(group, ErrorCode.REBALANCE_IN_PROGRESS, out, now)
         delay = self.config.initial_rebalance_delay_ms / 1000
@@ -130,12 +131,12 @@ class Rebalancing:
         self.complete_if_all_joined(group, out, now, now_ms)
 
     def note_newcomer(self, group: ClassicGroup) -> None:
-        """Somebody joined for the first time: a group that waits for more goes on waiting."""
+        """Note a new member, which extends the initial rebalance delay."""
         if isinstance(group.state, PreparingRebalance) and group.state.initial_left is not None:
             group.state = replace(group.state, newcomers=True)
 
     def complete_if_all_joined(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """End the joining if nobody is missing; else give them their time."""
+        """Complete the join phase if all members have joined; otherwise wait for the timeout."""
         assert isinstance(group.state, PreparingRebalance)
         if group.state.initial_left is not None:
             return
@@ -145,7 +146,7 @@ class Rebalancing:
             self.timers.put((group.group_id, None), now + group.rebalance_timeout)
 
     def phase_over(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """The time of the present phase is over."""
+        """Handle the timeout of the current phase."""
         match group.state:
             case PreparingRebalance(None):
                 self.complete_join(group, out, now, now_ms)
@@ -168,13 +169,13 @@ class Rebalancing:
                 assert_never(group.state)
 
     def complete_join(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """Whoever has joined makes up the next generation; static members may be late."""
+        """Form the next generation from the joined members. Late static members are kept."""
         for member in tuple(group.members.values()):
             if member.member_id not in group.joining and member.instance_id is None:
                 self._take_out(group, member.member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
         if group.members and not group.elect_joined_leader():
-            # Static members only, and none of them came: wait until one comes or its session ends. Time has
-            # to pass, whatever timeout they ask for, or this would be due again and again.
+            # Only absent static members remain: wait for a join or a session timeout. The wait has a minimum,
+            # or a timeout of zero would fire endlessly.
             group.become(PreparingRebalance(), now_ms)
             self.timers.put((group.group_id, None), now + max(group.rebalance_timeout, SHORTEST_WAIT))
             return
@@ -204,7 +205,7 @@ class Rebalancing:
         leader: str | None = None,
         skip: bool = False,
     ) -> JoinReply:
-        """The reply to a member of the present generation."""
+        """The JoinGroup reply for a member of the current generation."""
         return JoinReply(
             ErrorCode.NONE,
             member.member_id,
@@ -219,7 +220,7 @@ class Rebalancing:
     # -- assignments ------------------------------------------------------------------------------
 
     def withhold_assignments(self, group: ClassicGroup, error: ErrorCode, out: Effects, now: float) -> None:
-        """There is no assignment after all."""
+        """Fail the waiting SyncGroup requests."""
         for member in group.members.values():
             group.assign(member, b"")
             ticket = group.syncing.pop(member.member_id, None)
@@ -228,7 +229,7 @@ class Rebalancing:
                 self.heard_of(group, member, now)
 
     def hand_out(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """The leader brought the assignments: write them, and tell who waits."""
+        """Write the leader's assignments, and answer the waiting members."""
         group.become(STABLE, now_ms)
         self.write(group, out)
         for member_id, ticket in group.syncing.items():
@@ -238,17 +239,17 @@ class Rebalancing:
         group.syncing.clear()
 
     def note_synced(self, group: ClassicGroup, member: ClassicGroupMember) -> None:
-        """The member asked for its assignment, so it need not be waited for."""
+        """Note that the member has sent SyncGroup."""
         group.unsynced.discard(member.member_id)
         if not group.unsynced:
             self.timers.drop((group.group_id, None))
 
     @staticmethod
     def synced(group: ClassicGroup, member: ClassicGroupMember) -> SyncReply:
-        """The reply to a member of a stable group."""
+        """The SyncGroup reply for a member of a stable group."""
         return SyncReply(ErrorCode.NONE, group.protocol_type, group.protocol, member.assignment)
 
     @staticmethod
     def write(group: ClassicGroup, out: Effects) -> None:
-        """Write the group as it is."""
+        """Write the group's record."""
         out.write(encode_group_key(group.group_id), encode_group(group.value()))

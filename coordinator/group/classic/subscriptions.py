@@ -1,9 +1,9 @@
-"""What consumers say to each other inside JoinGroup's metadata, as far as the coordinator looks at it.
+"""Reads the subscribed topics from consumers' JoinGroup metadata.
 
     version int16 · [topic string] · …
 
-Every version of `ConsumerProtocolSubscription` begins so. Producers of that metadata are clients, so that
-anything may be in it.
+Every version of `ConsumerProtocolSubscription` starts like this. Clients write the metadata, so the bytes may
+be malformed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CONSUMER_PROTOCOL_TYPE = "consumer"
 
 _VERSION_SIZE: Final = 2
 _NEGATIVE: Final = 0x80
-"""From this first byte on the version is negative."""
+"""A first byte of at least this value means a negative version."""
 
 
 def subscribed_topics(members: Iterable[bytes]) -> frozenset[str] | None:

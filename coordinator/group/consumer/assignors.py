@@ -1,6 +1,6 @@
-"""Who is to get which partitions: the assignors `uniform` and `range` of Kafka's coordinator.
+"""The server-side assignors `uniform` and `range` of Kafka's coordinator.
 
-Both are pure and deterministic: the same members, topics and previous assignments come to the same result.
+Both are pure and deterministic: equal members, topics and previous assignments give equal results.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from kafkawire.aliases import TopicIdPartition
 
 
 class Assignee(msgspec.Struct, frozen=True):
-    """A member as an assignor sees it: the ids of its topics that exist, and what it was to have before."""
+    """A member as an assignor sees it: the ids of its existing topics, and its previous target."""
 
     member_id: str
     instance_id: str | None
@@ -29,13 +29,14 @@ class Assignee(msgspec.Struct, frozen=True):
 
 
 Assignor = Callable[[list[Assignee], Mapping[bytes, int]], Work[dict[str, PartitionSet]]]
-"""From members, and the number of partitions of each topic that one of them wants, to what each is to have.
-"""
+"""Computes each member's target from the members and the partition counts of their topics."""
 
 
 def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
-    """Of each topic a contiguous range of partitions to each subscriber, in the order of their instances and
-    ids: topics with equally many partitions are cut at the same places."""
+    """Give each subscriber a contiguous range of each topic, ordered by instance id and member id.
+
+    Topics with equal partition counts are split alike.
+    """
     order = sorted(members, key=lambda each: (each.instance_id is None, each.instance_id or each.member_id))
     given: dict[str, list[TopicIdPartition]] = {each.member_id: [] for each in members}
     for topic_id, count in topics.items():
@@ -50,8 +51,7 @@ def assign_range(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[d
 
 
 def assign_uniform(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[dict[str, PartitionSet]]:
-    """As many partitions to each as to any other, as far as subscriptions allow, and as few moves as that
-    takes."""
+    """Balance partitions as evenly as the subscriptions allow, with as few moves as possible."""
     order = sorted(members, key=lambda each: each.member_id)
     wanted = {each.topics for each in members}
     if len(wanted) == 1:
@@ -94,8 +94,11 @@ def _assign_alike(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[
 
 
 class _Mixed:
-    """Members want different topics: who has least gets what nobody has, then partitions move from those who
-    have most to those who have least, as long as that makes them more alike."""
+    """Assigns for different subscriptions.
+
+    Unassigned partitions go to the least loaded members. Partitions then move from the most to the least
+    loaded members while the balance improves.
+    """
 
     def __init__(self, members: list[Assignee], topics: Mapping[bytes, int]) -> None:
         self._members = members
@@ -123,7 +126,7 @@ class _Mixed:
         for each in self._members:
             yield 1 + len(each.topics) + len(each.previous)
             self._enter(each)
-        # Topics that few want come first: there is the least choice.
+        # Topics with few subscribers come first, since they leave the least choice.
         for topic_id in sorted(self._subscribers, key=lambda each: len(self._subscribers[each])):
             yield self._cost(topic_id)
             self._hand_out(topic_id)
@@ -152,8 +155,10 @@ class _Mixed:
                 heapreplace(least, (load + 1, member_id))
 
     def _balance(self, topic_id: bytes) -> Work[bool]:
-        """Move partitions of one topic; returns whether any moved. Every move brings two loads closer, so
-        that there is an end."""
+        """Move partitions of one topic; return whether any moved.
+
+        Each move narrows a gap, so this terminates.
+        """
         yield self._cost(topic_id)
         owners = self._owners[topic_id]
         owned: dict[str, list[int]] = {}
@@ -187,7 +192,7 @@ class _Mixed:
 
 
 ASSIGNORS: Final[Mapping[str, Assignor]] = {"uniform": assign_uniform, "range": assign_range}
-"""By Kafka's names."""
+"""The assignors by Kafka's names."""
 
 _MEMBER_COST: Final = 10
 _RECORD_COST: Final = 30

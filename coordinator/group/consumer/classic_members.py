@@ -1,9 +1,8 @@
-"""Members of a KIP-848 group that still speak the classic protocol, while the group is being migrated.
+"""Serves classic-protocol members of a KIP-848 group during a migration.
 
-To such a member a generation is its own epoch, and a rebalance is over at once: JoinGroup takes its next step
-and is answered without waiting for the others; SyncGroup tells what it has then. Its heartbeats tell it when
-to join again. Error codes, and their order, are those of Kafka's
-`GroupMetadataManager.classicGroup…ToConsumerGroup`.
+Such a member's generation is its member epoch. JoinGroup takes one reconciliation step and returns without
+waiting for other members. SyncGroup returns the current assignment, and heartbeats trigger the next rejoin.
+Error codes and their order follow Kafka's `GroupMetadataManager.classicGroup…ToConsumerGroup`.
 """
 
 from __future__ import annotations
@@ -50,9 +49,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class ClassicMembers:
-    """`new_id` makes member ids. `downgrade(draft, rebalances, now, now_ms)` makes the group a classic
-    one if the static member that was replaced was the last to speak the new protocol; returns whether it
-    did."""
+    """Handles classic requests; `new_id` makes member ids.
+
+    `downgrade(draft, rebalances, now, now_ms)` converts the group to classic if a replaced static member was
+    its last KIP-848 member, and returns whether it did.
+    """
 
     def __init__(
         self,
@@ -67,7 +68,7 @@ class ClassicMembers:
     # -- JoinGroup --------------------------------------------------------------------------------
 
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
-        """Raises KafkaError with the code of the reply."""
+        """Handle JoinGroup. Raises KafkaError."""
         group = self._groups.groups[command.group_id]
         self._groups.check_room(group, command.member_id)
         names = [each.name for each in command.protocols]
@@ -121,7 +122,7 @@ class ClassicMembers:
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
 
     def sync(self, command: SyncGroup, now: float, now_ms: int) -> ShardDecision[SyncReply]:
-        """Raises KafkaError with the code of the reply."""
+        """Handle SyncGroup. Raises KafkaError."""
         del now_ms
         group = self._groups.groups[command.group_id]
         member, classic = self._check(group, command)
@@ -133,7 +134,7 @@ class ClassicMembers:
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         progress = group.progress_of(member.member_id)
         if self._is_behind(group, progress) and progress.state is not MemberState.UNREVOKED_PARTITIONS:
-            # Whoever is giving partitions up has joined in this rebalance already.
+            # A member that is revoking partitions has already joined in this rebalance.
             self._expect_join(group.group_id, member, now)
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
         self._groups.timeouts.met(group.group_id, member.member_id, Wait.SYNC)
@@ -143,7 +144,7 @@ class ClassicMembers:
         return ShardDecision((), reply)
 
     def heartbeat(self, command: Heartbeat, now: float) -> ErrorCode:
-        """NONE, or REBALANCE_IN_PROGRESS: join again. Raises KafkaError with any other code."""
+        """Return NONE, or REBALANCE_IN_PROGRESS if the member must rejoin. Other errors raise KafkaError."""
         group = self._groups.groups[command.group_id]
         member, _ = self._check(group, command)
         self._groups.heard_of(group.group_id, member, now)
@@ -176,8 +177,10 @@ class ClassicMembers:
         return member, member.classic
 
     def leave(self, command: LeaveGroup, now: float, now_ms: int) -> ShardDecision[LeaveReply]:
-        """Each member leaves on its own, also one that speaks the new protocol: an administrator takes out
-        members of any kind."""
+        """Remove members, with an error code for each.
+
+        An administrator can remove members of either protocol.
+        """
         group = self._groups.groups[command.group_id]
         out = Effects()
         gone: dict[str, None] = {}
@@ -197,19 +200,19 @@ class ClassicMembers:
 def _leaving(group: ConsumerGroup, who: MemberIdentity) -> str:
     member_id = who.member_id
     if member_id == UNKNOWN_MEMBER and who.instance_id is not None:
-        # An administrator takes out a static member, whatever its id is now.
+        # An administrator removes a static member by its instance id.
         member_id = group.static.get(who.instance_id, UNKNOWN_MEMBER)
     return group.check_member(member_id, who.instance_id).member_id
 
 
 def _is_released(group: ConsumerGroup, member: ConsumerMember, progress: Progress) -> bool:
-    """Whether nobody has what the member waits for any more."""
+    """Whether other members have released all partitions that the member waits for."""
     missing = group.target_of(member.member_id).assignment - progress.assigned
     return all(map(group.is_free, missing))
 
 
 def _subscription_of(command: JoinGroup) -> Subscription:
-    # A consumer says the same under each of its protocols.
+    # A consumer sends the same subscription for each of its protocols.
     try:
         return read_subscription(command.protocols[0].metadata)
     except MalformedProtocolError as error:
@@ -232,7 +235,7 @@ def _joined(known: ConsumerMember, command: JoinGroup, subscription: Subscriptio
 
 
 def owned_by(subscription: Subscription, topics: KnownTopics) -> PartitionSet:
-    """What a consumer says that it owns, as far as the topics exist."""
+    """The partitions of existing topics that a consumer reports as owned."""
     return frozenset(
         (topic.topic_id, partition)
         for name, partitions in subscription.owned
@@ -242,8 +245,10 @@ def owned_by(subscription: Subscription, topics: KnownTopics) -> PartitionSet:
 
 
 def assignment_for(assignment: PartitionSet, metadata: bytes, topics: KnownTopics) -> bytes:
-    """How an assignment is told to a consumer that subscribed with `metadata`. Raises
-    KafkaError(UNKNOWN_SERVER_ERROR) if that cannot be read."""
+    """Encode an assignment for a consumer that subscribed with `metadata`.
+
+    Raises KafkaError(UNKNOWN_SERVER_ERROR) if the metadata are malformed.
+    """
     try:
         version = read_subscription(metadata).version
     except MalformedProtocolError as error:

@@ -1,5 +1,4 @@
-"""What is asked of KIP-848 groups, and the replies, in the terms of Kafka's messages and of no version of
-them."""
+"""Commands and replies of KIP-848 groups, independent of API versions."""
 
 from __future__ import annotations
 
@@ -10,9 +9,11 @@ from kafkawire.errors import ErrorCode
 
 
 class ConsumerHeartbeat(msgspec.Struct, frozen=True):
-    """A member lives, joins (epoch 0) or leaves (-1; -2 for a static one that comes back). What is None, or a
-    timeout of -1, has not changed since the last heartbeat. `regex` is empty where there is none any more.
-    `names_itself`: the client has to bring a member id of its own (KIP-1082)."""
+    """A heartbeat. Epoch 0 joins, -1 leaves, and -2 is a static member's temporary leave.
+
+    None, or a timeout of -1, means unchanged. An empty `regex` removes the expression. With `names_itself`,
+    the client must provide its member id (KIP-1082).
+    """
 
     group_id: str
     member_id: str
@@ -30,13 +31,13 @@ class ConsumerHeartbeat(msgspec.Struct, frozen=True):
 
     @property
     def is_full(self) -> bool:
-        """Whether the member says everything, and so may not know what it has."""
+        """Whether all fields are set, which means that the member may not know its assignment."""
         subscribes = self.topics is not None or self.regex is not None
         return self.epoch == 0 or (self.rebalance_timeout_ms != -1 and subscribes and self.owned is not None)
 
 
 class ConsumerHeartbeatReply(msgspec.Struct, frozen=True):
-    """`assignment` is None if it is what the member knows already."""
+    """The reply to a heartbeat. `assignment` is None if unchanged."""
 
     member_id: str
     epoch: int

@@ -1,4 +1,4 @@
-"""What the node's configuration says to KIP-848 groups."""
+"""The configuration of KIP-848 groups."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 
 
 class MigrationPolicy(Enum):
-    """In which direction groups with members may change their protocol."""
+    """The directions in which groups with members may change their protocol."""
 
     DISABLED = "disabled"
     UPGRADE = "upgrade"
@@ -27,19 +27,18 @@ class MigrationPolicy(Enum):
 
 
 class Timing(NamedTuple):
-    """How often members of one group are told to beat, and after how long without they are out."""
+    """The heartbeat interval and session timeout of one group."""
 
     heartbeat_interval_ms: int
     session_timeout_ms: int
 
 
 TimingOf = Callable[[str], Timing]
-"""What counts now for the group of that id."""
+"""Returns the current timing of a group id."""
 
 
 class ConsumerGroupConfig(msgspec.Struct, frozen=True):
-    """Each is Kafka's `group.consumer.` key of the same name. The first of the assignors is the default; the
-    times are those of groups that were given none of their own."""
+    """Kafka's `group.consumer.` keys. The first assignor is the default. Groups may override the times."""
 
     heartbeat_interval_ms: int = 5000
     session_timeout_ms: int = 45_000
@@ -48,6 +47,6 @@ class ConsumerGroupConfig(msgspec.Struct, frozen=True):
     migration_policy: MigrationPolicy = MigrationPolicy.BIDIRECTIONAL
 
     def timing(self, group_id: str) -> Timing:
-        """The times of every group."""
-        del group_id  # has none of its own
+        """The default timing."""
+        del group_id  # no overrides here
         return Timing(self.heartbeat_interval_ms, self.session_timeout_ms)

@@ -1,4 +1,4 @@
-"""A KIP-848 group as it will be when what is being decided has been written."""
+"""A KIP-848 group with the changes of the decision in progress."""
 
 from __future__ import annotations
 
@@ -29,8 +29,11 @@ from coordinator.work import at_once
 
 
 class Draft:
-    """`group` is the group itself until something is written, then a copy that has it. The group itself
-    changes when the records are replayed, which they are not if they cannot be written."""
+    """Collects changes.
+
+    `group` becomes a copy at the first write. The original changes only on replay, so a rejected decision
+    leaves it untouched.
+    """
 
     def __init__(self, group: ConsumerGroup, topics: KnownTopics, out: Effects) -> None:
         self.group = group
@@ -54,23 +57,23 @@ class Draft:
     # -- members ----------------------------------------------------------------------------------
 
     def put_member(self, member: ConsumerMember) -> None:
-        """Write what a member asks for, if that is new."""
+        """Write a member's subscription, if changed."""
         if self.group.members.get(member.member_id) != member:
             self.write(MemberChange(self.group_id, member.member_id, member))
 
     def put_progress(self, member_id: str, progress: Progress) -> None:
-        """Write how far a member has got, if that is new."""
+        """Write a member's current assignment, if changed."""
         if self.group.progress_of(member_id) != progress:
             self.write(ProgressChange(self.group_id, member_id, progress))
 
     def remove(self, member_id: str) -> None:
-        """Write that a member is gone."""
+        """Write a member's tombstones."""
         self.write(ProgressChange(self.group_id, member_id, None))
         self.write(TargetChange(self.group_id, member_id, None))
         self.write(MemberChange(self.group_id, member_id, None))
 
     def replace(self, old: ConsumerMember, new: ConsumerMember) -> None:
-        """A static member came back under another id: it has what it had, and starts with epoch 0."""
+        """Move a returning static member's assignment to its new id, at epoch 0."""
         target = self.group.targets.get(old.member_id, NOTHING)
         had = self.group.progress_of(old.member_id)
         self.remove(old.member_id)
@@ -83,7 +86,7 @@ class Draft:
             self.begin_epoch(self.group.metadata_hash)
 
     def reconcile(self, member_id: str, owned: PartitionSet | None) -> None:
-        """Let a member take its next step. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
+        """Take a member's next reconciliation step. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
         group = self.group
         target = group.target_of(member_id)
         progress = group.progress_of(member_id)
@@ -93,7 +96,7 @@ class Draft:
     # -- the group --------------------------------------------------------------------------------
 
     def look_at_topics(self, now_ms: int, *, bump: bool) -> None:
-        """Begin a new epoch if `bump`, or if the topics are others than when the present one began."""
+        """Start a new group epoch if `bump` is set or the subscribed topics have changed."""
         version = self._topics.version
         matches = at_once(self._topics.matches(self.group.stale_regexes(version)))
         self.put_topics(matches or {}, now_ms, bump=bump)
@@ -116,7 +119,7 @@ class Draft:
             self.begin_epoch(metadata_hash)
 
     def begin_epoch(self, metadata_hash: int) -> None:
-        """The target has to be made anew."""
+        """Start a new group epoch, which needs a new target assignment."""
         if self.group.has_old_metadata:
             self.write(PartitionMetadataChange(self.group_id))
         self.write(EpochChange(self.group_id, GroupEpoch(self.group.epoch + 1, metadata_hash)))
@@ -138,13 +141,13 @@ class Draft:
             self.begin_epoch(self.group.metadata_hash)
 
     def lose(self, member_ids: Collection[str], now_ms: int) -> None:
-        """Members are gone: the others share their work in the next epoch."""
+        """Remove members, and start a new epoch."""
         for member_id in member_ids:
             self.remove(member_id)
         self.look_at_topics(now_ms, bump=True)
 
     def delete(self, out: Effects) -> None:
-        """Write to `out` that the group is gone."""
+        """Write the group's tombstones to `out`."""
         group, group_id = self.group, self.group_id
         changes: list[GroupChange] = [ProgressChange(group_id, each, None) for each in group.members]
         changes += [TargetChange(group_id, each, None) for each in group.members]

@@ -2,17 +2,17 @@
 
     key    version int16 · group string · …
       3   the group's epoch                 6   the target assignment's epoch
-      4   subscribed topics, of Kafka 4.0   7   · member string    what the member is to have
-      5   · member string    the member     8   · member string    how far the member has got
-                                            16  · expression string    what it stands for
+      4   subscribed topics (Kafka 4.0)     7   · member string    target assignment
+      5   · member string    the member     8   · member string    current assignment
+                                            16  · expression string    matching topics
     value, version int16 (0), compact lengths and tagged fields (KIP-482)
       3   epoch int32 · tag 0: metadata hash int64, unless it is 0
       5   instance string? · rack string? · client id · client host · [topic] · expression string? ·
-          rebalance timeout ms int32 · assignor string? · tag 0: what a classic member says
+          rebalance timeout ms int32 · assignor string? · tag 0: classic member metadata
             1 int8 · session timeout ms int32 · [name string · metadata bytes]
       6   epoch int32
       7   [topic id uuid · [partition int32]]
-      8   epoch int32 · previous epoch int32 · state int8 · as 7: assigned · as 7: to be given up;
+      8   epoch int32 · previous epoch int32 · state int8 · as 7: assigned · as 7: pending revocation;
           each topic with tag 0: [epoch int32] in which the partitions were assigned, unless all are `epoch`
       16  [topic] · metadata's version int64 · time ms int64
 
@@ -138,7 +138,7 @@ def _classic(classic: ClassicMember) -> bytes:
         ),
         len(classic.protocols),
     )
-    # The first byte says that it is not null.
+    # The first byte marks the struct as not null.
     body = b"\x01" + _INT32.pack(classic.session_timeout_ms) + protocols + _NO_TAGS
     return b"\x01\x00" + unsigned(len(body)) + body
 
@@ -183,8 +183,7 @@ def _array(items: Iterable[bytes], count: int) -> bytes:
 
 
 def decode(key: bytes, value: bytes | None) -> GroupChange | None:
-    """The change that a record is; None for a key of another kind of group. Raises
-    KafkaError(CORRUPT_MESSAGE)."""
+    """Decode a record; None for a key of another group type. Raises KafkaError(CORRUPT_MESSAGE)."""
     try:
         return _decode(key, value)
     except (IndexError, struct.error, UnicodeDecodeError, KafkaError) as error:
@@ -290,7 +289,7 @@ def _read_resolved(reader: Reader) -> Resolved:
 
 
 def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
-    """The partitions; notes in `since` the epochs in which they were assigned, where the record says them."""
+    """Read partitions, and store their recorded assignment epochs in `since`."""
     found: list[TopicIdPartition] = []
     for _ in reader.items():
         topic_id = reader.uuid()

@@ -36,9 +36,11 @@ class _Subscription(NamedTuple):
 
 
 class ConsumerGroup:
-    """`epoch` moves when the target has to be made anew, `target_epoch` follows when it is. `owners` has who
-    owns each partition. `checked` is the version of the topics that the group was last looked at with; it is
-    not written. `epoch_since_ms` is when `epoch` was written, by the wall clock."""
+    """A group. `epoch` advances when a new target is needed, `target_epoch` when the target is computed.
+
+    `owners` maps each partition to its member. `checked` is the topics' version at the last check, and is not
+    stored. `epoch_since_ms` is the wall-clock time at which `epoch` was written.
+    """
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
@@ -49,8 +51,10 @@ class ConsumerGroup:
         self.members: MutableMapping[str, ConsumerMember] = {}
         self.static: MutableMapping[str, str] = {}
         self.subscriptions: MutableMapping[tuple[str, ...], _Subscription] = {}
-        """Each list of topics that members subscribe to, by itself. All members with equal lists share one,
-        so that lists of hundreds of topics are compared by identity."""
+        """Interned topic lists.
+
+        Members with equal lists share one object, so long lists compare by identity.
+        """
         self.progress: MutableMapping[str, Progress] = {}
         self.targets: MutableMapping[str, PartitionSet] = {}
         self.owners: MutableMapping[TopicIdPartition, str] = {}
@@ -80,8 +84,7 @@ class ConsumerGroup:
     # -- what changes -----------------------------------------------------------------------------
 
     def apply(self, change: GroupChange) -> None:
-        """Take a change in; one that says nothing new changes nothing. That the group is gone is for whoever
-        keeps it."""
+        """Apply a change; repeating a change has no effect. The caller handles the group's deletion."""
         match change:
             case EpochChange(_, value):
                 if value is not None:
@@ -110,7 +113,7 @@ class ConsumerGroup:
     def _put_member(self, member_id: str, member: ConsumerMember | None) -> None:
         known = self.members.pop(member_id, None)
         instance_id = None if known is None else known.instance_id
-        # Another may have its place by now.
+        # Another member may have taken over the instance id.
         if instance_id is not None and self.static.get(instance_id) == member_id:
             del self.static[instance_id]
         if known is not None:
@@ -160,15 +163,15 @@ class ConsumerGroup:
         return self.progress.get(member_id, _FRESH)
 
     def target_of(self, member_id: str) -> Target:
-        """What the member is to have."""
+        """The member's target assignment."""
         return Target(self.target_epoch, self.targets.get(member_id, NOTHING))
 
     def is_free(self, partition: TopicIdPartition) -> bool:
-        """Whether nobody owns it."""
+        """Whether no member owns the partition."""
         return partition not in self.owners
 
     def wants(self, member: ConsumerMember) -> set[str]:
-        """The names that a member subscribes to, those that its expression stands for among them."""
+        """A member's subscribed topic names, including the matches of its expression."""
         names = set(member.topics)
         if member.regex is not None and member.regex in self.regexes:
             names.update(self.regexes[member.regex].topics)
@@ -189,16 +192,16 @@ class ConsumerGroup:
         )
 
     def assignor(self, default: str) -> str:
-        """What most members that ask for one ask for."""
+        """The assignor that most members request."""
         votes = Counter(each.assignor for each in self.members.values() if each.assignor is not None)
         return max(sorted(votes), key=lambda name: votes[name]) if votes else default
 
     def supports(self, names: Iterable[str]) -> bool:
-        """Whether a classic member that offers these can be beside the other classic ones."""
+        """Whether these protocols are compatible with the other classic members."""
         return any(self.offered.get(name, 0) == self.classic_count for name in names)
 
     def check_member(self, member_id: str, instance_id: str | None) -> ConsumerMember:
-        """Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID (another has the instance id now)."""
+        """Raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id."""
         if instance_id is not None:
             known = self.static.get(instance_id)
             if known is None:

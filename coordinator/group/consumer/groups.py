@@ -38,16 +38,15 @@ from coordinator.group.topics import KnownTopics
 from kafkawire.errors import ErrorCode, KafkaError
 
 TOMBSTONES = 3
-"""Records that take a member back; see `Draft.remove`."""
+"""Records that remove one member; see `Draft.remove`."""
 
 
 LOST_AT_ONCE = 100
-"""Members that one decision takes out at most: a few milliseconds."""
+"""Members that one decision removes at most, which takes a few milliseconds."""
 
 
 class ConsumerGroupWorld(msgspec.Struct, frozen=True):
-    """What KIP-848 groups need: settings, ids that nobody else ever gets, the topics there are, and the times
-    of single groups."""
+    """The dependencies of KIP-848 groups: settings, unique ids, the known topics, and per-group timing."""
 
     config: ConsumerGroupConfig
     new_id: Callable[[], str]
@@ -56,8 +55,10 @@ class ConsumerGroupWorld(msgspec.Struct, frozen=True):
 
 
 class ConsumerGroups:
-    """`on_lost(draft, member ids, now, now_ms)` decides what becomes of a group that loses members: they are
-    taken out, or the group becomes a classic one."""
+    """The groups of a shard.
+
+    `on_lost(draft, member ids, now, now_ms)` removes lost members, or converts their group to classic.
+    """
 
     def __init__(
         self, world: ConsumerGroupWorld, on_lost: Callable[[Draft, Collection[str], float, int], None]
@@ -71,13 +72,15 @@ class ConsumerGroups:
         self._timing = world.timing
         self._on_lost = on_lost
         self._late: dict[str, list[Due]] = {}
-        """Members that were too late, and are yet to be taken out."""
+        """Expired members that are not removed yet."""
 
     # -- what the log says ------------------------------------------------------------------------
 
     def replay(self, record: LogRecord) -> str | None:
-        """Take a record in; returns the id of a group that it ended. Records of other kinds of groups are
-        skipped. Raises KafkaError(CORRUPT_MESSAGE)."""
+        """Apply a record; return the id of a group that it deleted.
+
+        Records of other group types are skipped. Raises KafkaError(CORRUPT_MESSAGE).
+        """
         change = decode(record.key, record.value)
         if change is None:
             return None
@@ -102,7 +105,7 @@ class ConsumerGroups:
                 self.timeouts.forget(group_id, member_id)
 
     def loaded(self, now: float) -> None:
-        """Every member gets its times anew."""
+        """Restart every member's timers."""
         for group in self.groups.values():
             for member in group.members.values():
                 self.heard_of(group.group_id, member, now)
@@ -113,7 +116,7 @@ class ConsumerGroups:
     # -- time -------------------------------------------------------------------------------------
 
     def heard_of(self, group_id: str, member: ConsumerMember, now: float) -> None:
-        """The member lives: its session begins anew."""
+        """Renew a member's session."""
         classic = member.classic
         own = self._timing(group_id).session_timeout_ms
         timeout_ms = own if classic is None else classic.session_timeout_ms
@@ -122,7 +125,7 @@ class ConsumerGroups:
     def expect_revocation(
         self, group_id: str, member: ConsumerMember, progress: Progress, now: float
     ) -> None:
-        """Give the member its time, if it has to give partitions up."""
+        """Start the rebalance timeout if the member must revoke partitions."""
         deadline = now + member.rebalance_timeout_ms / 1000
         self.timeouts.expect_revocation(group_id, member.member_id, progress, deadline)
 
@@ -134,8 +137,10 @@ class ConsumerGroups:
         return members if members < rounds else rounds  # noqa: FURB136 - called after every request
 
     def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:
-        """Members that were too late are out, as many of a group together as fit into one decision: each
-        look at a group of thousands takes its time. May be given up after any decision."""
+        """Remove expired members, as many per decision as fit, since each pass over a large group is slow.
+
+        The caller may stop after any decision.
+        """
         for due in self.timeouts.due(now):
             self._late.setdefault(due.group_id, []).append(due)
         while self._late:
@@ -145,7 +150,7 @@ class ConsumerGroups:
                 self._late[group_id] = late[len(part) :]
             else:
                 del self._late[group_id]
-            # It may be late with several things, or have come since.
+            # A member may have several expired timers, or may have returned meanwhile.
             lost = dict.fromkeys(each.member_id for each in part if self._is_late(each))
             if lost:
                 out = Effects()
@@ -157,8 +162,7 @@ class ConsumerGroups:
         return group is not None and due.member_id in group.members and due not in self.timeouts.timers
 
     def resumed(self, now: float) -> None:
-        """Members could not make their steps, since nothing could be written. Deadlines that have passed
-        begin anew."""
+        """Restart the deadlines that expired while the partition was unwritable."""
         for due in tuple(self.timeouts.due(now)):
             group = self.groups.get(due.group_id)
             member = None if group is None else group.members.get(due.member_id)
@@ -170,7 +174,7 @@ class ConsumerGroups:
                 self.timeouts.expect(*due, now + member.rebalance_timeout_ms / 1000)
 
     def lose(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
-        """Members are gone."""
+        """Remove members."""
         self._on_lost(draft, member_ids, now, now_ms)
         for member_id in member_ids:
             self.timeouts.forget(draft.group_id, member_id)
@@ -178,14 +182,13 @@ class ConsumerGroups:
     # -- heartbeats -------------------------------------------------------------------------------
 
     def draft(self, group_id: str, out: Effects) -> Draft:
-        """For changes of a group, a new one if there is none."""
+        """A draft of the group, or of a new group."""
         return Draft(self.groups.get(group_id) or ConsumerGroup(group_id), self.topics, out)
 
     def heartbeat(
         self, draft: Draft, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ConsumerHeartbeatReply:
-        """A member of the group, or one that joins it, sends a heartbeat that was checked. Raises
-        KafkaError: see `find_member`, and GROUP_MAX_SIZE_REACHED."""
+        """Handle a validated heartbeat. Raises KafkaError: see `find_member`, and GROUP_MAX_SIZE_REACHED."""
         self.check_room(draft.group, command.member_id)
         member_id = command.member_id or self._new_id()
         known = find_member(draft, command, member_id)
@@ -201,8 +204,10 @@ class ConsumerGroups:
     def heartbeat_unwritten(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ConsumerHeartbeatReply | None:
-        """A heartbeat of a member while nothing can be written: its session begins anew. None if the
-        heartbeat would change the group. Raises KafkaError as `heartbeat`."""
+        """Renew a session while the partition is unwritable.
+
+        Returns None if the heartbeat would change the group. Raises KafkaError like `heartbeat`.
+        """
         draft = self.draft(command.group_id, Effects())
         known = find_member(draft, command, command.member_id)
         self.heard_of(command.group_id, known, now)
@@ -243,8 +248,10 @@ class ConsumerGroups:
     def leave(
         self, draft: Draft, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ConsumerHeartbeatReply:
-        """A member goes; a static one may keep its place while it is away. Raises KafkaError:
-        UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID."""
+        """Handle a leave; a static member may keep its assignment.
+
+        Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
+        """
         member = draft.group.check_member(command.member_id, command.instance_id)
         if command.epoch == LEAVING_FOR_NOW:
             progress = draft.group.progress_of(member.member_id)
@@ -258,9 +265,11 @@ class ConsumerGroups:
     # -- offsets ----------------------------------------------------------------------------------
 
     def check_commit(self, command: CommitOffsets) -> None:
-        """Whether the member may commit. Raises KafkaError: UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH,
-        UNSUPPORTED_VERSION (a version that cannot say member epochs), ILLEGAL_GENERATION (of a member that
-        speaks the classic protocol, and in a transaction)."""
+        """Validate a commit.
+
+        Raises KafkaError: UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH, UNSUPPORTED_VERSION (no member epochs),
+        ILLEGAL_GENERATION (classic members and transactions).
+        """
         group = self.groups[command.group_id]
         if command.generation < 0 and not group.members:
             return
@@ -268,7 +277,7 @@ class ConsumerGroups:
         if transactional and command.generation == NO_GENERATION:
             who = MemberIdentity(command.member_id, command.instance_id)
             if who == NOBODY:
-                return  # the producer knows the group alone, which has always been enough in a transaction
+                return  # a transaction may name only the group, as older producers do
         member = group.check_member(command.member_id, None)
         if not (transactional or member.classic is not None or command.tells_missing_group):
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, "OffsetCommit 9 or later is needed")
@@ -278,8 +287,10 @@ class ConsumerGroups:
         _check_member_epoch(group, member, command.generation, knows_epochs=command.tells_missing_group)
 
     def _owned_then(self, progress: Progress, command: CommitOffsets) -> bool:
-        """Whether the member owns every partition that it commits, and did so in the epoch that it names. It
-        may have fetched the records before it heard of its next epoch."""
+        """Whether the member owns all committed partitions, and already did in the given epoch.
+
+        It may have fetched the records before it learned its next epoch.
+        """
         for each in command.offsets:
             topic = self.topics.get(each.topic)
             partition = (b"" if topic is None else topic.topic_id, each.partition)
@@ -288,8 +299,10 @@ class ConsumerGroups:
         return True
 
     def check_fetch(self, command: FetchOffsets) -> None:
-        """Whether the member may ask for offsets; whoever is none may. Raises KafkaError: UNKNOWN_MEMBER_ID,
-        STALE_MEMBER_EPOCH, ILLEGAL_GENERATION."""
+        """Validate an offset fetch; non-members always pass.
+
+        Raises KafkaError: UNKNOWN_MEMBER_ID, STALE_MEMBER_EPOCH, ILLEGAL_GENERATION.
+        """
         if command.member_id is None and command.member_epoch == NO_GENERATION:
             return
         group = self.groups[command.group_id]
@@ -318,18 +331,18 @@ class ConsumerGroups:
         return None if group.members else group.epoch_since_ms  # a new epoch begins when a member leaves
 
     def delete(self, group_id: str, out: Effects) -> None:
-        """Write that the group is gone."""
+        """Write the group's tombstones."""
         self.draft(group_id, out).delete(out)
 
     def listed(self) -> list[ListedGroup]:
-        """All of them."""
+        """List all groups."""
         return [
             ListedGroup(group.group_id, CONSUMER_PROTOCOL_TYPE, group.state, "consumer")
             for group in self.groups.values()
         ]
 
     def describe(self, group_id: str) -> DescribedConsumerGroup:
-        """A group that is there."""
+        """Describe an existing group."""
         group = self.groups[group_id]
         members = tuple(
             DescribedConsumer(
@@ -346,7 +359,7 @@ class ConsumerGroups:
 
 
 def _removal_size(due: Due) -> int:
-    """Bytes of the records that take the member back, at most."""
+    """Upper bound of the bytes of the member's tombstones."""
     return TOMBSTONES * tombstone_size(due.group_id, due.member_id)
 
 

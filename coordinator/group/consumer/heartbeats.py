@@ -1,6 +1,6 @@
-"""What a heartbeat of a KIP-848 group comes to: whether it may be sent, and what it changes.
+"""Validates and applies the heartbeats of KIP-848 groups.
 
-Error codes, and their order, are those of Kafka's `GroupMetadataManager.consumerGroupHeartbeat`.
+Error codes and their order follow Kafka's `GroupMetadataManager.consumerGroupHeartbeat`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def _check_joining(command: ConsumerHeartbeat) -> None:
         raise _invalid("RebalanceTimeoutMs must be provided in first request.")
     if command.owned is None or command.owned:
         raise _invalid("TopicPartitions must be empty when (re-)joining.")
-    # An empty list is an answer: a member of the group that wants nothing yet.
+    # An empty list is valid: the member has no subscription yet.
     if command.topics is None and command.regex is None:
         raise _invalid(
             "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
@@ -61,9 +61,11 @@ def _invalid(message: str) -> KafkaError:
 
 
 def find_member(draft: Draft, command: ConsumerHeartbeat, member_id: str) -> ConsumerMember:
-    """The member that sends the heartbeat, a new one if it joins; a static one that comes back takes the
-    place of the one before it. Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH,
-    FENCED_INSTANCE_ID, UNRELEASED_INSTANCE_ID."""
+    """Find or create the heartbeat's member.
+
+    A returning static member replaces its predecessor. Raises KafkaError: UNKNOWN_MEMBER_ID,
+    FENCED_MEMBER_EPOCH, FENCED_INSTANCE_ID, UNRELEASED_INSTANCE_ID.
+    """
     group = draft.group
     if command.epoch != JOINING:
         member = group.check_member(member_id, command.instance_id)
@@ -89,8 +91,11 @@ def _come_back(draft: Draft, old: ConsumerMember, member_id: str) -> ConsumerMem
 
 
 def check_epoch(progress: Progress, command: ConsumerHeartbeat) -> None:
-    """Raises KafkaError(FENCED_MEMBER_EPOCH). The epoch before the present one is accepted of a member that
-    has nothing but what it was given since: the reply that would have told it may have been lost."""
+    """Raise KafkaError(FENCED_MEMBER_EPOCH) for a wrong epoch.
+
+    A reply may have been lost, so the previous epoch is accepted if the member owns only currently assigned
+    partitions.
+    """
     if command.epoch == progress.epoch:
         return
     missed_reply = (
@@ -108,7 +113,7 @@ def check_epoch(progress: Progress, command: ConsumerHeartbeat) -> None:
 
 
 def updated(member: ConsumerMember, command: ConsumerHeartbeat) -> ConsumerMember:
-    """The member with what the heartbeat says of it."""
+    """The member, updated from the heartbeat."""
     topics = member.topics if command.topics is None else tuple(sorted(set(command.topics)))
     timeout = command.rebalance_timeout_ms
     return ConsumerMember(
@@ -125,14 +130,14 @@ def updated(member: ConsumerMember, command: ConsumerHeartbeat) -> ConsumerMembe
 
 
 def needs_epoch(group: ConsumerGroup, before: ConsumerMember, after: ConsumerMember) -> bool:
-    """Whether what a member asks for makes a new target necessary."""
+    """Whether a member's change requires a new target assignment."""
     return group.epoch == 0 or (before.topics, before.regex) != (after.topics, after.regex)
 
 
 def advance(
     draft: Draft, before: ConsumerMember, after: ConsumerMember, topics: KnownTopics, now_ms: int
 ) -> None:
-    """Write what the member asks for, and begin a new epoch where that or the topics make it necessary."""
+    """Write the member's subscription, and start a new epoch if the subscription or the topics require it."""
     bump = needs_epoch(draft.group, before, after)
     draft.put_member(after)
     if bump or draft.group.checked != topics.version:
@@ -140,5 +145,5 @@ def advance(
 
 
 def leaves(command: ConsumerHeartbeat) -> bool:
-    """Whether the member goes, for now or for good."""
+    """Whether the heartbeat leaves the group, temporarily or for good."""
     return command.epoch in (LEAVING, LEAVING_FOR_NOW)

@@ -1,4 +1,4 @@
-"""What a KIP-848 group knows of a member: what it asks for, and how far it has got."""
+"""The subscription and the current assignment of a KIP-848 member."""
 
 from __future__ import annotations
 
@@ -16,35 +16,35 @@ PartitionSet = frozenset[TopicIdPartition]
 NOTHING: Final[PartitionSet] = frozenset()
 
 JOINING: Final = 0
-"""The epoch that a member says when it joins or comes back."""
+"""The epoch in a heartbeat that joins or rejoins."""
 LEAVING: Final = -1
-"""The epoch that it says when it leaves."""
+"""The epoch in a heartbeat that leaves."""
 LEAVING_FOR_NOW: Final = -2
-"""The epoch that a static member says when it leaves and is to come back; it has that epoch meanwhile."""
+"""The epoch of a static member that has left temporarily."""
 
 
 class MemberState(IntEnum):
-    """Where a member stands between what it has and what it is to have."""
+    """A member's reconciliation state."""
 
     STABLE = 0
-    """It has what it is to have under its epoch."""
+    """The member has the target assignment of its epoch."""
     UNREVOKED_PARTITIONS = 1
-    """It has to give up partitions before it reaches the next epoch."""
+    """The member must revoke partitions to reach the next epoch."""
     UNRELEASED_PARTITIONS = 2
-    """It waits for partitions that others have to give up."""
+    """The member waits for other members to revoke partitions."""
     UNKNOWN = 127
-    """A later software wrote the record."""
+    """A later release wrote the record."""
 
 
 class ClassicMember(msgspec.Struct, frozen=True):
-    """What a member that still speaks the classic protocol said when it joined."""
+    """The JoinGroup data of a member that uses the classic protocol."""
 
     session_timeout_ms: int
     protocols: tuple[Protocol, ...]
 
 
 class ConsumerMember(msgspec.Struct, frozen=True):
-    """What a member asks for. `topics` are sorted; a `regex` is never empty."""
+    """A member's identity and subscription. `topics` are sorted; a `regex` is never empty."""
 
     member_id: str
     instance_id: str | None = None
@@ -59,8 +59,11 @@ class ConsumerMember(msgspec.Struct, frozen=True):
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """How far a member has got. It owns what is `assigned` and, until it says that it gave it up, what it is
-    `revoking`. `previous_epoch` is accepted too, since a reply may have been lost."""
+    """A member's current assignment.
+
+    The member owns `assigned`, and `revoking` until it confirms the revocation. `previous_epoch` is also
+    accepted, since a reply may have been lost.
+    """
 
     epoch: int = 0
     previous_epoch: int = 0
@@ -78,7 +81,7 @@ class Progress(msgspec.Struct, frozen=True):
         revoking: PartitionSet = NOTHING,
         taken: PartitionSet = NOTHING,
     ) -> Progress:
-        """The member's next step. Partitions that are `taken` are assigned to it from now on."""
+        """The member's next state, with the partitions in `taken` newly assigned."""
         usual = max(epoch, 0)
         since = {each: self.owned_since(each) for each in (assigned | revoking) - taken}
         since = {each: known for each, known in since.items() if known != usual}
@@ -90,16 +93,16 @@ class Progress(msgspec.Struct, frozen=True):
 
     @property
     def owned(self) -> PartitionSet:
-        """What nobody else may have."""
+        """The partitions that no other member may get."""
         return self.assigned | self.revoking
 
     def is_at(self, target_epoch: int) -> bool:
-        """Whether nothing is left to be done under this target."""
+        """Whether the member has reached this target."""
         return self.state is MemberState.STABLE and self.epoch == target_epoch
 
 
 def by_topic(assignment: Iterable[TopicIdPartition]) -> dict[bytes, list[int]]:
-    """The partitions of each topic, both in order."""
+    """Group partitions by topic, both sorted."""
     topics: dict[bytes, list[int]] = {}
     for topic_id, partition in sorted(assignment):
         topics.setdefault(topic_id, []).append(partition)

@@ -1,10 +1,9 @@
-"""Groups that change their protocol: which of the two serves a request, and what becomes of a group when a
-member of the other one comes or the last of its own goes.
+"""Routes requests by a group's protocol, and converts groups between the protocols.
 
-    classic ──a member that sends ConsumerGroupHeartbeat joins──> KIP-848, its classic members within it
-            <──the last of those goes, some classic ones are left──
+    classic ──a member joins by ConsumerGroupHeartbeat──> KIP-848, with embedded classic members
+            <──only classic members remain──
 
-A group without members changes either way as soon as somebody of the other protocol joins. Source: Kafka's
+An empty group converts as soon as a member of the other protocol joins. Source: Kafka's
 `GroupMetadataManager.convertToConsumerGroup`, `convertToClassicGroup`.
 """
 
@@ -49,7 +48,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class Migration:
-    """Has the KIP-848 groups of a shard, beside its classic ones."""
+    """Holds a shard's KIP-848 groups, and converts between them and its classic groups."""
 
     def __init__(self, classic: ClassicGroups, world: ConsumerGroupWorld) -> None:
         self.consumer = ConsumerGroups(world, self._lost)
@@ -62,9 +61,11 @@ class Migration:
     def heartbeat(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ShardDecision[ConsumerHeartbeatReply]:
-        """A heartbeat of the new protocol; it may turn a classic group into one of its kind. Raises
-        KafkaError: see `check_heartbeat`, `ConsumerGroups.heartbeat` and `leave`; GROUP_ID_NOT_FOUND for a
-        group that is not there, or cannot be changed."""
+        """Handle a KIP-848 heartbeat, which may convert a classic group.
+
+        Raises KafkaError: see `check_heartbeat`, `ConsumerGroups.heartbeat` and `leave`; GROUP_ID_NOT_FOUND
+        for an unknown or unconvertible group.
+        """
         check_heartbeat(command, self.consumer.config)
         out = Effects()
         if self.consumer.has(command.group_id):
@@ -96,8 +97,7 @@ class Migration:
         return self.consumer.heartbeat_unwritten(command, now, now_ms)
 
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
-        """A member of the classic protocol joins a KIP-848 group, which becomes a classic one if it has no
-        members. Raises KafkaError with the code of the reply."""
+        """Handle JoinGroup for a KIP-848 group. An empty group becomes classic. Raises KafkaError."""
         self._classic.check_join(command)
         if not self.consumer.is_empty(command.group_id):
             return self.members.join(command, now, now_ms)
@@ -109,7 +109,7 @@ class Migration:
     # -- from classic -----------------------------------------------------------------------------
 
     def _upgraded(self, group_id: str, group: ClassicGroup | None, out: Effects) -> Draft:
-        """The classic group as a KIP-848 one; an empty one if there is none, or nobody in it."""
+        """Convert a classic group to KIP-848. A missing or empty group gives an empty group."""
         if group is None:
             return self.consumer.draft(group_id, out)
         out.write(encode_group_key(group_id), None)
@@ -134,7 +134,7 @@ class Migration:
         assignments: dict[str, PartitionSet],
         out: Effects,
     ) -> Draft:
-        """Everybody has what the classic group's last generation gave to it."""
+        """Convert the members, with the assignments of the last classic generation."""
         group_id, generation = group.group_id, group.generation
         draft = self.consumer.draft(group_id, out)
         for member in members:
@@ -150,11 +150,11 @@ class Migration:
         return draft
 
     def _fits(self, records: list[LogRecord]) -> bool:
-        """Whether they can be written: what does not fit into a batch must not have changed anything."""
+        """Whether the records fit into a batch. This must be known before any state changes."""
         return size_of(records) <= self._classic.room()
 
     def _send_on(self, group: ClassicGroup, out: Effects) -> None:
-        """Whoever waits for the classic group's rebalance is to join again."""
+        """Make the members that wait for the classic rebalance rejoin."""
         for member_id in tuple(group.members):
             self._classic.rebalancing.turn_away(group, member_id, ErrorCode.REBALANCE_IN_PROGRESS, out)
 
@@ -176,12 +176,12 @@ class Migration:
     def _downgraded(
         self, draft: Draft, members: list[ConsumerMember], rebalances: bool, now: float, now_ms: int
     ) -> bool:
-        """Make it a classic group of `members`; False if it has to stay what it is."""
+        """Convert to a classic group of `members`; return False if that is impossible."""
         if not self._can_downgrade(members):
             return False
         try:
             group = self._as_classic(draft.group, members, now_ms)
-        except KafkaError:  # what a member offers beside its first protocol was never looked at
+        except KafkaError:  # only a member's first protocol was validated
             return False
         rebalancing, out = self._classic.rebalancing, Effects()
         draft.delete(out)
@@ -236,8 +236,11 @@ def _not_found(group_id: str, reason: str) -> KafkaError:
 def _embedded(
     group: ClassicGroup, topics: KnownTopics
 ) -> tuple[list[ConsumerMember], dict[str, PartitionSet]]:
-    """The members of a classic group, and what each has. Raises MalformedProtocolError, also for what would
-    be lost: user data of an assignor of the client's, or a partition that several were given."""
+    """The members of a classic group with their assignments.
+
+    Raises MalformedProtocolError, also for a lossy conversion: assignor user data, or a partition with
+    several owners.
+    """
     members: list[ConsumerMember] = []
     assignments: dict[str, PartitionSet] = {}
     taken: set[tuple[bytes, int]] = set()

@@ -1,13 +1,13 @@
-"""How a member gets from what it has to what it is to have (Kafka's `CurrentAssignmentBuilder`).
+"""Moves a member from its current assignment to its target (Kafka's `CurrentAssignmentBuilder`).
 
-    STABLE ──a newer target──> gives up what is not in it ──> UNREVOKED_PARTITIONS
-                    │                                              │ says that it has
-                    └── nothing to give up ──> takes what is free <┘
-                                                 │ all of it: STABLE
-                                                 └ others have some: UNRELEASED_PARTITIONS, and again
+    STABLE ──new target──> must revoke partitions ──> UNREVOKED_PARTITIONS
+                │                                                    │ confirms the revocation
+                └── nothing to revoke ──> takes the free partitions <┘
+                                             ├ all were free: STABLE
+                                             └ some are owned: UNRELEASED_PARTITIONS, then again
 
-A partition is taken when nobody owns it, and owned until its member says that it gave it up: so it never has
-two owners.
+Only unowned partitions are assigned, and ownership ends with a confirmed revocation. A partition therefore
+never has two owners.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class Target(msgspec.Struct, frozen=True):
-    """What a member is to have, under which epoch."""
+    """A member's target assignment and its epoch."""
 
     epoch: int
     assignment: PartitionSet
@@ -35,10 +35,10 @@ def reconcile(
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
-    """The member's next step, or `progress` itself where there is none.
+    """The member's next state, or `progress` itself if nothing changes.
 
-    `owned` is what the member says that it has, None if it says nothing. Raises
-    KafkaError(FENCED_MEMBER_EPOCH) for a state that a later software wrote.
+    `owned` has the partitions that the member reports, or None. Raises KafkaError(FENCED_MEMBER_EPOCH) for a
+    state that a later release wrote.
     """
     match progress.state:
         case MemberState.STABLE:
@@ -66,13 +66,13 @@ def _advance(
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
-    """From an epoch in which nothing is left to be given up."""
+    """Advance a member that has no pending revocation."""
     kept = progress.assigned & target.assignment
     revoking = progress.assigned - kept
     if revoking and (owned is None or owned & revoking):
         return progress.moved(epoch, MemberState.UNREVOKED_PARTITIONS, kept, revoking)
     missing = target.assignment - kept
-    # What the member has just given up is its own until now: it may be given back at once.
+    # Partitions that this member has just revoked can be reassigned to it at once.
     taken = frozenset(each for each in missing if each in progress.revoking or is_free(each))
     state = MemberState.STABLE if taken == missing else MemberState.UNRELEASED_PARTITIONS
     return progress.moved(target.epoch, state, kept | taken, taken=taken)

@@ -1,7 +1,4 @@
-"""What changes in a KIP-848 group, each kind of change being one kind of record.
-
-A change without a value takes back what was said before.
-"""
+"""The changes of a KIP-848 group, one record type each. A change without a value is a tombstone."""
 
 from __future__ import annotations
 
@@ -13,15 +10,15 @@ from coordinator.group.consumer.members import ConsumerMember, PartitionSet, Pro
 
 
 class GroupEpoch(NamedTuple):
-    """`metadata_hash` stands for the subscribed topics and their partitions, as they were then (KIP-1101)."""
+    """A group epoch. `metadata_hash` summarises the subscribed topics at that time (KIP-1101)."""
 
     epoch: int
     metadata_hash: int = 0
 
 
 class Resolved(NamedTuple):
-    """The topics that a regular expression stands for: names in order, the metadata's version, and when that
-    was (wall clock milliseconds)."""
+    """The sorted topic names that match an expression, with the metadata version and wall-clock
+    milliseconds."""
 
     topics: tuple[str, ...]
     version: int
@@ -29,21 +26,21 @@ class Resolved(NamedTuple):
 
 
 class EpochChange(msgspec.Struct, frozen=True):
-    """The group's epoch; without one the group is gone."""
+    """The group's epoch. Its tombstone deletes the group."""
 
     group_id: str
     value: GroupEpoch | None
 
 
 class PartitionMetadataChange(msgspec.Struct, frozen=True):
-    """Subscribed topics as Kafka 4.0 wrote them. Later versions, and we, only take it back."""
+    """Subscribed topics as Kafka 4.0 wrote them. This broker, like later Kafka, only writes tombstones."""
 
     group_id: str
     present: bool = False
 
 
 class MemberChange(msgspec.Struct, frozen=True):
-    """What a member asks for."""
+    """A member's identity and subscription."""
 
     group_id: str
     member_id: str
@@ -58,7 +55,7 @@ class TargetEpochChange(msgspec.Struct, frozen=True):
 
 
 class TargetChange(msgspec.Struct, frozen=True):
-    """What a member is to have."""
+    """A member's target assignment."""
 
     group_id: str
     member_id: str
@@ -66,7 +63,7 @@ class TargetChange(msgspec.Struct, frozen=True):
 
 
 class ProgressChange(msgspec.Struct, frozen=True):
-    """How far a member has got."""
+    """A member's current assignment."""
 
     group_id: str
     member_id: str
@@ -74,7 +71,7 @@ class ProgressChange(msgspec.Struct, frozen=True):
 
 
 class RegexChange(msgspec.Struct, frozen=True):
-    """What a regular expression that members subscribe with stands for."""
+    """The topics that match a subscribed regular expression."""
 
     group_id: str
     regex: str

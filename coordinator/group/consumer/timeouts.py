@@ -1,4 +1,4 @@
-"""The times that members of KIP-848 groups have."""
+"""The deadlines of KIP-848 members."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from coordinator.group.timers import Timers
 
 
 class Wait(StrEnum):
-    """What a member has to do in time."""
+    """The action that a deadline applies to."""
 
     HEARTBEAT = "send a heartbeat"
     REVOKE = "give up partitions"
@@ -20,7 +20,7 @@ class Wait(StrEnum):
 
 
 class Due(NamedTuple):
-    """A member that was too late."""
+    """A member's expired deadline."""
 
     group_id: str
     member_id: str
@@ -28,36 +28,36 @@ class Due(NamedTuple):
 
 
 class Timeouts:
-    """Deadlines of every group of a shard; they are in memory alone, and begin anew with the coordinator."""
+    """The deadlines of all groups of a shard. They are not stored, and restart with a new coordinator."""
 
     def __init__(self) -> None:
         self.timers: Timers[Due] = Timers()
 
     def expect(self, group_id: str, member_id: str, wait: Wait, deadline: float) -> None:
-        """The member has until `deadline` (monotonic seconds)."""
+        """Set a member's `deadline`, in monotonic seconds."""
         self.timers.put(Due(group_id, member_id, wait), deadline)
 
     def expect_once(self, group_id: str, member_id: str, wait: Wait, deadline: float) -> None:
-        """The same, unless it is expected already."""
+        """Set a member's deadline, unless it is already set."""
         if Due(group_id, member_id, wait) not in self.timers:
             self.expect(group_id, member_id, wait, deadline)
 
     def expect_revocation(self, group_id: str, member_id: str, progress: Progress, deadline: float) -> None:
-        """The member has made a step, after which it may have to give partitions up."""
+        """Update the revocation deadline after a reconciliation step."""
         if progress.state is MemberState.UNREVOKED_PARTITIONS:
             self.expect(group_id, member_id, Wait.REVOKE, deadline)
         else:
             self.met(group_id, member_id, Wait.REVOKE)
 
     def met(self, group_id: str, member_id: str, wait: Wait) -> None:
-        """It was in time."""
+        """Cancel a deadline that the member has met."""
         self.timers.drop(Due(group_id, member_id, wait))
 
     def forget(self, group_id: str, member_id: str) -> None:
-        """The member is gone."""
+        """Cancel all deadlines of a removed member."""
         for wait in Wait:
             self.met(group_id, member_id, wait)
 
     def due(self, now: float) -> Iterator[Due]:
-        """Who was too late, each once."""
+        """Take the expired deadlines."""
         yield from self.timers.due(now)

@@ -64,7 +64,7 @@ def led_partitions(replicas: Replicas, topic: str) -> list[LocalReplica]:
 
 
 def group_config(configuration: BrokerConfiguration) -> GroupConfig:
-    """What the node's keys say to the coordinator."""
+    """Read the group coordinator's settings from the node's configuration."""
     number = configuration.number
     assignors = configuration.value("group.consumer.assignors")
     assert isinstance(assignors, tuple)

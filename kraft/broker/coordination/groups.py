@@ -1,4 +1,4 @@
-"""The group coordinator of one broker: which shard a group belongs to, and what is asked of it."""
+"""The group coordinator of one broker: routes each group's requests to its shard."""
 
 from __future__ import annotations
 
@@ -28,9 +28,11 @@ _NO_PARTITION: Final = -1
 
 
 class GroupCoordinator:
-    """`partition_count` returns how many partitions `__consumer_offsets` has, 0 while it does not exist.
-    `timing` has the times of KIP-848 groups. `every_topic` returns all topics that this broker knows of;
-    `topics` are those that its clients are told of."""
+    """Coordinates groups.
+
+    `partition_count` returns the size of `__consumer_offsets`, 0 before its creation. `timing` has the times
+    of KIP-848 groups. `every_topic` returns all known topics; `topics` are the published topics.
+    """
 
     def __init__(
         self,
@@ -63,11 +65,11 @@ class GroupCoordinator:
     def submit(
         self, group_id: str, decide: Callable[[GroupShard, float, int], ShardDecision[R]]
     ) -> asyncio.Future[R]:
-        """Decide on something of the group; see `CoordinatorRuntime.submit`."""
+        """Run a command on the group's shard; see `CoordinatorRuntime.submit`."""
         return self.runtime.submit(self.partition_of(group_id), decide)
 
     def observe(self, group_id: str, read: Callable[[GroupShard, float, int], R]) -> asyncio.Future[R]:
-        """Look at the group; see `CoordinatorRuntime.observe`."""
+        """Read from the group's shard; see `CoordinatorRuntime.observe`."""
         return self.runtime.observe(self.partition_of(group_id), read)
 
     def heartbeat(self, command: Heartbeat) -> ErrorCode | asyncio.Future[ErrorCode]:
@@ -103,8 +105,11 @@ class GroupCoordinator:
     # -- what changes -----------------------------------------------------------------------------
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Groups look at their topics again with the next heartbeat; offsets of deleted topics go, wherever
-        they are coordinated here."""
+        """Apply a metadata change.
+
+        Groups recheck their topics at the next heartbeat, and all local shards remove offsets of deleted
+        topics.
+        """
         self.topics.changed(delta)
         topics = {topic.name for topic in delta.deleted_topics}
         if not topics:

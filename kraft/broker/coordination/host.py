@@ -1,5 +1,4 @@
-"""One shard at work: decisions become one batch per turn of the event loop, replies leave when it is
-committed."""
+"""Runs one shard: appends one batch per pass of the event loop, and sends replies after its commit."""
 
 from __future__ import annotations
 
@@ -42,13 +41,12 @@ _TRANSLATIONS: Final = {
 
 
 def as_coordinator(code: ErrorCode) -> ErrorCode:
-    """What a partition's error means to a coordinator's client
-    (`CoordinatorOperationExceptionHelper.handleOperationException`)."""
+    """Map a partition's error to a coordinator's error (Kafka's `CoordinatorOperationExceptionHelper`)."""
     return _TRANSLATIONS.get(code, code)
 
 
 REPLIES_AT_ONCE: Final = 50
-"""Replies that leave in one pass of the event loop: behind each, a client's answer is encoded and sent."""
+"""Replies released in one pass of the event loop. Each causes a response to be encoded and sent."""
 
 
 class _Replies:
@@ -77,12 +75,12 @@ class _Replies:
 
 
 def resolve(future: asyncio.Future[Any], reply: Any) -> None:
-    """Give `future` its reply, or the KafkaError to raise, unless nobody waits for it any more."""
+    """Complete `future` with a reply or a KafkaError, unless it is already done."""
     if future.done():
         return
     if isinstance(reply, KafkaError):
         future.set_exception(reply)
-        future.exception()  # whoever asked may have gone; that is no mistake to be logged
+        future.exception()  # avoids asyncio's warning if the client has left
     else:
         future.set_result(reply)
 
@@ -94,15 +92,15 @@ def _reply_or(refused: KafkaError, reply: R | None) -> R:
 
 
 def room_in(partition: LocalReplica) -> int:
-    """Bytes of records that one batch can have there; `size_of` says what records take."""
+    """The bytes of records that fit into one batch of the partition (see `size_of`)."""
     config = partition.log.config
     return min(config.max_message_bytes, config.segment_bytes) - BATCH_OVERHEAD
 
 
 class Host(Generic[S]):
-    """Keeps `shard`, which holds what the log of `partition` holds under leader epoch `epoch`.
+    """Runs `shard`, which mirrors the log of `partition` in leader epoch `epoch`.
 
-    `on_failed` is called once when an append failed: the shard is ahead of its log then and worth nothing.
+    `on_failed` is called once after a failed append. The shard is then ahead of its log, and must be dropped.
     """
 
     def __init__(
@@ -168,11 +166,11 @@ class Host(Generic[S]):
         return future
 
     def is_settled(self) -> bool:
-        """Whether everything that the shard holds is committed: what it says may be told at once."""
+        """Whether the shard's whole state is committed, so reads can be answered at once."""
         return self._gone is None and not self._records and self.partition.high_watermark >= self._end
 
     def apply(self, decision: ShardDecision[R], future: asyncio.Future[R], now_ms: int) -> None:
-        """Write what was decided, and let the reply go to `future` when that is committed."""
+        """Write a decision, and complete `future` after the commit."""
         if decision.records:
             try:
                 self._write(decision.records, decision.producer, now_ms)
@@ -207,7 +205,7 @@ class Host(Generic[S]):
             self._check()
             self._append(batch, now_ms)
         except KafkaError as error:
-            # Nothing was replayed yet, so that a refusal does no harm to the shard.
+            # Nothing was replayed yet, so the rejection leaves the shard intact.
             resolve(future, error)
             return future
         except StorageError as failure:
@@ -216,15 +214,14 @@ class Host(Generic[S]):
             return future
         self._end += 1
         self.shard.replay_marker(marker)
-        # Not with the replies of the batch before it: those leave when that is committed.
+        # The marker must wait for its own commit, not for the commit of the previous batch.
         self._await_alone(future, None)
         return future
 
     def tick(self, committed: Callable[[Any], None], until: float) -> None:
-        """Let the shard act on the time; `committed` gets each reply of it that is not None. Ends soon after
-        `until` (monotonic seconds), also if the shard has more to do: then it is due at once.
+        """Run the shard's timers until about `until` (monotonic seconds); the rest stays due.
 
-        Raises KafkaError while nothing can be written.
+        `committed` gets each reply other than None. Raises KafkaError while the partition is unwritable.
         """
         try:
             self._check()
@@ -296,7 +293,7 @@ class Host(Generic[S]):
     _producer: TransactionOwner | None = None
 
     def flush(self) -> None:
-        """Append what was decided in this turn of the loop as one batch."""
+        """Append the decisions of this pass of the loop as one batch."""
         if not self._records:
             return
         written, self._records, self._size = self._records, [], BATCH_OVERHEAD
@@ -318,7 +315,7 @@ class Host(Generic[S]):
             self.fail(failure)
             return
         if first_offset + len(written) != self._end:
-            # The shard does not know its log any more; another one reads all of it.
+            # The shard no longer matches its log, and must be reloaded.
             self.fail(KafkaError(ErrorCode.NOT_COORDINATOR, "another writer appended to the partition"))
             return
         self._await(replies)
@@ -335,7 +332,7 @@ class Host(Generic[S]):
             self._release(future, answer.reply)
 
     def _release(self, future: asyncio.Future[Any], reply: Any) -> None:
-        """Let a reply leave once everything before it is committed."""
+        """Send a reply once all earlier records are committed."""
         if self._gone is not None:
             resolve(future, self._gone)
         elif self.is_settled():
@@ -356,12 +353,12 @@ class Host(Generic[S]):
             replies.acknowledged(self.partition, ErrorCode.NONE)
 
     def fail(self, failure: KafkaError | StorageError) -> None:
-        """An append failed: nobody gets the reply that was meant for them."""
+        """Fail all waiting requests after a failed append."""
         if self._gone is None:
             self._on_failed(self, failure)
 
     def leave(self) -> None:
-        """The shard is given up: whoever waits is told NOT_COORDINATOR and looks for the next one."""
+        """Unload the shard. Waiting requests get NOT_COORDINATOR."""
         self._gone = gone = KafkaError(ErrorCode.NOT_COORDINATOR)
         self._records = []
         if self._replies.open:

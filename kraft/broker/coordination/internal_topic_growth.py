@@ -1,8 +1,8 @@
-"""Gives the cluster's own topics the replicas that they could not have when they were created.
+"""Adds the replicas that internal topics lacked at their creation.
 
-They are created for the first client that needs them, with fewer replicas where there are fewer brokers (see
-`internal_topics`). When there are more, whoever leads partition 0 has replicas added, by a reassignment as an
-administrator would (KIP-455), and then `min.insync.replicas` raised. Nothing is ever taken away.
+An internal topic gets fewer replicas if too few brokers exist (see `internal_topics`). When more brokers
+arrive, the leader of partition 0 requests a reassignment (KIP-455), and then raises `min.insync.replicas`.
+Replicas are never removed.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ from metadata.image import MetadataImage, TopicImage
 from metadata.records import ConfigResourceType
 
 PAUSE = 1.0
-"""Seconds from one step to the next: by then the metadata has the last one."""
+"""Seconds between steps, so that the metadata show the previous step."""
 TIMEOUT = 5.0
 """Seconds that the controller may take."""
 MIN_ISR = "min.insync.replicas"
 
 
 class InternalTopicGrowth:
-    """Has the controller take the next step whenever the metadata asks for one."""
+    """Sends the next step to the controller whenever the metadata call for a step."""
 
     def __init__(
         self,
@@ -61,18 +61,18 @@ class InternalTopicGrowth:
         self._events = Events("broker")
 
     def metadata_changed(self, image: MetadataImage) -> None:
-        """To be called with each image that this broker acts on."""
+        """Check a newly published image."""
         if self._step(image) is not None:
             self._due.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Take steps until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
             await self._take()
             await asyncio.sleep(PAUSE)
-            self.metadata_changed(self._metadata.image)  # a step that was refused changes nothing
+            self.metadata_changed(self._metadata.image)  # a rejected step produces no new image
 
     async def _take(self) -> None:
         step = self._step(self._metadata.image)
@@ -99,15 +99,14 @@ class InternalTopicGrowth:
 
 
 def next_step(image: MetadataImage, topic: TopicImage, wanted: Wanted) -> Command | None:
-    """What brings the topic closer to what is wanted: more replicas, and once these are in sync the
-    `min.insync.replicas` that goes with them. None if nothing does now."""
+    """The next command, or None: first more replicas, then, once they are in sync, `min.insync.replicas`."""
     added = tuple(_added(image, topic, wanted.replicas))
     if added:
         return AlterPartitionReassignments(added)
     has = image.configs.topic(topic.name).get(MIN_ISR)
     if has is None or wanted.min_isr is None:
         return None
-    # As if the topic were created now. `has` may be more if somebody wanted that.
+    # The value of a newly created topic. An operator may have set `has` higher.
     min_isr = min(wanted.min_isr, *(len(each.replicas) for each in topic.partitions))
     if int(has) >= min_isr or any(len(each.isr) < len(each.replicas) for each in topic.partitions):
         return None
@@ -116,7 +115,7 @@ def next_step(image: MetadataImage, topic: TopicImage, wanted: Wanted) -> Comman
 
 
 def _check(reply: Reply) -> None:
-    """Raise the KafkaError of what the controller refused of a step."""
+    """Raise the KafkaError in the controller's reply, if any."""
     results: tuple[ReassignmentResult | AlterConfigsResult, ...] = ()
     if isinstance(reply, AlterPartitionReassignmentsReply):
         results = reply.partitions
@@ -128,8 +127,10 @@ def _check(reply: Reply) -> None:
 
 
 def _added(image: MetadataImage, topic: TopicImage, wanted: int) -> Iterator[Reassignment]:
-    """More replicas for partitions that lack some, on active brokers: of racks that the partition does not
-    use yet, then on those that hold the fewest. Partitions that are being moved are left alone."""
+    """Choose active brokers for missing replicas: unused racks first, then the fewest replicas.
+
+    Partitions with a running reassignment are skipped.
+    """
     lacking = [
         (number, each)
         for number, each in enumerate(topic.partitions)

@@ -1,4 +1,4 @@
-"""Creates the topics that the cluster keeps for itself, when they are first needed."""
+"""Creates internal topics on first use."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics,
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
 
 CREATION_TIMEOUT = 5.0
-"""Seconds to wait until the topic is there and led."""
+"""Seconds to wait for the topic and its leaders."""
 
 _PREFIXES = {CONSUMER_OFFSETS: "offsets.topic", TRANSACTION_STATE: "transaction.state.log"}
-"""How the keys begin that say what each topic is like."""
+"""The prefix of each internal topic's configuration keys."""
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """What the configuration asks of a topic. `min_isr` is None where the topic has none of its own."""
+    """The configured shape of a topic. `min_isr` is None without a topic-specific value."""
 
     replicas: int
     min_isr: int | None
@@ -40,7 +40,7 @@ def wanted_topics(configuration: BrokerConfiguration) -> dict[str, Wanted]:
 
 
 class InternalTopics:
-    """One creation at a time for each topic, however many ask."""
+    """Creates internal topics. Concurrent callers share one creation."""
 
     def __init__(
         self, configuration: BrokerConfiguration, metadata: MetadataCache, controller: ControllerChannel
@@ -51,7 +51,7 @@ class InternalTopics:
         self._creating: dict[str, asyncio.Task[None]] = {}
 
     def exists(self, name: str) -> bool:
-        """Whether nothing has to be created."""
+        """Whether the topic exists."""
         return name in self._metadata.image.topics
 
     async def ensure(self, name: str) -> None:
@@ -62,7 +62,7 @@ class InternalTopics:
         if task is None:
             task = self._creating[name] = asyncio.ensure_future(self._create(name))
             task.add_done_callback(lambda _: self._creating.pop(name, None))
-        # Whoever asked first may give up; the others still wait.
+        # Cancelling the first caller must not cancel the creation.
         await asyncio.shield(task)
 
     async def _create(self, name: str) -> None:
@@ -90,7 +90,7 @@ class InternalTopics:
             ConfigEntry("segment.bytes", str(number(f"{prefix}.segment.bytes"))),
         ]
         if wanted.min_isr is not None:
-            # Whatever the cluster's default is: no other leader takes back what was decided.
+            # An unclean election must never undo a transaction's outcome, whatever the cluster's default.
             configs += [
                 ConfigEntry("unclean.leader.election.enable", "false"),
                 ConfigEntry("min.insync.replicas", str(min(wanted.min_isr, replicas))),

@@ -1,4 +1,4 @@
-"""What all shards of one broker have to say together."""
+"""Collects results from all shards of one broker."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ R = TypeVar("R")
 
 
 async def listing(runtime: CoordinatorRuntime[S], read: Callable[[S, float, int], list[R]]) -> list[R]:
-    """What `read(shard, now, now_ms)` finds in every shard of this broker; see `CoordinatorRuntime.observe`.
-    Shards that have just moved to another broker are left out, and listed there.
+    """Concatenate `read(shard, now, now_ms)` over all local shards; see `CoordinatorRuntime.observe`.
 
-    Raises KafkaError(COORDINATOR_LOAD_IN_PROGRESS).
+    Shards that have just moved are listed by their new broker. Raises
+    KafkaError(COORDINATOR_LOAD_IN_PROGRESS).
     """
     found: list[R] = []
     for index in runtime.indices():
@@ -27,5 +27,5 @@ async def listing(runtime: CoordinatorRuntime[S], read: Callable[[S, float, int]
         except KafkaError as error:
             if error.code is not ErrorCode.NOT_COORDINATOR:
                 raise
-        await asyncio.sleep(0)  # a shard may have thousands
+        await asyncio.sleep(0)  # a shard may have thousands of entries
     return found

@@ -1,4 +1,4 @@
-"""Sends transaction markers to the brokers that lead the partitions, in batches, until all are told."""
+"""Sends transaction markers to partition leaders in batches, until all are acknowledged."""
 
 from __future__ import annotations
 
@@ -12,25 +12,26 @@ from coordinator.transaction.marker_queue import LeaderOf, Marker, MarkerQueue, 
 from kafkawire.errors import ErrorCode, KafkaError
 
 RETRY_PAUSE: Final = 0.05
-"""Seconds before a partition is told again that did not acknowledge, or had no leader."""
+"""Seconds before an unacknowledged marker is retried."""
 
 MAX_CALLS: Final = 8
-"""Calls to one broker at a time. More than one, so that a partition that waits for its replicas does not hold
-back the others; what is decided while all are under way goes into the next ones together."""
+"""Concurrent calls to one broker, so that a slow partition does not block others.
+
+Further markers are batched.
+"""
 
 SendMarkers = Callable[[int, Sequence[Marker]], Awaitable[Sequence[Sequence[ErrorCode]]]]
 """(broker, markers) -> for each marker one code per partition. Raises KafkaError if there is no answer."""
 
 CatchUp = Callable[[], Awaitable[None]]
-"""Returns when `leader_of` goes by metadata that are at least as new as the call. Raises KafkaError if that
-cannot be known now."""
+"""Waits until `leader_of` uses metadata as new as the call. Raises KafkaError if that fails."""
 
 OnTold = Callable[[int, Decided], None]
-"""(partition of `__transaction_state`, transaction): every partition of it knows."""
+"""Called with the shard's index and the transaction when all markers are acknowledged."""
 
 
 class MarkerSender:
-    """Keep `run` running. `deliver` may be called again for what is under way."""
+    """Sends markers while `run` is running. `deliver` is idempotent."""
 
     def __init__(self, leader_of: LeaderOf, send: SendMarkers, on_told: OnTold, catch_up: CatchUp) -> None:
         self._leader_of = leader_of
@@ -44,20 +45,20 @@ class MarkerSender:
         self._retry: asyncio.TimerHandle | None = None
 
     def __len__(self) -> int:
-        """Transactions that are not told everywhere yet."""
+        """The number of transactions with unacknowledged markers."""
         return len(self._queue)
 
     def deliver(self, index: int, decided: Decided) -> None:
-        """Tell every partition of a transaction whose fate is committed."""
+        """Send the markers of a transaction whose Prepare record is committed."""
         self._queue.add(index, decided)
         self._wake.set()
 
     def forget(self, index: int) -> None:
-        """This broker coordinates partition `index` no more."""
+        """Drop the markers of shard `index`; its new coordinator sends them."""
         self._queue.forget(index)
 
     async def run(self) -> None:
-        """Send, until cancelled. A mistake of ours ends it with that exception."""
+        """Send markers until cancelled. Unexpected exceptions propagate."""
         try:
             async with asyncio.TaskGroup() as group:
                 while True:
@@ -102,7 +103,7 @@ class MarkerSender:
         try:
             await self._catch_up()
         except KafkaError:
-            pass  # they are still on the list, and missed again by the next look at it
+            pass  # the partitions stay queued, and are checked again
         else:
             self._queue.deleted(missing, self._leader_of)
         finally:

@@ -13,7 +13,7 @@ _RETRY_PAUSE = 0.05
 
 
 class ProducerIds:
-    """Hands out each id once. One block is asked for at a time, whoever waits."""
+    """Hands out each id once. Concurrent callers share one request for a block."""
 
     def __init__(self, broker_id: int, controller: ControllerChannel) -> None:
         self._broker_id = broker_id
@@ -35,9 +35,9 @@ class ProducerIds:
             return next(self._free)
 
     async def go_on_above(self, highest: int, next_producer_id: int) -> None:
-        """Make sure that no broker gives out an id up to `highest`, which a log here knows.
+        """Ensure that all future ids exceed `highest`, an id in a local log.
 
-        The controllers go on at `next_producer_id`, too low if they were restored from an older copy.
+        The controllers' `next_producer_id` is too low if they were restored from an older copy.
         """
         while highest >= next_producer_id:
             try:

@@ -1,4 +1,4 @@
-"""Brings a shard to what the log of its partition holds, in small steps."""
+"""Loads a shard from its partition's log, in small steps."""
 
 from __future__ import annotations
 
@@ -17,9 +17,11 @@ REPLAYED_AT_ONCE: Final = 500
 
 
 def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:
-    """Replay a log from its start to its end; yields between chunks. What a deposed leader wrote was
-    truncated before this replica was elected, and what is above the high watermark will be committed or
-    the shard is dropped, so that all of it counts. Raises KafkaError, StorageError."""
+    """Replay the whole log, and yield between chunks. Raises KafkaError, StorageError.
+
+    A deposed leader's records were truncated before this election. Records above the high watermark count
+    too: either they commit, or the shard is dropped.
+    """
     log = partition.log
     offset = log.start_offset
     while offset < log.end_offset:

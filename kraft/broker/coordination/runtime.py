@@ -1,21 +1,19 @@
-"""The coordinator runtime: state machines that live on the partitions of an internal topic.
+"""The coordinator runtime: runs a shard for each partition of an internal topic that this broker leads.
 
-A coordinator core is a pure class, a *shard*: one instance for each partition of the topic that this broker
-leads (`coordinator.decision` has its protocol and the values it exchanges). This module is its shell:
+A shard is a pure state machine (see `coordinator.decision`), and this module is its shell:
 
-- When the broker becomes a partition's leader a shard is made and everything in the log is replayed into
-  it; meanwhile its clients hear COORDINATOR_LOAD_IN_PROGRESS. `loaded` is called, then commands are taken.
-- `submit(index, decide)` runs `decide(shard, now, now_ms)` at once, replays the records that it decided on
-  into the shard at once, and appends them, with those of all other decisions of this turn of the event
-  loop, as one batch. The reply leaves when the high watermark passes it. A reply that changes nothing waits
-  for what is in flight before it, so that nobody is told what may yet be lost.
-- A reply may come later: see `Ticket`.
-- When the broker stops leading, or leads under another epoch, the shard is dropped and whoever waits hears
-  NOT_COORDINATOR. If an append fails the shard is ahead of its log: it is dropped as well, and loaded again.
-- `tick` of a shard is called when its `next_deadline` has come.
+1. On becoming leader, the broker replays the log into a new shard and calls `loaded`. Meanwhile clients get
+   COORDINATOR_LOAD_IN_PROGRESS.
+2. `submit(index, decide)` runs `decide(shard, now, now_ms)` and replays its records at once. All decisions of
+   one pass of the event loop are appended as one batch.
+3. A reply is sent when the high watermark passes its batch, or later (see `Ticket`). Read-only replies wait
+   for earlier writes, so clients never see uncommitted state.
+4. The shard's `tick` runs at its `next_deadline`.
+5. When the leader epoch ends, the shard is dropped and waiting requests get NOT_COORDINATOR. After a failed
+   append the shard is reloaded.
 
-Whoever owns the runtime calls `reconcile` after each metadata change and keeps `run` running. Kafka's
-counterpart is `CoordinatorRuntime` in `coordinator-common`.
+The owner keeps `run` running, and calls `reconcile` after each metadata change. Kafka's counterpart is
+`CoordinatorRuntime` in `coordinator-common`.
 """
 
 from __future__ import annotations
@@ -68,20 +66,20 @@ C = TypeVar("C")
 R = TypeVar("R")
 
 TICK_SLICE: Final = 0.005
-"""Seconds that shards may act on the time before others get their turn."""
+"""Seconds that shards' timers may take in one pass of the event loop."""
 
 SHORTEST_WAIT: Final = 0.005
-"""Seconds between two ticks at least, whatever a shard says."""
+"""Minimum seconds between two ticks."""
 
 REST: Final = 0.5
-"""Seconds that a shard's timers rest while its partition takes no records."""
+"""Seconds for which a shard's timers pause while its partition is unwritable."""
 
 
 class RuntimeWorld(msgspec.Struct, frozen=True):
-    """What the runtime needs of the world.
+    """The dependencies of the runtime.
 
-    `led` returns the topic's partitions that this broker leads now. `on_failure` is told of failures that
-    are the node's: of its disk, or mistakes of ours.
+    `led` returns the topic's partitions that this broker leads. `on_failure` is called for disk failures and
+    internal errors.
     """
 
     clock: Clock
@@ -93,20 +91,20 @@ class RuntimeWorld(msgspec.Struct, frozen=True):
 
 
 class Following(Protocol[S_contra]):
-    """What goes on beside the shards, in the broker: sending transaction markers, for one."""
+    """Callbacks for work beside the shards, such as sending transaction markers."""
 
     def loaded(self, index: int, shard: S_contra) -> None:
         """This broker coordinates partition `index` from now on; `shard.loaded` was called before."""
 
     def unloaded(self, index: int) -> None:
-        """It does not any more."""
+        """This broker has stopped coordinating partition `index`."""
 
     def committed(self, index: int, reply: Any) -> None:
-        """Something that a shard decided on its own, in `tick`, is committed; `reply` is not None."""
+        """A decision from `tick` is committed; `reply` is not None."""
 
 
 class Nobody:
-    """Follows nothing; see `Following`."""
+    """A `Following` that ignores all events."""
 
     def loaded(self, index: int, shard: Shard) -> None:
         """Nothing to do."""
@@ -119,7 +117,7 @@ class Nobody:
 
 
 class _Loading(msgspec.Struct, frozen=True):
-    """The log is being replayed; `failed` if that came to nothing."""
+    """The log is being replayed; `failed` is set if the replay has failed."""
 
     partition: LocalReplica
     epoch: int
@@ -155,15 +153,15 @@ class CoordinatorRuntime(Generic[S]):
         decide: Callable[[S, float, int], ShardDecision[R]],
         unwritten: Callable[[S, float, int], R | None] | None = None,
     ) -> asyncio.Future[R]:
-        """Run `decide(shard, now, now_ms)` at once; its reply comes when its records are committed.
+        """Run `decide(shard, now, now_ms)` at once; the reply follows the commit of its records.
 
-        `unwritten` is run in its place while the partition has too few in-sync replicas. It writes nothing,
-        and returns the reply, or None if the request has to be refused.
+        While the partition has too few in-sync replicas, `unwritten` runs instead. It writes nothing, and
+        returns the reply, or None to reject the request. The future raises KafkaError:
 
-        The future raises KafkaError: what `decide` raised; NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, or
-        COORDINATOR_NOT_AVAILABLE while the partition has too few in-sync replicas (then nothing is decided)
-        or when they did not get the records in time; UNKNOWN_SERVER_ERROR for records that do not fit into a
-        batch (then nothing is replayed, so cores see to it that decisions that change soft state are small).
+        - the error of `decide`, NOT_COORDINATOR or COORDINATOR_LOAD_IN_PROGRESS;
+        - COORDINATOR_NOT_AVAILABLE for too few in-sync replicas (nothing is decided), or a commit timeout;
+        - UNKNOWN_SERVER_ERROR if the records exceed a batch. Nothing is replayed then, so decisions that
+          change soft state must be small.
         """
         host = self._host(index)
         if isinstance(host, KafkaError):
@@ -186,8 +184,10 @@ class CoordinatorRuntime(Generic[S]):
         return future
 
     def glance(self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
-        """`observe` for what is asked all the time: `read(shard, command, now)`. Where nothing is in flight
-        its result is there at once, without a future. Raises KafkaError as `read` does and as `submit`."""
+        """A cheap `observe` for frequent requests: `read(shard, command, now)`.
+
+        Without pending writes, the result is returned directly. Raises KafkaError like `read` and `submit`.
+        """
         host = self._host(index)
         if isinstance(host, KafkaError):
             raise host
@@ -230,8 +230,7 @@ class CoordinatorRuntime(Generic[S]):
     # -- roles ------------------------------------------------------------------------------------
 
     def reconcile(self) -> None:
-        """Load what this broker leads since lately, unload what it leads no more. Call it when roles have
-        changed, before clients are told."""
+        """Load newly led partitions and unload lost partitions. Call before publishing the role changes."""
         led = {partition.index: partition for partition in self._world.led()}
         for index, place in tuple(self._places.items()):
             partition = led.get(index)
@@ -277,14 +276,14 @@ class CoordinatorRuntime(Generic[S]):
     # -- the tasks --------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Load and tick, until cancelled. A mistake in a shard ends it with that exception."""
+        """Load and tick shards until cancelled. Unexpected exceptions of a shard propagate."""
         async with asyncio.TaskGroup() as group:
             while True:
                 self._wake.clear()
                 waiting, self._to_load = self._to_load, []
                 for loading in waiting:
                     group.create_task(self._load(loading))
-                self._wakes_at = FOREVER  # what is asked for meanwhile is to wake `_pause`
+                self._wakes_at = FOREVER  # any deadline set meanwhile must wake `_pause`
                 self._wakes_at = await self._tick()
                 await self._pause()
 
@@ -296,11 +295,11 @@ class CoordinatorRuntime(Generic[S]):
 
     def _look_at(self, host: Host[S]) -> None:
         if host.shard.next_deadline() < self._wakes_at:
-            self._wakes_at = -FOREVER  # once is enough until `run` has looked
+            self._wakes_at = -FOREVER  # one wake-up is enough until `run` continues
             self._wake.set()
 
     async def _tick(self) -> float:
-        """Let every shard act whose time has come; returns when to look again."""
+        """Tick the shards that are due; return the next deadline."""
         monotonic = self._world.clock.monotonic
         earliest, until = FOREVER, monotonic() + TICK_SLICE
         for index, host in tuple(self._places.items()):
@@ -311,7 +310,8 @@ class CoordinatorRuntime(Generic[S]):
                 try:
                     host.tick(lambda reply, index=index: self._following.committed(index, reply), until)  # type: ignore[misc]
                 except KafkaError:
-                    # Nothing can be written, so nothing may time out: it would be lost with the broker.
+                    # Timeouts pause while the partition is unwritable, since their effects could not be
+                    # stored.
                     host.rests_until = now + REST
                 if monotonic() >= until:
                     await asyncio.sleep(0)
@@ -322,11 +322,11 @@ class CoordinatorRuntime(Generic[S]):
     async def _load(self, loading: _Loading) -> None:
         rest = REST
         while await self._load_once(loading):
-            await asyncio.sleep(rest)  # what is damaged is about to be repaired
+            await asyncio.sleep(rest)  # a corrupt segment is about to be repaired
             rest = min(2 * rest, 60 * REST)
 
     async def _load_once(self, loading: _Loading) -> bool:
-        """Replay the log and begin; True if that is to be tried again."""
+        """Replay the log and start the shard; return True if the load must be retried."""
         partition, index = loading.partition, loading.partition.index
         started = self._world.clock.monotonic()
         try:
@@ -364,7 +364,7 @@ class CoordinatorRuntime(Generic[S]):
                 await asyncio.sleep(0)
 
     def close(self) -> None:
-        """Give up every shard: the broker stops."""
+        """Unload all shards at shutdown."""
         for index, place in tuple(self._places.items()):
             self._unload(index, place)
 

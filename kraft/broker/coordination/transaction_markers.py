@@ -1,9 +1,7 @@
-"""Transaction markers between brokers: from the coordinator to whoever leads the partitions, and into their
-logs (Kafka's WriteTxnMarkers).
+"""Carries transaction markers from coordinators into leaders' logs (Kafka's WriteTxnMarkers).
 
-The value of a call is a list of [producer id, epoch, kind, coordinator epoch, [[topic, [partition]]],
-whether the epoch is the marker's own], its answer one list of error codes for each, in the order of the
-partitions.
+A call is a list of [producer id, epoch, kind, coordinator epoch, [[topic, [partition]]], bumped]. The reply
+has one list of error codes per marker, in partition order.
 """
 
 from __future__ import annotations
@@ -46,7 +44,7 @@ _NOT_READY: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     }
 )
-"""Whoever writes markers looks for the leader of a partition, and knows of no coordinator behind it."""
+"""Group coordinator errors that are translated: a marker's sender only knows partition leaders."""
 
 
 class _Written:
@@ -63,8 +61,10 @@ class _Written:
 
 
 class MarkerWriter:
-    """Writes markers into the partitions that this broker leads. Those of committed offsets go through the
-    group coordinator, which has to know what becomes of them."""
+    """Writes markers into the partitions that this broker leads.
+
+    Markers for `__consumer_offsets` go through the group coordinator, which holds the pending offsets.
+    """
 
     def __init__(
         self,
@@ -84,8 +84,8 @@ class MarkerWriter:
         return CallResult([[int(code) for code in codes] for codes in answers])
 
     async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
-        """Write all of them; returns when each is committed or refused."""
-        # First all appends, so that the replicas fetch them together, then the waiting.
+        """Write the markers, and wait until each is committed or rejected."""
+        # Append all markers before waiting, so that followers fetch them together.
         pending: list[list[asyncio.Future[ErrorCode]]] = [[] for _ in markers]
         written = 0
         for marker, codes in zip(markers, pending, strict=True):
@@ -115,15 +115,19 @@ class MarkerWriter:
         return written.code
 
     def _find(self, topic: str, index: int) -> LocalReplica:
-        """The partition to write to; not one of the states of transactions, of which their coordinator has to
-        know every offset."""
+        """The partition to write to.
+
+        `__transaction_state` is rejected: only its coordinator may append there.
+        """
         if topic == TRANSACTION_STATE:
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         return self._replicas.find(topic, index)
 
     def _was_told(self, marker: Marker, topic: str, index: int) -> bool:
-        """Whether a marker with an epoch of its own comes again. By now it might end the next transaction,
-        which has that epoch (KIP-890, second part); it counts when what is in the log is committed."""
+        """Whether an epoch-bumping marker is a duplicate, which could end the next transaction (KIP-890).
+
+        A duplicate is acknowledged when the existing log is committed.
+        """
         partition = self._replicas.get(topic, index)
         if partition is None or not isinstance(partition.role, LeaderRole):
             return False
@@ -153,8 +157,10 @@ class MarkerChannel:
         self._neighbours = neighbours
 
     async def send(self, broker: int, markers: Sequence[Marker]) -> Sequence[Sequence[ErrorCode]]:
-        """One list of codes for each marker. Raises KafkaError NETWORK_EXCEPTION, or what the other broker
-        says."""
+        """Return one list of codes per marker.
+
+        Raises KafkaError NETWORK_EXCEPTION, or the other broker's error.
+        """
         if broker == self._local_id:
             return await self._writer.write(markers)
         peer = self._neighbours.peer(broker)

@@ -1,8 +1,7 @@
-"""Asks the transaction coordinator, before a transaction begins in a partition, whether it is to be part of
-it, or makes it part of it (KIP-890; Kafka's `AddPartitionsToTxnManager`).
+"""Verifies or adds a partition at the transaction coordinator, before a transaction's first write there.
 
-A call's value is [transactional id, producer id, epoch, [[topic, partition]], whether to add], its answer one
-error code for each partition.
+See KIP-890 and Kafka's `AddPartitionsToTxnManager`. A call is [transactional id, producer id, epoch, [[topic,
+partition]], whether to add]. The reply has one error code per partition.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ KNOWN_TIMEOUT: Final = 0.5
 """Seconds that the coordinator waits for the metadata of a partition that is to be added."""
 
 ADD_ATTEMPTS: Final = 3
-"""Times that a partition is added while the transaction before is not over: each waits for its end."""
+"""Attempts to add a partition while the previous transaction completes. Each attempt waits for it."""
 
 MAX_CALLS: Final = 1024
 """Unanswered calls to one broker; further calls wait. Exceeding `Limits.calls_per_link` closes the link."""
@@ -51,8 +50,8 @@ BATCHES_A_STEP: Final = 200
 
 
 class Question(NamedTuple):
-    """A partition in which a transaction is about to begin, the lowest sequence that a producer without state
-    may begin with there, and the leave that is asked for."""
+    """A pending verification: the partition, the lowest sequence allowed for a new producer, and the
+    guard."""
 
     partition: LocalReplica
     producer: TransactionOwner
@@ -65,7 +64,10 @@ class Question(NamedTuple):
 
 
 class TransactionVerification:
-    """`local_id` is this broker; `leader_of` tells where the coordinator is, by the image of `metadata`."""
+    """Sends and answers verifications.
+
+    `local_id` is this broker; `leader_of` locates coordinators by `metadata`.
+    """
 
     def __init__(
         self,
@@ -98,7 +100,7 @@ class TransactionVerification:
         if not add:
             return await self._coordinator.verify(command)
         if not await self._knows(command.partitions):
-            # It could not bring the transaction's marker there. The producer's client repeats the request.
+            # The marker could not reach an unknown partition. The producer retries.
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the coordinator lacks the partition")
         await self._coordinator.add_partitions(
             AddPartitions(
@@ -108,8 +110,7 @@ class TransactionVerification:
         return [ErrorCode.NONE] * len(command.partitions)
 
     async def _knows(self, partitions: Sequence[PartitionName]) -> bool:
-        """Whether this broker's metadata have the partitions. The broker that asks may have heard of them
-        first."""
+        """Whether this broker's metadata have the partitions. The calling broker may have newer metadata."""
 
         def has_all(_: MetadataImage) -> bool:
             return all(self._leader_of(each) is not None for each in partitions)
@@ -119,9 +120,11 @@ class TransactionVerification:
     # -- which ------------------------------------------------------------------------------------
 
     def questions(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[Question]:
-        """The partitions of a request in which it would begin a transaction. With `begins_at_zero`, as in
-        transactions of version 2, a producer without state may only begin with sequence 0; else the lowest
-        sequence that was asked for comes first. What is wrong with a batch is for the append to say."""
+        """The verifications for the partitions in which a request starts a transaction.
+
+        With `begins_at_zero` (version 2), a new producer must start at sequence 0; otherwise at its lowest
+        requested sequence. Invalid batches are left for the append to reject.
+        """
         questions = []
         for part in produce.partitions:
             if part.records is None:
@@ -156,7 +159,8 @@ class TransactionVerification:
     def question(
         self, partition: LocalReplica, producer: TransactionOwner, sequence: int = NO_SEQUENCE
     ) -> Question | None:
-        """What to ask before the producer writes there; None if its transaction is open already."""
+        """The verification needed before the producer writes; None if its transaction is already open
+        there."""
         if partition.log.producers.has_open(producer.producer_id, producer.producer_epoch):
             return None
         return self._ask_for(partition, producer, sequence)
@@ -172,22 +176,25 @@ class TransactionVerification:
     async def ask(
         self, transactional_id: str, questions: Sequence[Question]
     ) -> dict[PartitionName, ErrorCode]:
-        """Why transactions may not begin, by partition; they may in all others, if the append follows without
-        an await. TRANSACTION_ABORTABLE says that the partition is not part of the transaction."""
+        """Verify partitions, and return the errors by partition.
+
+        The others may be appended to before the next await. TRANSACTION_ABORTABLE means that the partition is
+        not in the transaction.
+        """
         return await self._ask_all(transactional_id, questions, add=False)
 
     async def add(
         self, transactional_id: str, questions: Sequence[Question]
     ) -> dict[PartitionName, ErrorCode]:
-        """Make the partitions part of the transaction; the answer is that of `ask`.
+        """Add the partitions to the transaction, and return errors like `ask`.
 
-        CONCURRENT_TRANSACTIONS says that the one before is not over in every partition.
+        CONCURRENT_TRANSACTIONS means that the previous transaction is not complete.
         """
         for _ in range(ADD_ATTEMPTS - 1):
             refused = await self._ask_all(transactional_id, questions, add=True)
             if ErrorCode.CONCURRENT_TRANSACTIONS not in refused.values():
                 return refused
-            # The coordinator has waited, and the marker that it waited for has taken the questions back.
+            # The previous transaction's marker has arrived meanwhile, and has revoked the verifications.
             questions = [self._ask_for(each.partition, each.producer, each.sequence) for each in questions]
         return await self._ask_all(transactional_id, questions, add=True)
 
@@ -246,6 +253,6 @@ class TransactionVerification:
 
     @staticmethod
     def settle(questions: Sequence[Question]) -> None:
-        """The append was done, or came to nothing: no leave is left over."""
+        """Release the verifications after the append or its failure."""
         for question in questions:
             question.partition.log.producers.verifications.take_back(question.producer.producer_id)

@@ -28,7 +28,7 @@ from replication.replicas import Replicas
 
 
 class TransactionWorld(msgspec.Struct, frozen=True):
-    """What transactions need of their broker."""
+    """The parts of a broker that transactions depend on."""
 
     node_id: int
     configuration: BrokerConfiguration
@@ -43,7 +43,7 @@ class TransactionWorld(msgspec.Struct, frozen=True):
 
 
 class Transactions:
-    """The parts of a broker that transactions consist of."""
+    """The transaction components of one broker."""
 
     def __init__(self, world: TransactionWorld) -> None:
         self._metadata = world.metadata
@@ -70,7 +70,7 @@ class Transactions:
         )
 
     def register(self, handlers: Handlers) -> None:
-        """Add what this broker answers to other brokers."""
+        """Register the handlers of other brokers' calls."""
         handlers.handle(WRITE_MARKERS, self.markers.handle)
         handlers.handle(VERIFY, self.verification.handle)
 
@@ -88,7 +88,7 @@ class Transactions:
 
 
 def transaction_settings(configuration: BrokerConfiguration) -> TransactionSettings:
-    """What the node's keys say to the coordinator."""
+    """Read the transaction coordinator's settings from the node's configuration."""
     return TransactionSettings(
         max_timeout_ms=configuration.number("transaction.max.timeout.ms"),
         expiration_ms=configuration.number("transactional.id.expiration.ms"),

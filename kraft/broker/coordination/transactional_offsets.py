@@ -1,8 +1,8 @@
-"""What transactions need of the group coordinator: offsets that count when their transaction is committed.
+"""The port from transactions to the group coordinator.
 
-A consumer's offsets become part of a transaction in two steps. AddOffsetsToTxn makes the group's partition of
-`__consumer_offsets` part of it, as any other partition. TxnOffsetCommit then writes the offsets there in the
-producer's name; they stay pending until the marker of that transaction comes to the same partition.
+1. AddOffsetsToTxn adds the group's partition of `__consumer_offsets` to the transaction.
+2. TxnOffsetCommit writes the offsets there as transactional records.
+3. The offsets stay pending until the transaction's marker reaches that partition.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ class TransactionalOffsets(Protocol):
         """The partition of `__consumer_offsets` that holds the group; -1 while there is no such topic."""
 
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
-        """Write the marker behind the pending offsets of its producer in partition `index`, which count from
-        now on or are dropped. Resolved when that is committed. Raises KafkaError NOT_COORDINATOR,
+        """Write a marker to partition `index`, which commits or drops the producer's pending offsets.
+
+        The future completes after the commit. Raises KafkaError NOT_COORDINATOR,
         COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, TRANSACTION_COORDINATOR_FENCED,
-        INVALID_PRODUCER_EPOCH."""
+        INVALID_PRODUCER_EPOCH.
+        """

@@ -1,9 +1,8 @@
-"""The transaction coordinator of one broker: shards on the runtime, and markers on their way.
+"""The transaction coordinator of one broker: runs the shards and sends markers.
 
-The fate of a transaction is sealed when its Prepare record is committed; from then on its markers are sent,
-and sent again, by this broker or by the next one that coordinates its partition, until every partition has
-one. That the sending begins does not hang on anybody waiting for it: a client that is gone or a commit that
-took too long leaves the transaction prepared in its shard, where `_watch` finds it.
+Once a Prepare record is committed, this broker or the next coordinator resends markers until every partition
+has one. This does not depend on a waiting client: after a disconnect or a commit timeout, `_watch` finds the
+prepared transaction.
 """
 
 from __future__ import annotations
@@ -39,24 +38,26 @@ from kraft.broker.coordination.runtime import CoordinatorRuntime, RuntimeWorld
 from metadata.image import TRANSACTION_STATE
 
 WATCH_INTERVAL: Final = 0.5
-"""Seconds between two looks for transactions that are prepared and whose markers nobody sends."""
+"""Seconds between checks for prepared transactions whose markers are not queued."""
 
 ENDING_PATIENCE: Final = 0.1
-"""Seconds that a producer's next transaction waits for the end of the one before, before it is told to ask
-again. A producer is answered when the fate is sealed and goes on at once, while the partitions are being
-told: that takes a few milliseconds, and clients ask again after twenty or more."""
+"""Seconds that a new transaction waits for the previous transaction's markers.
+
+Markers take a few milliseconds, while a client would back off for twenty or more after
+CONCURRENT_TRANSACTIONS.
+"""
 
 NextProducerId = Callable[[], Awaitable[int]]
-"""A producer id that nobody has; raises KafkaError when no controller gives any."""
+"""Returns an unused producer id; raises KafkaError if no controller allocates any."""
 
 R = TypeVar("R")
 
 
 class TransactionCoordinator:
-    """See the module. Call `reconcile` after each change of roles, and keep `run` running.
+    """Coordinates transactions. Call `reconcile` after each role change, and keep `run` running.
 
-    `partition_count` is that of `__transaction_state`, 0 while there is none. Every method for handlers
-    raises KafkaError: what `TransactionShard` says, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS,
+    `partition_count` is the size of `__transaction_state`, 0 before its creation. Methods for handlers raise
+    the KafkaError of `TransactionShard`, NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS or
     COORDINATOR_NOT_AVAILABLE.
     """
 
@@ -92,8 +93,10 @@ class TransactionCoordinator:
         return partition_of(transactional_id, count)
 
     async def init_producer(self, command: InitProducer) -> TransactionOwner:
-        """The producer id and epoch under which the client is alone. CONCURRENT_TRANSACTIONS while a
-        transaction of its predecessor is being ended: ask again."""
+        """Assign an exclusive producer id and epoch.
+
+        CONCURRENT_TRANSACTIONS while an old transaction ends.
+        """
         index = self.partition_for(command.transactional_id)
         reply = await self._begin(index, command)
         if isinstance(reply, SpareWanted):
@@ -120,8 +123,7 @@ class TransactionCoordinator:
         return self._delivering(index, future)
 
     async def add_partitions(self, command: AddPartitions) -> None:
-        """Make partitions part of the transaction. CONCURRENT_TRANSACTIONS if the one before was not over in
-        every partition within ENDING_PATIENCE."""
+        """Add partitions. CONCURRENT_TRANSACTIONS if the previous transaction outlasts ENDING_PATIENCE."""
         index = self.partition_for(command.transactional_id)
         until = asyncio.get_running_loop().time() + ENDING_PATIENCE
         while True:
@@ -136,7 +138,7 @@ class TransactionCoordinator:
                     raise
 
     async def _is_over(self, index: int, transactional_id: str, until: float) -> bool:
-        """Whether it is worth asking the shard again, by then at the latest."""
+        """Wait for the previous transaction until the deadline; return whether a retry is useful."""
         shard = self._shards.get(index)
         if shard is None or not shard.is_ending(transactional_id):
             return True
@@ -147,13 +149,15 @@ class TransactionCoordinator:
         return False
 
     async def verify(self, command: VerifyPartitions) -> tuple[ErrorCode, ...]:
-        """Which partitions are part of the transaction (KIP-890)."""
+        """Check that the partitions are part of the transaction (KIP-890)."""
         index = self.partition_for(command.transactional_id)
         return await self.runtime.observe(index, lambda shard, _, __: shard.verify(command))
 
     async def end(self, command: EndTransaction) -> TransactionOwner:
-        """Commit or abort. Returns when the fate is sealed, with who the producer is from now on; the
-        partitions are told afterwards."""
+        """Commit or abort.
+
+        Returns the next producer id and epoch once Prepare is committed; markers follow.
+        """
         index = self.partition_for(command.transactional_id)
         reply = await self._end(index, command)
         if isinstance(reply, SpareWanted):
@@ -168,7 +172,7 @@ class TransactionCoordinator:
         return self._delivering(index, future)
 
     async def describe(self, transactional_id: str) -> Transaction:
-        """What is known of one id."""
+        """Describe one transactional id."""
         index = self.partition_for(transactional_id)
         return await self.runtime.observe(index, lambda shard, _, __: shard.describe(transactional_id))
 
@@ -179,7 +183,7 @@ class TransactionCoordinator:
     # -- markers ----------------------------------------------------------------------------------
 
     def _delivering(self, index: int, future: asyncio.Future[R]) -> asyncio.Future[R]:
-        """Send the markers of what `future` decides, whether or not anybody still waits for it."""
+        """Send the markers of the decision in `future`, even if its client has left."""
         outcome: asyncio.Future[R] = asyncio.get_running_loop().create_future()
 
         def settled(done: asyncio.Future[R]) -> None:
@@ -197,13 +201,13 @@ class TransactionCoordinator:
         return outcome
 
     def _told(self, index: int, decided: Decided) -> None:
-        """Every partition knows; if that cannot be written now, `_watch` sees to it."""
+        """Complete a transaction whose markers are written. If the write fails, `_watch` retries."""
         self.runtime.submit(index, lambda shard, _, now_ms: shard.complete(decided, now_ms))
         if (ended := self._endings.pop((index, decided.transactional_id), None)) is not None:
             ended.set()
 
     def loaded(self, index: int, shard: TransactionShard) -> None:
-        """See `Following`; what the shard has to tell comes by `committed`."""
+        """See `Following`. Prepared transactions arrive through `committed`."""
         self._shards[index] = shard
 
     def unloaded(self, index: int) -> None:
@@ -214,8 +218,10 @@ class TransactionCoordinator:
             self._endings.pop(place).set()
 
     def committed(self, index: int, reply: Any) -> None:
-        """See `Following`: a fate is sealed. By now every partition may have been told, and the next
-        transaction begun, which another marker would end: only what is not complete is sent."""
+        """Send the markers of a prepared transaction, unless it has completed meanwhile (see `Following`).
+
+        A late marker could end the next transaction.
+        """
         assert isinstance(reply, Decided)
         shard = self._shards.get(index)
         if shard is not None and shard.is_undelivered(reply):
@@ -237,7 +243,7 @@ class TransactionCoordinator:
     # -- life -------------------------------------------------------------------------------------
 
     def reconcile(self) -> None:
-        """Roles have changed."""
+        """Load and unload shards after role changes."""
         self.runtime.reconcile()
 
     async def run(self) -> None:
@@ -248,5 +254,5 @@ class TransactionCoordinator:
             group.create_task(self._watch())
 
     def close(self) -> None:
-        """The broker stops."""
+        """Unload all shards at shutdown."""
         self.runtime.close()

@@ -1,10 +1,10 @@
-"""Remembers in each log directory which metadata this broker follows, and how far they went.
+"""Stores in each log directory the identity and the progress of the cluster's metadata.
 
-`cluster.properties` has the id of the metadata log. Controllers that start with empty disks begin another
-one, in which none of this broker's topics exist.
+`cluster.properties` has the id of the metadata log. Controllers that start with empty disks create another
+log, which lacks this broker's topics.
 
-`metadata-checkpoint` has two numbers: one above every producer id, and one above every leader epoch that
-there ever was. Controllers that were restored from an older copy would use some of them again.
+`metadata-checkpoint` has upper bounds of all producer ids and of all leader epochs. Controllers restored from
+an older copy would otherwise reuse ids and epochs.
 """
 
 from __future__ import annotations
@@ -26,8 +26,10 @@ class ClusterMemory:
     """`metadata_id` is None for a broker that never followed a cluster. All methods raise StorageError."""
 
     def __init__(self, storage: Storage, paths: Sequence[str], *, holds_logs: bool) -> None:
-        """`holds_logs`: there are logs. Without a file beside them they come from a release that had neither
-        the file nor ids of metadata logs."""
+        """`holds_logs` is whether logs exist.
+
+        Logs without the file come from a release without metadata ids.
+        """
         self._storage = storage
         self._paths = tuple(paths)
         self._topics: TopicsImage | None = None
@@ -42,7 +44,7 @@ class ClusterMemory:
         text = self._storage.read_text(f"{path}/{CLUSTER_PROPERTIES}") or ""
         if text.startswith(_METADATA_ID):
             self.metadata_id = _parsed(text.removeprefix(_METADATA_ID).strip(), path)
-        # The other file is not synced when it is written: a power cut may leave anything.
+        # The checkpoint is written without a sync, so a power cut may corrupt it.
         try:
             text = self._storage.read_text(f"{path}/{METADATA_CHECKPOINT}") or ""
             (numbers,) = decode_entries(text, 2)
@@ -57,7 +59,7 @@ class ClusterMemory:
         return self.metadata_id in (None, image.metadata_id)
 
     def learn(self, image: MetadataImage) -> None:
-        """Remember what `image` says. Call it before the logs are changed as it says."""
+        """Store the id and bounds of `image`. Call before applying the image to the logs."""
         if self.metadata_id is None:
             self.metadata_id = image.metadata_id
             text = f"{_METADATA_ID}{self.metadata_id}\n"

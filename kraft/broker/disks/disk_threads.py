@@ -1,7 +1,7 @@
-"""Threads for whatever waits for a disk.
+"""Dedicated threads for disk operations.
 
-The event loop's own threads also resolve host names. A disk that hangs would occupy them all, and the node
-could no longer reach the others.
+The event loop's default threads also resolve host names. A hanging disk would occupy them all, and cut the
+node off from its peers.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 MAX_THREADS: Final = 8
-"""More than there are users of these threads, each of which does one thing at a time."""
+"""More threads than callers; each caller runs one operation at a time."""
 
 _THREADS: Final = ThreadPoolExecutor(MAX_THREADS, thread_name_prefix="disk")
 
 
 def in_disk_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """Call `work` in a thread; the future has what it returns or raises."""
+    """Run `work` in a disk thread, and return its future."""
     return asyncio.get_running_loop().run_in_executor(_THREADS, work)

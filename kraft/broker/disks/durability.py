@@ -27,16 +27,15 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 REMOVE_EVERY = 5.0
-"""Seconds between looks for deleted segments whose `file.delete.delay.ms` is over."""
+"""Seconds between checks for deleted segments whose `file.delete.delay.ms` has expired."""
 SEGMENTS_AT_ONCE = 8
-"""Segments that retention deletes before others have their turn. Each takes 0.6 ms, and longer where the disk
-is busy."""
+"""Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
 _LOOKS_AT_ONCE = 1000
 
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
-    """Seconds between two checkpoints of high watermarks, of recovery points, two looks at retention, and two
-    for deleted segments to remove."""
+    """Intervals in seconds: high watermark checkpoints, recovery point checkpoints, retention, file
+    removal."""
 
     high_watermarks: float
     recovery_points: float
@@ -45,7 +44,7 @@ class DurabilitySettings(msgspec.Struct, frozen=True):
 
 
 class Durability:
-    """Owns everything that is synced or deleted in the background on one broker."""
+    """Runs a broker's background syncs, checkpoints and deletions."""
 
     def __init__(
         self,
@@ -63,7 +62,7 @@ class Durability:
         self._settings = settings
         self._on_failure = on_failure
         self._syncs = LogSyncs(replicas, directories, clock, stalls, on_synced, on_failure)
-        # Both by whether acknowledgements wait for the sync.
+        # Both are keyed by whether acknowledgements wait for the sync.
         self._wakes = {True: asyncio.Event(), False: asyncio.Event()}
         self._unsynced: dict[bool, dict[LocalReplica, None]] = {True: {}, False: {}}
         self._events = Events("log")
@@ -73,12 +72,12 @@ class Durability:
         return self._replicas.outbox
 
     def wake(self) -> None:
-        """There may be logs to sync in the outbox."""
+        """Check for logs that need a sync."""
         for wake in self._wakes.values():
             wake.set()
 
     async def run(self) -> None:
-        """Until cancelled, or until a sync has failed."""
+        """Run until cancelled, or until a sync fails."""
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._sync_on_demand(awaited=True))
@@ -112,7 +111,7 @@ class Durability:
         await self._syncs.sync(partitions)
 
     def _is_here(self, partition: LocalReplica) -> bool:
-        """Whether it was not deleted while others had their turn: another log may be where its own was."""
+        """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
 
     async def _every(self, interval: float, work: Callable[[], object]) -> None:
@@ -126,7 +125,7 @@ class Durability:
         self._directories.checkpoint_high_watermarks(self._replicas)
 
     async def _flush_closed_segments(self) -> None:
-        """Sync what lies below the active segments, so that a restart need not check it again."""
+        """Sync closed segments, so that a restart need not recover them."""
         stale = [partition for partition in self._replicas if partition.log.has_unsynced_closed_segments]
         if stale:
             await self.sync(stale)
@@ -159,7 +158,7 @@ class Durability:
         await self._remove_logs(self._directories.take_deleted())
 
     async def _remove_logs(self, gone: list[Deleted]) -> None:
-        await self._syncs.settled()  # a sync that began before the deletion has the files
+        await self._syncs.settled()  # an earlier sync may still use the files
         await in_disk_thread(partial(self._directories.remove_deleted, gone))
 
     async def _remove_expired_files(self) -> None:

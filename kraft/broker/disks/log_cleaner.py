@@ -1,8 +1,7 @@
-"""Compaction of this broker's logs: which is due, and the work spread over time.
+"""Schedules the compaction of this broker's logs.
 
-The log goes on meanwhile. If the log is cut or deleted, the cleaning is given up, and begun anew another
-time.
-A log whose cleaning came to nothing waits as long as the attempt took, so that all others have their turn.
+A log stays writable during its cleaning. Truncation or deletion aborts the cleaning, which restarts later.
+After a fruitless cleaning the log backs off for as long as the attempt took, so other logs get their turn.
 """
 
 from __future__ import annotations
@@ -30,8 +29,8 @@ _LOOKS_AT_ONCE = 64
 
 
 class CleanerSettings(msgspec.Struct, frozen=True):
-    """The node's `log.cleaner.*`: seconds between looks when nothing is due, bytes for keys and for one read,
-    bytes read and written per second."""
+    """The node's `log.cleaner.*`: backoff in seconds, bytes for keys and per read, and I/O bytes per
+    second."""
 
     enabled: bool
     backoff: float
@@ -41,7 +40,7 @@ class CleanerSettings(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, configuration: BrokerConfiguration, image: MetadataImage) -> CleanerSettings:
-        """What the node's file says, and what was changed since."""
+        """Read the current settings, including dynamic overrides."""
         rate = configuration.current_value(image, "log.cleaner.io.max.bytes.per.second")
         assert isinstance(rate, (int, float))
         return cls(
@@ -54,8 +53,10 @@ class CleanerSettings(msgspec.Struct, frozen=True):
 
 
 class LogCleaner:
-    """Cleans one log at a time, the dirtiest first. `settings` tells those of now; `sync` makes the logs of
-    partitions durable."""
+    """Cleans one log at a time, the dirtiest first.
+
+    `settings` returns the current settings; `sync` makes logs durable.
+    """
 
     def __init__(
         self,
@@ -74,11 +75,11 @@ class LogCleaner:
         self._on_failure = on_failure
         self._uncleanable: set[tuple[bytes, int]] = set()
         self._not_before: dict[tuple[bytes, int], float] = {}
-        """Monotonic seconds before which a log is not tried again whose last cleaning came to nothing."""
+        """The end of each log's backoff after a fruitless cleaning, in monotonic seconds."""
         self._events = Events("log")
 
     async def run(self) -> None:
-        """Until cancelled, or until the disk has failed."""
+        """Run until cancelled, or until the disk fails."""
         if not self._settings().enabled:
             return
         try:
@@ -95,7 +96,7 @@ class LogCleaner:
             self._on_failure(failure)
 
     async def _dirtiest(self) -> LocalReplica | None:
-        """Of the logs that are due the one with the largest dirty share."""
+        """The due log with the largest dirty ratio."""
         now_ms = self._clock.wall_ms()
         dirtiest, most = None, -1.0
         self._uncleanable.intersection_update(partition.key for partition in self._replicas)
@@ -126,11 +127,11 @@ class LogCleaner:
 
     def _give_up(self, partition: LocalReplica, error: KafkaError) -> None:
         self._uncleanable.add(partition.key)
-        partition.log.integrity.doubt_all()  # whoever looks at it next finds what is damaged
+        partition.log.integrity.doubt_all()  # the next verification locates the damage
         self._events.error("log.uncleanable", **_name(partition), failure=error)
 
     async def _clean(self, partition: LocalReplica) -> bool:
-        """Clean a log; False if that came to nothing. Raises StorageError."""
+        """Clean a log; return False if no progress was made. Raises StorageError."""
         log = partition.log
         size, before, began = log.size, log.compaction.cleaned_to, self._clock.monotonic()
         try:
@@ -174,7 +175,7 @@ class LogCleaner:
             raise CleaningAborted
 
     def retry(self, partition: LocalReplica) -> None:
-        """The log was given up, and may be right by now."""
+        """Make an uncleanable log eligible again."""
         self._uncleanable.discard(partition.key)
 
 

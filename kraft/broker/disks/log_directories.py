@@ -1,11 +1,10 @@
-"""This broker's log directories: which replica's log lies where, what was checkpointed, how the last
-process ended.
+"""This broker's log directories: the placement of logs, checkpoints, and the clean shutdown marker.
 
-One directory is `topic-partition` with Kafka's files, `partition.metadata` among them, which holds the
-topic's id: a topic that was deleted and created anew is another topic. Deleted logs are renamed
-`….<id>-delete` at once and removed later; what the metadata does not know is set aside (`stray_logs`).
+Each log is a directory `topic-partition` with Kafka's files. Its `partition.metadata` has the topic id, which
+distinguishes a recreated topic. Deleted logs are renamed `….<id>-delete` at once and removed later. Logs that
+the metadata do not know are set aside (`stray_logs`).
 
-Nothing is changed before the first log is opened: a broker that the controllers refuse leaves all as it was.
+Nothing changes before the first log is opened, so a rejected broker leaves its directories untouched.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ _DELETED = "-delete"
 
 
 Deleted = tuple[Log | None, str | None]
-"""A deleted log, None if an earlier process deleted it, and the directory that is left, if one is."""
+"""A deleted log (None if an earlier process deleted it), and its remaining directory, if any."""
 
 
 class LogDirectories:
@@ -63,7 +62,7 @@ class LogDirectories:
         self._checkpoints = OffsetCheckpoints(storage, self.paths)
         self._strays = StrayLogs(storage)
         self._live: dict[tuple[str, int], UUID] = {}
-        """The topics' ids of the logs that are open."""
+        """The topic ids of the open logs."""
         self._doomed: dict[Deleted, float] = {}
         """Deleted logs, with the monotonic time at which their `file.delete.delay.ms` ends."""
         self._fresh: dict[str, None] = {}
@@ -74,7 +73,7 @@ class LogDirectories:
         self._load()
         holds_logs = bool(self._found) or len(self._strays) > 0
         self.memory = ClusterMemory(storage, self.paths, holds_logs=holds_logs)
-        """Which cluster the logs belong to."""
+        """The identity of the cluster that the logs belong to."""
 
     def _load(self) -> None:
         epochs = []
@@ -115,7 +114,8 @@ class LogDirectories:
     def open_steps(
         self, topic: str, topic_id: UUID, index: int, config: LogConfig
     ) -> LogSteps[tuple[Log, int]]:
-        """See `LogHost`. A new log goes where it was asked for, else where the fewest are."""
+        """See `LogHost`. A new log goes to its preferred directory, else to the directory with the fewest
+        logs."""
         self._take_marks_back()
         key, name = (topic, index), f"{topic}-{index}"
         parent = self._found.get(name)
@@ -157,7 +157,7 @@ class LogDirectories:
             log = yield from _opened(f"{parent}/{name}", opening)
         finally:
             self._opening.discard(name)
-        self._found.pop(name, None)  # what was checkpointed of it was kept until here
+        self._found.pop(name, None)  # the log's checkpoints were kept until now
         self._tell_what_was_lost(log)
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
         self._checkpoints.lower(parent, key, log)
@@ -165,19 +165,19 @@ class LogDirectories:
         return log, known[HIGH_WATERMARKS]
 
     def _take_marks_back(self) -> None:
-        """From now on an end of this process without `close` is not a clean one."""
+        """Remove the clean shutdown markers, which only `close` writes again."""
         if self._untouched:
             self._untouched = False
             for path in self.paths:
                 clear_clean_shutdown(self._storage, path)
 
     def _place(self, key: tuple[str, int]) -> str:
-        """Where a new log is to lie."""
+        """Choose the directory of a new log."""
         fewest = min(self.paths, key=lambda path: self._counts[path])
         parent = self._preferred.pop(key, fewest)
         self._counts[parent] += 1
         self._forget_checkpoints(key)
-        # Synced aside, before the first record is: a thousand at once would hold the broker up.
+        # Synced later in a thread, before the first record: a thousand syncs here would block the broker.
         self._fresh[f"{parent}/{key[0]}-{key[1]}"] = None
         return parent
 
@@ -190,7 +190,7 @@ class LogDirectories:
         lost = log.recovered
         if lost is None:
             return
-        # A torn end is what a killed process or lost power leaves; what was synced is not to be lost.
+        # A torn tail is normal after a kill or power cut. The loss of synced records is an error.
         tell = self._events.error if lost.was_synced else self._events.warning
         tell(
             "log.cut",
@@ -201,13 +201,14 @@ class LogDirectories:
         )
 
     def prefer(self, topic: str, index: int, path: str) -> None:
-        """Put the partition's log into `path`, one of ours, when it comes here. Forgotten with the
-        process."""
+        """Prefer the log directory `path` for a future replica. The preference ends with the process."""
         self._preferred[topic, index] = path
 
     def new_names(self, logs: Iterable[Log] | None = None) -> list[Syncable]:
-        """What to sync, before any records, so that the directories of new logs are found after a power cut:
-        of `logs` or of all. Each directory is named once."""
+        """The directories to sync before any records, so that new logs survive a power cut.
+
+        Covers `logs`, or all new logs. Each directory is returned once.
+        """
         wanted = tuple(self._fresh) if logs is None else [log.directory for log in logs]
         fresh = [directory for directory in wanted if directory in self._fresh]
         for directory in fresh:
@@ -225,14 +226,14 @@ class LogDirectories:
             self._storage.remove_directory(log.directory)
             doomed = None
         self._doomed[log, doomed] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
-        # Nothing may ever be synced here, and topics come and go.
+        # Without syncs, the entries of deleted topics would pile up.
         self._fresh.pop(log.directory, None)
         self._counts[parent] -= 1
         topic, _, index = name.rpartition("-")
         self._live.pop((topic, int(index)), None)
 
     def _doomed_name(self, parent: str, name: str) -> str:
-        """A new one each time: a replica may have been here before, and not be removed yet."""
+        """A unique name for a deleted log, since an earlier deletion of the replica may be pending."""
         stem = f"{parent}/{self._short_name(parent, name)}"
         number = 0
         while self._storage.exists(doomed := f"{stem}{f'.{number}' if number else ''}{_DELETED}"):
@@ -240,7 +241,7 @@ class LogDirectories:
         return doomed
 
     def _short_name(self, parent: str, name: str) -> str:
-        """What a partition's directory is called that gets a suffix: together at most 255 characters."""
+        """A partition's directory name, shortened to fit 255 characters together with a suffix."""
         topic, _, index = name.rpartition("-")
         topic_id = self._live.get((topic, int(index))) or read_topic_id(self._storage, f"{parent}/{name}")
         return f"{topic[:200]}-{index}.{topic_id.hex if topic_id else 'unknown'}"
@@ -257,7 +258,7 @@ class LogDirectories:
         return deleted
 
     def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
-        """Remove what `take_deleted` returned, or would return. Takes long: call it in a thread."""
+        """Remove the given deleted logs, by default all. This is slow: call it in a thread."""
         for log, directory in self.take_deleted() if deleted is None else deleted:
             if log is not None:
                 log.close(clean=False)
@@ -269,8 +270,10 @@ class LogDirectories:
         run(self.stray_steps())
 
     def stray_steps(self) -> LogSteps[None]:
-        """The metadata is known now: rename what it does not place here, one log in each step. A log that is
-        being opened has been placed: if its topic was deleted meanwhile, `delete` follows."""
+        """Set aside the logs that the metadata do not assign to this broker, one per step.
+
+        A log that is being opened is skipped: if its topic was deleted meanwhile, `delete` follows.
+        """
         for name in tuple(self._found):
             if name in self._found and name not in self._opening:
                 self._set_aside(self._found.pop(name), name)
@@ -307,14 +310,16 @@ class LogDirectories:
         )
 
     def log_was_cut(self, partition: LocalReplica) -> None:
-        """A log is shorter than it was: what is appended in place of its end is neither synced nor compacted
-        nor before its start, and a restart must know."""
+        """Lower the checkpoints of a truncated log.
+
+        Otherwise a restart would treat newly appended records as synced, compacted or deleted.
+        """
         path = partition.log.directory.rpartition("/")[0]
         self._checkpoints.lower(path, (partition.topic, partition.index), partition.log)
 
     def _forget_checkpoints(self, key: tuple[str, int]) -> None:
-        """A log of this name begins, and perhaps there was another: a restart must not take what was
-        checkpointed of that one for this one's. All that are gone are forgotten at once."""
+        """Drop the checkpoints of all deleted logs, so that a restart cannot apply them to a recreated
+        log."""
         self._checkpoints.forget(key, self._is_here)
 
     def _is_here(self, key: tuple[str, int]) -> bool:
@@ -337,14 +342,16 @@ class LogDirectories:
             yield from self._checkpoints.replace(path, name, offsets)
 
     def close(self, replicas: Iterable[LocalReplica], broker_epoch: int) -> None:
-        """Close every log, which has been synced, and say that it ended well: under `broker_epoch`, or, if
-        that is -1 because the broker never registered, under the epoch of the process before."""
+        """Close all logs, which must be synced, and write the clean shutdown marker with `broker_epoch`.
+
+        An unregistered broker passes -1 and keeps the previous process's epoch.
+        """
         self.checkpoint_high_watermarks(replicas)
         for partition in replicas:
             partition.log.close(clean=True)
         self.checkpoint_recovery_points(replicas)
         if self._found and not self._clean:
-            return  # nobody has looked at these since the stop that was not clean
+            return  # these logs have not been recovered since an unclean stop
         epoch = broker_epoch if broker_epoch >= 0 else self.clean_epoch
         for path in self.paths:
             mark_clean_shutdown(self._storage, path, epoch)
@@ -359,7 +366,7 @@ class LogDirectories:
 
 
 def _opened(directory: str, opening: Aside[Log]) -> LogSteps[Log]:
-    """See a log opened aside. Raises StorageError."""
+    """Open a log in a thread. Raises StorageError."""
     try:
         yield opening
     except GeneratorExit:  # the broker stops
@@ -368,12 +375,12 @@ def _opened(directory: str, opening: Aside[Log]) -> LogSteps[Log]:
         raise
     try:
         return opening.result
-    except KafkaError as error:  # a batch that was synced is none any more
+    except KafkaError as error:  # a synced batch is corrupt
         raise StorageError(directory, str(error)) from error
 
 
 class _NewDirectory:
-    """The directory of a log that was just made: its name, and whose it is."""
+    """The unsynced directory of a new log: its name and its topic id."""
 
     def __init__(self, storage: Storage, directory: str) -> None:
         self._storage = storage

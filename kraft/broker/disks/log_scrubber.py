@@ -1,8 +1,8 @@
-"""Bit rot: this broker looks at what its disks hold, and gets what is damaged from other replicas.
+"""Detects bit rot in this broker's logs, and repairs it from other replicas.
 
-Whatever an earlier process has written is verified after the start, and everything once in a while. A damaged
-batch is never served (see `logstore.recovery.integrity`); its segment is written anew with what another
-replica has of it, while everything else goes on.
+Segments of an earlier process are verified after the start, and all segments periodically. A corrupt batch is
+never served (see `logstore.recovery.integrity`). Its segment is rewritten from another replica while the log
+stays in use.
 """
 
 from __future__ import annotations
@@ -33,24 +33,24 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 LOOK_EVERY = 1.0
-"""Seconds between looks for work."""
+"""Seconds between checks for work."""
 RETRY_AFTER = 5.0
-"""Seconds before a log is tried again that nobody could help."""
+"""Seconds to back off after no replica could repair a log."""
 MOST_RETRY_AFTER = 60.0
-"""The same after some tries: each may copy a whole segment before it is refused."""
+"""The longest backoff. Each attempt may copy a whole segment before it fails."""
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
 
 class ScrubberSettings(msgspec.Struct, frozen=True):
-    """`log.scrub.*`: seconds between looks at everything, bytes looked at per second."""
+    """`log.scrub.*`: seconds between full verifications, and bytes verified per second."""
 
     interval: float
     bytes_per_second: float
 
     @classmethod
     def of(cls, configuration: BrokerConfiguration) -> ScrubberSettings:
-        """What the node's file says."""
+        """Read the settings from the node's configuration."""
         return cls(
             interval=configuration.seconds("log.scrub.interval.ms"),
             bytes_per_second=configuration.number("log.scrub.io.max.bytes.per.second"),
@@ -58,8 +58,10 @@ class ScrubberSettings(msgspec.Struct, frozen=True):
 
 
 class LogScrubber:
-    """Does one thing at a time: mending goes before looking. `on_repaired` hears of logs that are right
-    again."""
+    """Repairs and verifies one log at a time, repairs first.
+
+    `on_repaired` is called with each repaired log.
+    """
 
     def __init__(
         self,
@@ -85,17 +87,17 @@ class LogScrubber:
         self._events = Events("log")
 
     async def run(self) -> None:
-        """Until cancelled, or until the disk has failed."""
+        """Run until cancelled, or until the disk fails."""
         try:
             while True:
                 worked = await self._work()
-                # What nobody can help with is work as well, and waits for nothing.
+                # Always yield: a failed repair counts as work, yet may not have awaited anything.
                 await asyncio.sleep(0 if worked else LOOK_EVERY)
         except StorageError as failure:
             self._on_failure(failure)
 
     async def _work(self) -> bool:
-        """Mend a log, or look at a segment; False if there is nothing to do."""
+        """Repair a log or verify a segment; return False if there is no work."""
         now = self._clock.monotonic()
         for partition in self._replicas:
             log = partition.log
@@ -121,7 +123,7 @@ class LogScrubber:
         if self._replicas.by_key(partition.key) is not partition:
             raise RepairAborted("the replica has left")
 
-    # Mending.
+    # Repairs.
 
     async def _mend(self, partition: LocalReplica) -> None:
         """Try every other replica. Raises StorageError."""
@@ -157,7 +159,7 @@ class LogScrubber:
         self._retry_at[partition.key] = self._clock.monotonic() + wait
 
     def _tell(self, partition: LocalReplica) -> None:
-        """Say it once of each segment."""
+        """Log each corrupt segment once."""
         self._told = {told for told in self._told if self._replicas.by_key(told[0])}
         for base_offset, offset in partition.log.integrity.damaged.items():
             if (partition.key, base_offset) not in self._told:
@@ -165,7 +167,7 @@ class LogScrubber:
                 self._events.error("log.damaged", **_name(partition), segment=base_offset, offset=offset)
 
     def _sources(self, partition: LocalReplica) -> Iterator[tuple[int, Peer]]:
-        """The other replicas that can be reached, the leader first and those in sync before the rest."""
+        """The reachable other replicas: the leader, then in-sync replicas, then the rest."""
         topic = self._metadata.image.topics.find(partition.topic)
         if topic is None or partition.index >= len(topic.partitions):
             return
@@ -177,7 +179,10 @@ class LogScrubber:
                 yield broker_id, peer
 
     async def _mend_from(self, partition: LocalReplica, peer: Peer) -> None:
-        """Raises KafkaError, PeerError (this source does not help), RepairAborted, StorageError."""
+        """Repair from one source.
+
+        Raises KafkaError or PeerError for a bad source, RepairAborted, StorageError.
+        """
         log = partition.log
         with repairing(log.integrity, partition.high_watermark, _CHUNK) as work:
             await self._do(partition, work, work.copy())
@@ -194,7 +199,7 @@ class LogScrubber:
             self._check_here(partition)
 
         check()
-        # As fast as the loop has time for it: somebody may be waiting.
+        # No throttle, because consumers may be waiting.
         await spread(steps, self._clock, math.inf, check)
 
 

@@ -1,9 +1,8 @@
-"""Brings logs to the disk, in threads.
+"""Syncs logs in threads.
 
-Logs whose acknowledgements wait for that have a lane of their own: they never queue behind a large segment or
-thousands of logs that nobody waits for. In each lane one sync is under way at a time, and what gathers
-meanwhile shares the next one. A sync that fails is final: what the kernel still has of the file cannot be
-trusted, so the node stops and recovers (Rebello et al., ATC'20).
+Logs whose acknowledgements wait for a sync have their own lane, and never queue behind background syncs. Each
+lane runs one sync at a time; requests that arrive meanwhile share the next sync. After a failed sync the page
+cache cannot be trusted, so the node stops and recovers (Rebello et al., ATC'20).
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
 MOST_AT_ONCE = 32
-"""Logs of one sync: to find out what has to be synced takes up to 0.2 ms of the event loop for each."""
+"""Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 
 
 class LogSyncs:
-    """Syncs logs on demand. `on_synced` is told of fetchers that may go on."""
+    """Syncs logs on demand. `on_synced` is called with the fetchers that can continue."""
 
     def __init__(
         self,
@@ -47,7 +46,7 @@ class LogSyncs:
         self._under_way: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
-        """Sync these logs up to where they end now, or later. Raises StorageError."""
+        """Sync these logs at least up to their current ends. Raises StorageError."""
         awaited: list[LocalReplica] = []
         others: list[LocalReplica] = []
         for each in partitions:
@@ -58,7 +57,7 @@ class LogSyncs:
                     await self._sync(logs[first : first + MOST_AT_ONCE])
 
     async def settled(self) -> None:
-        """Wait until everything is synced that is being synced now."""
+        """Wait for the running syncs."""
         if self._under_way:
             await asyncio.wait(tuple(self._under_way))
 
@@ -83,8 +82,10 @@ class LogSyncs:
             self._on_synced(fetcher)
 
     async def _see_to_its_end(self, syncing: asyncio.Future[None]) -> None:
-        """Wait for a sync, also when cancelled: a broker that stops closes its logs next, and has to know
-        whether this one failed, for another would succeed."""
+        """Wait for a sync, even when cancelled.
+
+        A stopping broker must learn of a failure, because a repeated sync would falsely succeed.
+        """
         try:
             await asyncio.shield(syncing)
         except asyncio.CancelledError:
@@ -94,7 +95,7 @@ class LogSyncs:
             raise
 
     def _is_here(self, partition: LocalReplica) -> bool:
-        """Whether it was not deleted while others had their turn: another log may be where its own was."""
+        """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
 
 

@@ -13,7 +13,7 @@ PARTITION_METADATA: Final = "partition.metadata"
 
 
 def write_topic_id(storage: Storage, directory: str, topic_id: UUID) -> None:
-    """Say whose log it is; not durable before the file is synced. Raises StorageError."""
+    """Write the log's topic id, without a sync. Raises StorageError."""
     text = base64.urlsafe_b64encode(topic_id.bytes).decode().rstrip("=")
     storage.write_text_atomically(
         f"{directory}/{PARTITION_METADATA}", f"version: 0\ntopic_id: {text}\n", durable=False
@@ -21,7 +21,7 @@ def write_topic_id(storage: Storage, directory: str, topic_id: UUID) -> None:
 
 
 def read_topic_id(storage: Storage, directory: str) -> UUID | None:
-    """Whose log a directory holds; None if it does not say. Raises StorageError."""
+    """The topic id of a log's directory, or None. Raises StorageError."""
     text = storage.read_text(f"{directory}/{PARTITION_METADATA}") or ""
     values = dict(line.partition(": ")[::2] for line in text.splitlines())
     try:

@@ -1,7 +1,7 @@
-"""Long work on logs in slices that leave the event loop to others.
+"""Spreads long work on logs over slices of the event loop.
 
-What needs the interpreter runs on the loop, a slice at a time, since in a thread of its own it would hold up
-everybody at each switch; what waits for the disk, and large batches' compression, runs in a thread.
+Python code runs on the loop, a slice at a time: in a thread it would delay the loop at each GIL switch. Disk
+operations and the compression of large batches run in a thread.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from kraft.clock import Clock
 from logstore.steps import Aside, LogStep
 
 SLICE = 0.002
-"""Seconds of the event loop that are taken at once."""
+"""Seconds of one slice."""
 REST = 0.004
-"""Seconds that are left to others after each slice."""
+"""Seconds of pause after each slice."""
 
 
 async def spread(
@@ -26,8 +26,10 @@ async def spread(
     bytes_per_second: float = math.inf,
     check: Callable[[], object] = lambda: None,
 ) -> None:
-    """Take the steps over time, at most so many bytes of a disk a second. `check` is called each time that
-    others had the loop, and raises what ends the work. Raises what the steps raise."""
+    """Take the steps, throttled to a number of disk bytes per second.
+
+    `check` runs after each pause and may raise to abort the work. Exceptions of the steps propagate.
+    """
     began = resumed = clock.monotonic()
     moved = 0
     for step in steps:
@@ -46,7 +48,7 @@ async def spread(
 
 
 async def aside(step: Aside[object]) -> None:
-    """Do it in a thread, and see it end even when cancelled: its file must not be closed before."""
+    """Run work in a thread. Waits for its end even when cancelled, so that its file stays open."""
     work = in_disk_thread(step)
     try:
         await asyncio.shield(work)

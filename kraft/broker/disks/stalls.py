@@ -1,8 +1,7 @@
-"""Notices a disk that limps: slow enough to hurt everyone, alive enough to keep its heartbeats.
+"""Detects a stalling disk, which delays clients while the broker keeps sending heartbeats.
 
-Nobody else can tell: the process answers, so no session expires (Huang et al., "Gray Failure", HotOS '17).
-A stall is one operation that hangs. Thousands of short ones that take long together are ordinary work, and so
-is computing.
+Other nodes cannot detect this, because no session expires (Huang et al., "Gray Failure", HotOS '17). A stall
+is a single hanging operation. Many short operations, or computation, are not a stall.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 LONGEST_GAP = 1.0
-"""Seconds between two looks that count at most: in a longer gap the process was paused, and not its disk."""
+"""The most seconds counted between two checks. A longer gap means that the process was paused."""
 
 
 class DiskWork:
@@ -30,7 +29,7 @@ class DiskWork:
         self._done += 1
 
     def look(self, passed: float) -> float:
-        """`passed` seconds have gone by since the last look; returns for how long an operation has hung."""
+        """Return the seconds for which an operation has hung, `passed` seconds after the last check."""
         if self._done != self.seen:
             self.seen = self._done
             self.hanging = 0.0
@@ -62,19 +61,19 @@ class StallDetector:
     def measured(self, began: float, ended: float) -> None:
         """The event loop wrote from `began` to `ended` (monotonic seconds), and may have computed as well."""
         if ended - began > self._bound:
-            # `look` was not called since `began`, so this is all that can have been computed meanwhile.
+            # `look` has not run since `began`, so this CPU time bounds the computation in between.
             waited = ended - began - (self._processor_time() - self._computed)
             if waited > self._bound:
                 self._rest_after(waited, ended)
 
     def begin(self) -> DiskWork:
-        """A thread begins to work with the disk; `end` has to follow."""
+        """Start watching a thread's disk work; `end` must follow."""
         work = DiskWork()
         self._under_way[work] = None
         return work
 
     def end(self, work: DiskWork) -> None:
-        """The thread has done all of it."""
+        """Stop watching finished work."""
         del self._under_way[work]
 
     def look(self, now: float) -> None:
@@ -94,5 +93,5 @@ class StallDetector:
             self._stalled(seconds)
 
     def resting(self, now: float) -> bool:
-        """Whether others had better lead for now."""
+        """Whether the broker should leave its leaderships to others for now."""
         return now < self._until

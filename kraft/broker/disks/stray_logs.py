@@ -1,9 +1,9 @@
-"""Keeps the logs of topics that the metadata do not know, until a person removes them or their topic is back.
+"""Keeps the logs of unknown topics until an operator removes them or their topic returns.
 
-Metadata may be wrong (controllers that were restored from an old copy), and records cannot be made anew. So a
-stray log is renamed `topic-partition.<topic id>-stray`, with a number where that name is taken, and nothing
-here deletes one. When the metadata name its topic's id again, the log comes back with everything in it, and
-with what was checkpointed of it, which is kept inside its directory meanwhile.
+Metadata may be wrong, for example after controllers were restored from an old copy. A stray log is therefore
+never deleted. It is renamed `topic-partition.<topic id>-stray`, with a number if that name is taken. Its
+checkpoints move into its directory. When the metadata have the topic id again, log and checkpoints are
+restored.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ _NAME: Final = re.compile(r".*-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)
 
 
 class ReturnedLog(NamedTuple):
-    """A log that came back: the log directory it lies in, and what was checkpointed of it, by file name."""
+    """A restored log: its log directory, and its checkpoints by file name."""
 
     parent: str
     checkpoints: Mapping[str, int]
 
 
 class StrayLogs:
-    """All methods raise StorageError."""
+    """Sets stray logs aside and restores them. All methods raise StorageError."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -40,7 +40,7 @@ class StrayLogs:
         return len(self._known)
 
     def found(self, directory: str) -> None:
-        """This directory was set aside."""
+        """Register the directory of a stray log."""
         parts = _NAME.fullmatch(directory.rpartition("/")[2])
         topic_id = None if parts is None else read_topic_id(self._storage, directory)
         if parts is not None and topic_id is not None:
@@ -62,7 +62,7 @@ class StrayLogs:
             if key in offsets:
                 write_offsets(self._storage, directory, name, {key: offsets[key]}, durable=False)
         stray, number = f"{stem}{STRAY}", 0
-        # Without that file it is what an interrupted move has left, which goes on now.
+        # A directory without that file is left from an interrupted move, which continues now.
         while self._storage.exists(f"{stray}/{PARTITION_METADATA}"):
             number += 1
             stray = f"{stem}.{number}{STRAY}"
@@ -71,8 +71,7 @@ class StrayLogs:
         return stray
 
     def take_back(self, topic_id: UUID, key: PartitionName, names: Sequence[str]) -> ReturnedLog | None:
-        """Give a log its own name again; None if there is none of this topic and partition. `names` are those
-        of the checkpoints."""
+        """Restore the stray log of a partition, or return None. `names` are the checkpoint files."""
         stray = self._known.pop((topic_id, key[1]), None)
         if stray is None:
             return None
@@ -92,8 +91,8 @@ class StrayLogs:
 def move_directory(storage: Storage, old: str, new: str) -> None:
     """Rename the directory of a log.
 
-    Overlayfs refuses that for a directory of a container's image. Then the files are moved one by one, which
-    copies them. The file that makes the directory a log's goes last: an interrupted move is done again.
+    Overlayfs cannot rename a directory of a container's image, so the files are then moved one by one.
+    `partition.metadata` moves last, so that an interrupted move is repeated.
     """
     try:
         storage.rename(old, new)

@@ -1,4 +1,4 @@
-"""One client's connection: frames in, replies out in the order of the requests, bounded both ways."""
+"""A client's connection: reads request frames and writes responses in order, with bounded buffers."""
 
 from __future__ import annotations
 
@@ -22,17 +22,16 @@ from kraft.broker.network.unread_answers import UnreadAnswers
 from kraft.events import Events
 
 FLUSH_FROM = 64 * 1024
-"""Bytes. Answers to requests that came together leave together, up to this much."""
+"""Bytes up to which the responses of pipelined requests are collected into one write."""
 TURN = 0.005
-"""Seconds after which requests that came together leave the event loop to other connections."""
+"""Seconds after which pipelined requests yield the event loop to other connections."""
 _LOOK_AFTER = 8
-"""Requests between two looks at the clock."""
+"""Requests between two readings of the clock."""
 QUIET_AFTER = 2
-"""Readings in a row that brought a heartbeat, after which no other request is expected soon."""
+"""Consecutive reads with a heartbeat after which a connection counts as quiet."""
 
 POSITIONS_KEPT = 10_000
-"""Partitions of `positions_told`: a client that asks for more without a fetch that waits, as one does that
-looks how far groups are behind, begins with none."""
+"""Limit of `positions_told`, which is cleared beyond it. Lag monitors list offsets without ever fetching."""
 
 _EVENTS = Events("listener")
 
@@ -45,9 +44,9 @@ class SharedByConnections(msgspec.Struct, frozen=True):
     unread: UnreadAnswers
     memory: RequestMemory
     open: dict[ClientConnection, None]
-    """Oldest first."""
+    """Open connections, oldest first."""
     late: set[ClientConnection] = set()
-    """Those whose turn ended before their requests. They share the time of one turn."""
+    """Connections with requests left after their turn. They share the time of one turn."""
 
 
 class Dispatch(Protocol):
@@ -57,7 +56,7 @@ class Dispatch(Protocol):
 
 
 class ResponseSlot:
-    """A place in the order of replies, filled once."""
+    """The place of a deferred response in the connection's response order."""
 
     __slots__ = ("_connection", "_segments", "holds", "when_lost")
 
@@ -66,20 +65,20 @@ class ResponseSlot:
         self._segments: Sequence[ResponsePart] | None = None
         self.holds = holds
         self.when_lost: Callable[[], object] | None = None
-        """Called if the connection is gone before the answer: whoever works on it may stop."""
+        """Called if the connection closes before the response, so that the handler can stop."""
 
     @property
     def segments(self) -> Sequence[ResponsePart] | None:
         return self._segments
 
     def release(self) -> None:
-        """Let the requests behind this one begin, which is answered later still."""
+        """Let later requests start while this response is still pending."""
         if self.holds:
             self.holds = False
             self._connection.released()
 
     def send(self, segments: Sequence[ResponsePart]) -> None:
-        """Answer; the bytes leave when all earlier requests have been answered."""
+        """Set the response. It is written after all earlier responses."""
         assert self._segments is None, "a request is answered once"
         self._segments = segments
         self._connection.reply_ready(self)
@@ -96,7 +95,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         shared: SharedByConnections,
     ) -> None:
         self.listener = listener
-        """Name of the listener that the client came by, whose addresses it is given."""
+        """The name of the client's listener, which selects the advertised addresses."""
         self._dispatch = dispatch
         self._limits = limits
         self._shared = shared
@@ -112,7 +111,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.accepted_batches = [0] * 8
         """Produced batches by the three codec bits, for sampling. Negative after an invalid record."""
         self.positions_told: set[tuple[bytes, int]] = set()
-        """Partitions that the client was told a position of since its last fetch that had to wait."""
+        """Partitions whose offsets the client has listed since its last waiting fetch."""
         self._last_active = 0.0
         self.when_lost: Callable[[], object] | None = None
         """Called when the connection is gone."""
@@ -127,7 +126,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         sock = transport.get_extra_info("socket")
         if sock is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # As in Kafka: a client whose machine is gone does not wait for records for ever.
+            # Keepalive detects clients whose machine has died, as in Kafka.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if peer := transport.get_extra_info("peername"):
             self.peer = (peer[0], peer[1])
@@ -180,13 +179,13 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     @property
     def unread(self) -> int:
-        """See `Reader`."""
+        """See `SlowClient`."""
         return self._transport.get_write_buffer_size()
 
     # -- heartbeats -------------------------------------------------------------------------------
 
     def heartbeat(self) -> None:
-        """Called by a handler: the client lives, and asks for nothing else."""
+        """Note that the current request is a heartbeat."""
         self._was_heartbeat = True
 
     def _become_lively(self) -> None:
@@ -194,7 +193,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._shared.quiet.leave(self)
 
     def position_told(self, partition: tuple[bytes, int]) -> None:
-        """The client is told a position of the partition, by its key."""
+        """Note that the client has listed an offset of this partition."""
         if len(self.positions_told) == POSITIONS_KEPT:
             self.positions_told.clear()
         self.positions_told.add(partition)
@@ -226,12 +225,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         if count:
             self.buffer_updated(count)
         else:
-            self._become_lively()  # the loop finds out how it ended
+            self._become_lively()  # the event loop handles the error or end of stream
 
     # -- requests ---------------------------------------------------------------------------------
 
     def defer(self, *, hold: bool) -> ResponseSlot:
-        """Called by a handler that answers later. With `hold` no further request is begun until it has."""
+        """Reserve the place of a later response. With `hold`, later requests wait for that response."""
         reply = ResponseSlot(self, holds=hold)
         self._waiting.append(reply)
         if hold:
@@ -239,12 +238,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         return reply
 
     def keep_frame(self) -> None:
-        """Called by a handler that goes on reading its request after it has returned."""
+        """Keep the request's bytes valid after the handler has returned."""
         self._frames.keep()
 
     def stop_reading(self) -> None:
-        """Called by a handler that holds back the requests behind its own for long: they wait in the socket,
-        and the request stays where it is. `read_again` has to follow before the answer."""
+        """Stop reading during a long request: its bytes stay valid, and later requests wait in the socket.
+
+        Call `read_again` before responding.
+        """
         self._must_not_read = True
         self._frames.keep()
         self._adjust_reading()
@@ -254,19 +255,19 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._must_not_read = False
 
     def released(self) -> None:
-        """A request that held back the others does not any more; see `ResponseSlot.release`."""
+        """Continue with the requests behind a released slot (see `ResponseSlot.release`)."""
         self._holds -= 1
         self._frames.end_keeping()
         self._process_later()
 
     def close(self) -> None:
-        """Close after the answers that are there already; those that wait are given up."""
+        """Write the finished responses, drop the pending responses, and close."""
         if not self.closed:
             self._flush()
             self._transport.close()
 
     def refuse(self, error: KafkaError) -> None:
-        """The client sent what is no request: close, as Kafka does, since nothing after it can be trusted."""
+        """Close after a malformed request, as Kafka does: the rest of the stream cannot be trusted."""
         _EVENTS.info(
             "connection.refused",
             peer=f"{self.peer[0]}:{self.peer[1]}",
@@ -275,19 +276,21 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.close()
 
     def abort(self) -> None:
-        """Close at once, whatever is on its way."""
+        """Close at once, and drop unsent bytes."""
         self._transport.abort()
 
     def idle_since(self) -> float:
-        """When this was first asked after the client had sent anything or taken what was sent to it (loop
-        time); the present while it waits for an answer. So no request has to look at a clock."""
+        """Loop time since when the client has been idle; now, while a request is pending.
+
+        The time is taken at the first call after any traffic, so requests need not read the clock.
+        """
         if self._was_active or self._waiting or self._outgoing.has_moved():
             self._was_active = False
             self._last_active = self._loop.time()
         return self._last_active
 
     def process_soon(self) -> None:
-        """Begin what can be begun when it is this connection's turn."""
+        """Process buffered requests in this connection's next turn."""
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._process_scheduled)
@@ -340,7 +343,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         )
 
     def _answer(self, segments: Sequence[ResponsePart]) -> bool:
-        """Put an answer in its place; returns whether the next request has to wait (`_is_held`)."""
+        """Queue a response; return whether the next request must wait (`_is_held`)."""
         if self._waiting:
             reply = ResponseSlot(self, holds=False)
             self._waiting.append(reply)
@@ -349,14 +352,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready.extend(segments)
         self._ready_size += len(segments[0]) if len(segments) == 1 else FLUSH_FROM
         if self._ready_size >= FLUSH_FROM:
-            # Records, or much else: they leave by themselves, so that answers do not pile up in memory while
-            # the client does not take them.
+            # Flush records and large responses at once, so that they do not pile up for a slow client.
             self._flush()
             return self._is_held()
         return False
 
     def reply_ready(self, reply: ResponseSlot) -> None:
-        """A deferred answer has come: send it and whatever it kept waiting."""
+        """Send a deferred response, and the responses that waited behind it."""
         if self.closed:
             return
         self._was_active = True
@@ -370,7 +372,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._process_later()
 
     def _process_later(self) -> None:
-        # Several answers often become ready together, when the high watermark moves: they leave in one write.
+        # A moving high watermark often completes several responses, which then share one write.
         if not self._inside:
             self.process_soon()
 
@@ -384,7 +386,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._process()
 
     def _adjust_reading(self) -> None:
-        """Stop reading while the buffer is full of requests that have to wait: TCP tells the client."""
+        """Pause reading while the buffer is full of waiting requests. TCP then slows the client down."""
         if self.closed or self._transport.is_closing():
             return
         frames, stopped = self._frames, self._must_not_read or self._turn_is_over

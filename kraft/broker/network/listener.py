@@ -1,8 +1,8 @@
-"""Accepts clients' connections, as many as may be open.
+"""Accepts client connections within the connection limits.
 
-As in Kafka, a broker that has `max.connections` leaves further ones in the system's queue until one of its
-own closes; one more from an address that has `max.connections.per.ip` is closed at once. Further ones wait
-too where they would take the last open files, which logs need.
+As in Kafka, connections beyond `max.connections` wait in the kernel's backlog. Connections beyond
+`max.connections.per.ip` are closed at once. New connections also wait if they would take the last file
+descriptors, which logs need.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ AT_ONCE: Final = 64
 """Connections that are accepted together."""
 
 _PAUSE: Final = 1.0
-"""Seconds to wait when the system has no open file left for a connection."""
+"""Seconds to wait when no file descriptor is left for a connection."""
 _QUOTA_CHECK_INTERVAL: Final = 0.1
 """Seconds until a full listener notices a raised limit, or the next second of its rate."""
 
@@ -74,7 +74,7 @@ class Listeners:
 
     @property
     def connections(self) -> dict[ClientConnection, None]:
-        """Those that are open, oldest first."""
+        """Open connections, oldest first."""
         return self._shared.open
 
     async def bind(self, name: str, host: str, port: int) -> int:
@@ -85,7 +85,7 @@ class Listeners:
         return int(sockets[0].getsockname()[1])
 
     def listen(self) -> None:
-        """Let clients connect; who does is served by `accept`."""
+        """Start listening; `accept` serves the connections."""
         for _, bound in self._bound:
             start_listening(bound, BACKLOG)
 
@@ -115,7 +115,7 @@ class Listeners:
             try:
                 first, address = await loop.sock_accept(bound)
                 accepted[first] = address[0]
-                # Another listener may have taken the place meanwhile.
+                # Another listener may have taken the free slot meanwhile.
                 await self._until_room(listener)
                 self._accept_others(bound, accepted, self._room(listener))
                 welcomed = [self._welcome(listener, each, accepted) for each in accepted]
@@ -123,7 +123,7 @@ class Listeners:
                     if failed is not None:
                         raise failed
             except OSError as error:
-                # Out of descriptors, most likely. Those who try to connect stay in the system's queue.
+                # Probably out of descriptors. New connections stay in the kernel's backlog.
                 _EVENTS.warning("listener.exhausted", reason=str(error))
                 await asyncio.sleep(_PAUSE)
             finally:
@@ -131,8 +131,7 @@ class Listeners:
                     left.close()
 
     def _accept_others(self, bound: socket.socket, accepted: dict[socket.socket, str], room: int) -> None:
-        """Accept who waits already: while others work, the loop comes by too seldom to take them one by
-        one."""
+        """Accept the connections in the backlog together, since a busy loop comes by too rarely."""
         with contextlib.suppress(BlockingIOError):
             while len(accepted) < min(AT_ONCE, room) and self._files.take():
                 other, address = bound.accept()
@@ -153,7 +152,7 @@ class Listeners:
                 await self._gone.wait()
 
     async def _until_files(self) -> None:
-        """Wait while only so many files may be opened as logs and other nodes need."""
+        """Wait until more file descriptors are free than logs and node links need."""
         while not self._files.take():
             if not self._is_short_of_files:
                 self._is_short_of_files = True
@@ -172,7 +171,7 @@ class Listeners:
         if not self._counts.add(listener, address, self._quota(listener)):
             _EVENTS.info("connection.refused", peer=address, reason="too many connections from this address")
             accepted.close()
-            await asyncio.sleep(0)  # or whoever comes again and again has the loop for itself
+            await asyncio.sleep(0)  # otherwise a reconnecting client monopolises the loop
             return
         connection = self.connection(listener)
         connection.when_lost = lambda: self._left(listener, address)
@@ -184,7 +183,7 @@ class Listeners:
             raise
 
     def connection(self, listener: str) -> ClientConnection:
-        """A protocol for one more client that came by this listener."""
+        """Create the protocol for a new connection on this listener."""
         return ClientConnection(listener, self._dispatch, self._limits, self._shared)
 
     def _left(self, listener: str, address: str) -> None:
@@ -192,8 +191,10 @@ class Listeners:
         self._gone.set()
 
     async def close_idle(self) -> None:
-        """Cut connections that are silent for `connections.max.idle.ms`, until cancelled. A negative one
-        lets them be."""
+        """Close connections idle for `connections.max.idle.ms`, until cancelled.
+
+        A negative value disables this.
+        """
         loop = asyncio.get_running_loop()
         max_idle = self._limits.max_idle
         while max_idle >= 0:

@@ -1,9 +1,8 @@
-"""Bytes on their way to a client: small replies in one write, records straight from the segment file.
+"""Writes responses to a client: small responses in one write, records directly from segment files.
 
-A reply is a list of segments, `bytes` or a `LogSlice`. Records stay in their files until the socket takes
-them: large slices go with `os.sendfile`, smaller ones are read and sent in pieces of PIECE bytes. What the
-socket does not take of a piece is read again later. So a client that does not read costs no memory for its
-records.
+A response is a list of parts, each `bytes` or a `LogSlice`. Large slices are sent with `os.sendfile`. Smaller
+slices are read and sent in pieces of PIECE bytes; an unsent rest is read again later. Records therefore take
+no memory while a client does not read.
 """
 
 from __future__ import annotations
@@ -23,17 +22,17 @@ from logstore.log import LogSlice
 ResponsePart = bytes | LogSlice
 
 SENDFILE_FROM: Final = 32 * 1024
-"""Bytes. Below this one read and one write cost less than the extra system calls."""
+"""Size in bytes below which a read and a write cost less than the extra system calls of `sendfile`."""
 PIECE: Final = 128 * 1024
 """Bytes that are read from files and sent together."""
 AT_ONCE: Final = 4 * 1024 * 1024
-"""Bytes that one client is sent in one pass of the event loop by `sendfile`; less in small pieces."""
+"""Budget of one client per pass of the event loop, in bytes of `sendfile`."""
 PIECE_COST: Final = 4
-"""Bytes that are read and written take so much longer than those of `sendfile`."""
+"""Cost of a byte that is read and written, relative to `sendfile`."""
 SEGMENT_COST: Final = 16 * 1024
-"""A segment takes as long as so many bytes more: files are asked for each slice."""
+"""Fixed cost of a response part, in bytes: each slice needs a file access."""
 _LEAST_PART: Final = 256
-"""Bytes that a segment counts at least in a piece, so that there are not too many."""
+"""Minimum bytes charged for a part, which bounds the parts in a piece."""
 
 
 class Outgoing:
@@ -45,16 +44,18 @@ class Outgoing:
         self._loop = asyncio.get_running_loop()
         self._queue: deque[ResponsePart] = deque()
         self._sent = 0
-        """Bytes of the first segment in the queue that have left."""
+        """Sent bytes of the first part in the queue."""
         self._unsent_before = (0, 0, 0)
-        """What was unsent when `has_moved` was last asked."""
+        """Unsent bytes at the last call of `has_moved`."""
         self._paused = False
         self._closed = False
         self.socket = _borrow_socket(transport)
-        """For reading too, but not to be closed; None where bytes do not go to a plain socket as they are."""
+        """The transport's socket, which may be read but not closed; None without a plain socket."""
         self._watched = -1
-        """A duplicate of the socket's descriptor while we wait until the socket takes more: event loops
-        refuse watchers on a descriptor that a transport owns."""
+        """A duplicate descriptor, used while waiting for the socket to become writable.
+
+        Event loops refuse to watch a descriptor that a transport owns.
+        """
         self._next_pass: asyncio.Handle | None = None
         if self.socket is not None:
             # Files are sent only when nothing is buffered in front of them.
@@ -66,13 +67,13 @@ class Outgoing:
         return self._paused or bool(self._queue)
 
     def has_moved(self) -> bool:
-        """Whether any bytes have left, or come, since this was last asked."""
+        """Whether bytes were sent or queued since the last call."""
         before = self._unsent_before
         self._unsent_before = (len(self._queue), self._sent, self._transport.get_write_buffer_size())
         return self._unsent_before != before
 
     def write(self, segments: Sequence[ResponsePart]) -> None:
-        """Send a reply's segments after all earlier ones."""
+        """Send a response's parts after all earlier responses."""
         if self._closed:
             return
         if not self._queue and not self._paused:
@@ -99,7 +100,7 @@ class Outgoing:
             self._transport.write(data)
 
     def _send_queue(self) -> None:
-        """Send until the client takes no more, or until it is others' turn."""
+        """Send until the socket is full or the connection's budget is spent."""
         left = AT_ONCE
         while self._queue and not self._closed and not self._paused:
             if left <= 0:
@@ -127,8 +128,7 @@ class Outgoing:
         return len(rest)
 
     def _send_piece(self, *, is_direct: bool) -> int | None:
-        """Read and send some of what comes next. Returns what that cost, None if there is nothing to do
-        now."""
+        """Read and send the next piece. Returns its cost, or None if sending must stop."""
         piece = self._piece(is_direct=is_direct)
         if piece is None:
             return None
@@ -136,7 +136,7 @@ class Outgoing:
         if is_direct:
             assert self.socket is not None
             try:
-                # Held back to leave together with what follows.
+                # The kernel may hold the piece back, to send it with the next piece.
                 sent = self.socket.send(piece, MORE_FOLLOWS if self._is_more_than(count) else 0)
             except BlockingIOError:
                 sent = 0
@@ -144,7 +144,7 @@ class Outgoing:
                 self.abort()
                 return None
             if sent < count and not self._watch():
-                # No descriptor is left to wait with. The transport waits for us, and keeps a piece meanwhile.
+                # No descriptor is free for watching the socket, so the transport buffers this piece.
                 self._transport.write(piece[sent:])
                 sent = count
         else:
@@ -153,9 +153,11 @@ class Outgoing:
         return cost if sent == count else None
 
     def _piece(self, *, is_direct: bool) -> bytes | None:
-        """The next bytes, PIECE at most, up to a slice that `sendfile` sends. None if they are gone: the log
-        was truncated under a slice, or its segment was deleted long ago. What follows would be taken for the
-        rest, so the client has to begin anew."""
+        """Read up to PIECE bytes, stopping before a slice for `sendfile`.
+
+        Returns None if a slice was truncated or deleted. The connection must then close, or the client would
+        misread the following bytes.
+        """
         parts: list[bytes | memoryview] = []
         room = PIECE
         start = self._sent
@@ -181,7 +183,7 @@ class Outgoing:
         return b"".join(parts)
 
     def _is_more_than(self, count: int) -> bool:
-        """Whether the queue goes on after its next `count` bytes."""
+        """Whether more than `count` bytes are queued."""
         count += self._sent
         for segment in self._queue:
             count -= _size(segment)
@@ -190,7 +192,7 @@ class Outgoing:
         return False
 
     def _advance(self, count: int) -> int:
-        """So many bytes have left. Returns how many segments ended with them."""
+        """Remove sent bytes from the queue; return the number of completed parts."""
         sent = self._sent + count
         ended = 0
         while self._queue and sent >= (size := _size(self._queue[0])):
@@ -201,7 +203,7 @@ class Outgoing:
         return ended
 
     def _send_file(self, segment: ResponsePart) -> int | None:
-        """As `_send_piece`, for the rest of a large slice."""
+        """Send from a large slice with `sendfile`. The result is that of `_send_piece`."""
         assert self.socket is not None
         assert isinstance(segment, LogSlice)
         left = min(segment.size - self._sent, AT_ONCE)
@@ -218,7 +220,7 @@ class Outgoing:
         return sent
 
     def _watch(self) -> bool:
-        """Go on when the socket takes more. False if there is no descriptor for that."""
+        """Continue when the socket is writable. Returns False if no descriptor is free."""
         if self._watched < 0:
             assert self.socket is not None
             self._watched = duplicate_for_client(self.socket.fileno())
@@ -254,10 +256,10 @@ class Outgoing:
         self._transport.abort()
 
     def close(self) -> None:
-        """Release what was borrowed; the connection is lost."""
+        """Release the borrowed socket after the connection is lost."""
         self._closed = True
-        # A method of the connection: in a circle with it, the buffer, of up to a whole request, would wait
-        # for the garbage collector, which does not know how large it is.
+        # Break the reference cycle with the connection. Its large buffer would otherwise wait for the garbage
+        # collector.
         self._drained = _nobody_waits
         self._stop_watching()
         if self._next_pass is not None:
@@ -278,12 +280,14 @@ def _is_for_sendfile(segment: ResponsePart) -> bool:
 
 
 def _nobody_waits() -> None:
-    """What a lost connection does once its replies have left."""
+    """The `drained` callback of a lost connection."""
 
 
 def _borrow_socket(transport: asyncio.Transport) -> socket.socket | None:
-    """A socket object on the transport's own descriptor, which the transport closes, or None where the bytes
-    do not go to a plain socket as they are (TLS, a simulated network)."""
+    """A socket object for the transport's descriptor, which the transport still owns.
+
+    Returns None without a plain socket (TLS, a simulated network).
+    """
     if transport.get_extra_info("sslcontext") is not None:
         return None
     original = transport.get_extra_info("socket")

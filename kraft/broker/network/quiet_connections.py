@@ -1,10 +1,9 @@
-"""Reads the connections that bring nothing but heartbeats together, fifty times a second.
+"""Reads heartbeat-only connections together, fifty times a second.
 
-A lone heartbeat finds the loop asleep and every cache cold: it costs four times what it does right behind
-another. A coordinator of a thousand members hears 333 of them a second, which nobody waits for. So, as
-network cards hold interrupts back, the event loop does not watch such connections: all of them are in one
-set of `epoll`, which is looked at every INTERVAL. As soon as a client asks for anything else, its connection
-is the loop's again. Few of them are not worth the clock that ticks for them.
+A lone heartbeat wakes a sleeping loop with cold caches, and costs four times as much as in a burst. A
+thousand members send 333 heartbeats a second, and their latency does not matter. Such connections therefore
+move from the event loop to one `epoll` set, which is polled every INTERVAL. Any other request moves a
+connection back. With few quiet connections the polling does not pay off.
 """
 
 from __future__ import annotations
@@ -15,51 +14,51 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
 INTERVAL: Final = 0.02
-"""Seconds between two looks, which is how long a request may wait behind heartbeats."""
+"""Seconds between polls, and thus the longest delay of a request on a quiet connection."""
 WORTH_WHILE: Final = 200
-"""Quiet connections, from which on they are read together: about 70 heartbeats a second at Kafka's default
+"""Number of quiet connections from which polling starts: about 70 heartbeats a second at Kafka's default
 interval of three seconds."""
 _AT_ONCE: Final = 64
-"""Connections that are read before others have their turn on the loop."""
+"""Connections that are read in one pass of the event loop."""
 
 
 class QuietConnection(Protocol):
-    """What has to be known of a connection."""
+    """The methods that polling needs of a connection."""
 
     def fileno(self) -> int:
-        """Its socket's descriptor, the same until it leaves; -1 if it has none."""
+        """The socket's descriptor, constant while the connection is quiet; -1 without a socket."""
 
     def pause_reading(self) -> None: ...
     def resume_reading(self) -> None: ...
 
     def read_now(self) -> None:
-        """Take what has arrived."""
+        """Read the bytes that have arrived."""
 
 
 class _Gathered(NamedTuple):
-    """What is being read together: each connection by its descriptor, and the set of `epoll` they are in."""
+    """The polled connections by descriptor, and their `epoll` set."""
 
     poll: select.epoll
     by_descriptor: dict[int, QuietConnection]
 
 
 class QuietConnections:
-    """See the module. `worth_while` connections at least are read together."""
+    """Polls the quiet connections once there are at least `worth_while`."""
 
     def __init__(self, worth_while: int = WORTH_WHILE) -> None:
         self._worth_while = worth_while
         self._quiet: dict[QuietConnection, int] = {}
-        """Each with its descriptor."""
+        """The descriptor of each quiet connection."""
         self._gathered: _Gathered | None = None
         self._next_look: Callable[[], None] | None = None
 
     @property
     def gathering(self) -> bool:
-        """Whether there are so many of them that they are read together."""
+        """Whether the quiet connections are being polled."""
         return self._gathered is not None
 
     def join(self, connection: QuietConnection) -> None:
-        """A connection that is the loop's has become quiet."""
+        """Add a connection that has become quiet."""
         descriptor = connection.fileno()
         if descriptor < 0:
             return
@@ -70,7 +69,7 @@ class QuietConnections:
             self._begin()
 
     def leave(self, connection: QuietConnection) -> None:
-        """It has become lively, or is gone. Nothing happens if it did not join."""
+        """Remove an active or closed connection, if it had joined."""
         descriptor = self._quiet.pop(connection, -1)
         if self._gathered is not None and descriptor >= 0:
             self._give_back(self._gathered, connection, descriptor)
@@ -83,7 +82,7 @@ class QuietConnections:
         try:
             poll = select.epoll()
         except OSError:
-            return  # out of descriptors: the loop goes on, and the next one that becomes quiet tries again
+            return  # out of descriptors: the next quiet connection retries
         self._gathered = _Gathered(poll, {})
         for connection, descriptor in self._quiet.items():
             self._take(self._gathered, connection, descriptor)
@@ -119,7 +118,7 @@ class QuietConnections:
         poll, by_descriptor = self._gathered
         found = poll.poll(0, _AT_ONCE)
         for descriptor, _ in found:
-            # What one of them says may end another, or all of this.
+            # Handling one connection may close another, or end the polling.
             connection = by_descriptor.get(descriptor)
             if connection is not None:
                 connection.read_now()
@@ -127,6 +126,6 @@ class QuietConnections:
             self._look_in(0 if len(found) == _AT_ONCE else INTERVAL)
 
     def close(self) -> None:
-        """Look no more."""
+        """Stop polling."""
         if self._gathered is not None:
             self._end(self._gathered)

@@ -1,4 +1,4 @@
-"""The read side of one connection: its buffer, and the memory that this takes from the other connections."""
+"""The receive buffer of one connection, and its share of the memory of all connections."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class Owner(Protocol):
     """The connection that reads into a buffer."""
 
     def process_soon(self) -> None:
-        """Look again what can be done with the buffer."""
+        """Process the buffer again soon."""
 
     def abort(self) -> None: ...
 
@@ -25,16 +25,16 @@ class RequestBuffer(FrameReader):
         self._memory = memory
         self._owner: Owner | None = owner
         self._first_capacity = self.taken = self.capacity
-        """Bytes that there were at first, and are now, as far as the other connections know."""
+        """The buffer's initial size and its currently accounted size, in bytes."""
         self._kept = 0
-        """Bytes of a request that is being worked on, outside of the present buffer."""
+        """Bytes of a request in progress that lie outside the current buffer."""
         self.lacks_memory = False
         """Whether reading has to stop."""
 
     @property
     def has_changed(self) -> bool:
         """Whether `take_memory` is due."""
-        # Asked for each request: attributes cost less than properties.
+        # This runs for each request, and attributes cost less than properties.
         return (
             self._write != self._read
             or self._capacity + self._kept != self.taken
@@ -42,8 +42,10 @@ class RequestBuffer(FrameReader):
         )
 
     def take_memory(self, *, is_held: bool) -> None:
-        """Take what the request that is arriving needs, or wait for it. With `is_held` that request could not
-        be begun, and a large one is left to TCP."""
+        """Reserve memory for the arriving request, or wait for memory.
+
+        With `is_held` the request could not start yet, so a large request stays in the socket.
+        """
         if self._owner is None:
             return
         if is_held and self.buffered <= self._usual < self._capacity:
@@ -65,7 +67,7 @@ class RequestBuffer(FrameReader):
             self.lacks_memory = True
 
     def _account(self) -> None:
-        """Tell what the buffers take now."""
+        """Report the current size of the buffers."""
         size = self._capacity + self._kept
         if size != self.taken:
             self.taken = size
@@ -83,7 +85,7 @@ class RequestBuffer(FrameReader):
         super().keep()
 
     def end_keeping(self) -> None:
-        """The request that was kept is answered."""
+        """Release the kept request after its response."""
         self._kept = 0
 
     def end_of_stream(self) -> None:
@@ -111,6 +113,6 @@ class RequestBuffer(FrameReader):
             self._owner.abort()
 
     def leave(self) -> None:
-        """The connection is gone."""
+        """Release the memory of a closed connection."""
         self._owner = None
         self._memory.leave(self)

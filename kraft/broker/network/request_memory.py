@@ -1,12 +1,11 @@
-"""Bounds the memory of requests that are being received, over all connections.
+"""Bounds the memory of incoming requests over all connections, like Kafka's `queued.max.request.bytes`.
 
-A small request fits into the buffer that each connection has. A longer one takes memory for all of its bytes
-before they are read; while there is none the client waits, as with Kafka's `queued.max.request.bytes`. A
-request is begun as long as anything is left, so that each can be received however small the limit is.
-Requests of more than MIDDLING bytes leave a quarter of the limit to the others.
+A small request fits into its connection's own buffer. A larger request reserves its whole size before it is
+read, and waits while no memory is left. Any free memory admits a request, so every request can be received
+under any limit. Requests above MIDDLING bytes leave a quarter of the limit to smaller requests.
 
-Who stops in the middle of a request is disconnected when others wait for the memory. Where all of it is in
-the hands of connections that wait for more, one of them gets more than the limit, so that it can go on.
+While connections wait, a client that stalls within a request is disconnected. If waiting connections hold all
+the memory, one of them may exceed the limit to avoid a deadlock.
 """
 
 from __future__ import annotations
@@ -15,18 +14,20 @@ import asyncio
 from typing import Final, NamedTuple, Protocol
 
 LIMIT: Final = 512 * 1024 * 1024
-"""Bytes, where the configuration names none."""
+"""The default limit in bytes."""
 MIDDLING: Final = 256 * 1024
 INTERVAL: Final = 5.0
-"""Seconds between two looks at the progress of requests, while others wait for memory."""
+"""Seconds between progress checks while connections wait for memory."""
 LEAST_PROGRESS: Final = 64 * 1024
-"""Bytes that have to arrive in an INTERVAL, and SHARE of a longer request."""
+"""Bytes that must arrive per INTERVAL; for a longer request, SHARE of its size."""
 SHARE: Final = 60
 
 
 class Arrival(NamedTuple):
-    """How far a request has arrived: `arrived` of `size` bytes. `size` is 0 between requests, and while
-    nothing can arrive since the connection is not read."""
+    """The progress of a request: `arrived` of `size` bytes.
+
+    `size` is 0 between requests, and while reading is paused.
+    """
 
     size: int
     arrived: int
@@ -38,10 +39,10 @@ class Receiver(Protocol):
     def progress(self) -> Arrival: ...
 
     def give_back(self) -> None:
-        """Give back a buffer that is kept although nothing is in it."""
+        """Release an empty buffer."""
 
     def memory_is_there(self) -> None:
-        """Ask again for what was refused."""
+        """Retry the refused reservation."""
 
     def abort(self) -> None: ...
 
@@ -57,10 +58,10 @@ class RequestMemory:
         self._next_look: asyncio.TimerHandle | None = None
         self.total = 0
         self.is_short = False
-        """Whether connections wait, so that others give back what they do not need."""
+        """Whether connections wait for memory. Other connections then release their spare buffers."""
 
     def take(self, receiver: Receiver, size: int) -> bool:
-        """Let a connection have `size` bytes, more than it had. False if there is too little."""
+        """Raise a connection's reservation to `size` bytes; return False if memory is short."""
         if not self._has_room(size):
             if not self.is_short:  # during a shortage, connections give back unused buffers by themselves
                 for each in tuple(self._taken):
@@ -79,7 +80,7 @@ class RequestMemory:
         return self.total < (self._limit if size <= MIDDLING else self._limit - self._limit // 4)
 
     def set(self, receiver: Receiver, size: int) -> None:
-        """A connection has `size` bytes now."""
+        """Set a connection's reservation to `size` bytes."""
         before = self._taken.pop(receiver, 0)
         self.total += size - before
         if size:
@@ -89,14 +90,14 @@ class RequestMemory:
             self._serve_waiting()
 
     def wait(self, receiver: Receiver) -> None:
-        """Tell a connection when memory was given back, in the order in which connections began to wait."""
+        """Queue a connection for notification when memory is released, first come first served."""
         self._waiting.setdefault(receiver)
         self.is_short = True
         if self._next_look is None:
             self._look_later()
 
     def leave(self, receiver: Receiver) -> None:
-        """The connection is gone."""
+        """Release the memory of a closed connection."""
         self._waiting.pop(receiver, None)
         self.is_short = bool(self._waiting)
         self._progress.pop(receiver, None)

@@ -1,12 +1,11 @@
-"""Cuts long requests into steps, so that they do not hold up the event loop.
+"""Runs long requests in steps, so that they do not block the event loop.
 
-A handler that loops over names, keys or partitions of a request is a generator: it yields after each item
-or every few, and returns the answer. Short work ends at once, within the call. Longer work goes on in turns:
-one piece of SLICE seconds in each pass of the event loop, for all long requests together. So other clients
-wait for one piece, however many long requests there are.
+A handler that loops over a request's names, keys or partitions is a generator. It yields every few items and
+returns the response. Short work finishes within the call. All longer work shares SLICE seconds in each pass
+of the event loop, so other clients wait for one slice at most.
 
-Half-made answers take memory, so only some requests are worked on at the same time. Those that have used
-little time so far do not wait behind those that have used much.
+Partial responses take memory, so only a few requests run concurrently. Young requests, which have used little
+time, have their own queue and do not wait behind old requests.
 """
 
 from __future__ import annotations
@@ -25,20 +24,20 @@ Steps = Generator[None, None, T]
 AT_ONCE: Final = 0.002
 """Seconds that a request may take before it has to wait for its turn."""
 AT_ONCE_OF_MANY: Final = 0.0001
-"""The same, when others that came in the same pass of the loop have turned out to be long."""
+"""Replaces AT_ONCE when other requests in the same pass of the loop have proved long."""
 SLICE: Final = 0.005
 """Seconds of the event loop that long requests take in each of its passes."""
 
 
 YOUNG_FOR: Final = 0.05
-"""Seconds that a request may use in turns with others like it; then it waits behind the very long ones."""
+"""Seconds of work after which a request moves to the queue of old requests."""
 YOUNG_AT_ONCE: Final = 32
 OLD_AT_ONCE: Final = 4
 """Requests of each kind that are worked on at the same time."""
 
 
 class Client(Protocol):
-    """Asks for an answer. Work for a client that has left is given up."""
+    """The connection of a request. Work for a closed connection is cancelled."""
 
     closed: bool
 
@@ -58,8 +57,7 @@ class _Long(msgspec.Struct, eq=False):
 
 
 class _Queue:
-    """Work in the order of its turns, the first `at_once` in turns with each other, the others behind
-    them."""
+    """Queued work. The first `at_once` entries take turns, and the others wait."""
 
     def __init__(self, at_once: int) -> None:
         self._at_once = at_once
@@ -70,7 +68,7 @@ class _Queue:
         return len(self._begun) + len(self._others)
 
     def add(self, work: _Long) -> None:
-        """Put new work behind all other."""
+        """Append new work."""
         (self._begun if len(self._begun) < self._at_once else self._others).append(work)
 
     def add_again(self, work: _Long) -> None:
@@ -78,7 +76,7 @@ class _Queue:
         self._begun.append(work)
 
     def next(self) -> _Long | None:
-        """Take out what has the next turn. What nobody waits for is dropped."""
+        """Remove and return the next work. Abandoned work is dropped."""
         while self._begun:
             work = self._begun.popleft()
             if work.is_wanted:
@@ -89,7 +87,7 @@ class _Queue:
         return None
 
     def fill(self) -> None:
-        """Some work has ended or moved: begin other."""
+        """Start waiting work after other work has left the queue."""
         if self._others and len(self._begun) < self._at_once:
             self._begun.append(self._others.popleft())
 
@@ -143,7 +141,7 @@ class Turns:
         return await begun if isinstance(begun, asyncio.Future) else begun
 
     async def each(self, change: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
-        """`change` applied to each of many items, whether the client stays or not."""
+        """Apply `change` to each item in steps. The work continues if the client disconnects."""
 
         def steps() -> Steps[list[T]]:
             changed = []
@@ -155,7 +153,7 @@ class Turns:
         return await self.finish(steps())
 
     def _advance(self, steps: Steps[Any], seconds: float) -> None:
-        """Take steps for so long. Raises StopIteration with the result when there are no more."""
+        """Take steps for `seconds`. Raises StopIteration with the result at the end."""
         now = self._now
         until = now() + seconds
         next(steps)
@@ -163,7 +161,7 @@ class Turns:
             next(steps)
 
     def _pass(self) -> None:
-        """Give one request its turn: a young one and an old one alternately."""
+        """Give one request its turn, alternating between the young and the old queue."""
         self._next_pass = None
         self._begun_long = 0
         for queue in (self._old, self._young) if self._young_last else (self._young, self._old):
@@ -192,7 +190,7 @@ class Turns:
         queue.fill()
 
     def close(self) -> None:
-        """Give up all that is left."""
+        """Cancel all remaining work."""
         if self._next_pass is not None:
             self._next_pass.cancel()
             self._next_pass = None

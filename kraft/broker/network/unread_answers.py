@@ -1,8 +1,7 @@
-"""Bounds the memory of answers that clients have asked for and do not read.
+"""Bounds the memory of responses that clients do not read.
 
-Records stay in their files, but other answers, such as the metadata of a large cluster, wait in memory. All
-of them together may take UNREAD_AT_MOST bytes. Above that, clients that read hardly anything are
-disconnected, those with the most unread bytes first.
+Records stay in their files, but other responses, such as a large cluster's metadata, wait in memory. Above
+UNREAD_AT_MOST bytes in total, clients that hardly read are disconnected, the largest backlog first.
 """
 
 from __future__ import annotations
@@ -13,13 +12,13 @@ from typing import Final, Protocol
 UNREAD_AT_MOST: Final = 256 * 1024 * 1024
 """Bytes of all connections."""
 INTERVAL: Final = 1.0
-"""Seconds between two looks at what is unread."""
+"""Seconds between checks."""
 READ_AT_LEAST: Final = 64 * 1024
 """Bytes that a client has to read in an INTERVAL while memory is short."""
 
 
 class SlowClient(Protocol):
-    """A client whose answers wait."""
+    """A client with unread responses."""
 
     @property
     def unread(self) -> int:
@@ -29,22 +28,22 @@ class SlowClient(Protocol):
 
 
 class UnreadAnswers:
-    """The clients whose answers wait. `at_most` is in bytes."""
+    """Tracks the clients with unread responses. `at_most` is in bytes."""
 
     def __init__(self, at_most: int = UNREAD_AT_MOST) -> None:
         self._at_most = at_most
         self._unread: dict[SlowClient, int] = {}
-        """Bytes that waited at the last look."""
+        """Each client's unread bytes at the last check."""
         self._next_look: asyncio.TimerHandle | None = None
 
     def begin(self, reader: SlowClient) -> None:
-        """An answer does not leave at once."""
+        """Track a client whose response could not be sent at once."""
         self._unread[reader] = 2**63
         if self._next_look is None:
             self._look_later()
 
     def end(self, reader: SlowClient) -> None:
-        """The client has read everything, or is gone."""
+        """Stop tracking a client that has read everything or disconnected."""
         self._unread.pop(reader, None)
 
     def _look_later(self) -> None:

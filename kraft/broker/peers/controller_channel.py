@@ -1,5 +1,4 @@
-"""How a broker reaches the active controller: finds it, follows it when it moves, asks again when it is
-gone."""
+"""Sends a broker's commands to the active controller, and retries across controller failovers."""
 
 from __future__ import annotations
 
@@ -28,9 +27,9 @@ MAX_FORWARDED = DEFAULT_LIMITS.calls_per_link // 4
 
 
 class ControllerChannel:
-    """Calls to whoever is the active controller. `peers` are all controllers of the quorum.
+    """Calls the active controller. `peers` are all controllers of the quorum.
 
-    `broker_epoch` is this broker's present epoch, which many commands carry; -1 before it is registered.
+    `broker_epoch` is this broker's current epoch, which many commands carry; -1 before the registration.
     """
 
     def __init__(self, peers: Mapping[int, Peer], monotonic: Callable[[], float]) -> None:
@@ -38,18 +37,17 @@ class ControllerChannel:
         self.broker_epoch = -1
         self.leader_id: int | None = None
         self._silent: int | None = None
-        """Who let a call wait for too long, and has not answered since: it may be paused, link and all."""
+        """Controllers whose last call timed out. They may be paused with their links open."""
         self._monotonic = monotonic
         self._slots = asyncio.Semaphore(MAX_FORWARDED)
         self.on_active: Callable[[int], None] = lambda _: None
-        """Told of each answer of the active controller, and who that is."""
+        """Called with the active controller's id after each of its replies."""
 
     async def call(self, command: Command, timeout: float) -> Reply:
-        """Ask the active controller, for `timeout` seconds at most, wherever it may move in that time.
+        """Send a command to the active controller, retrying for up to `timeout` seconds.
 
-        A command whose answer was lost is sent again, so that it may be done twice: the controller's checks
-        tell. Raises KafkaError: what the controller answered, or REQUEST_TIMED_OUT when none was active in
-        time.
+        A command is resent after a lost reply, so the controller's checks must handle duplicates. Raises the
+        controller's KafkaError, or REQUEST_TIMED_OUT if no controller was active in time.
         """
         spec = COMMANDS[type(command).__name__]
         ask = self._ask if isinstance(command, BrokerHeartbeat | AlterPartition) else self._ask_in_turn
@@ -120,13 +118,15 @@ class ControllerChannel:
             self._silent = None
 
     def heard_of_leader(self, leader_id: int | None) -> None:
-        """Somebody said who the active controller is now."""
+        """Record a hint about the active controller."""
         if leader_id in self.peers:
             self.leader_id = leader_id
 
     def _candidates(self) -> list[Peer]:
-        """Those that can be asked now, the supposed leader first, and last of all who is silent: the others
-        know whether somebody else leads by now."""
+        """The reachable controllers: the presumed leader first, silent controllers last.
+
+        The other controllers know whether a silent leader has been replaced.
+        """
         connected = [peer for peer in self.peers.values() if peer.connected]
         return sorted(
             connected, key=lambda peer: (peer.peer_id == self._silent, peer.peer_id != self.leader_id)

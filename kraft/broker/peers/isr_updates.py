@@ -23,12 +23,11 @@ from replication.partition import LocalReplica
 
 TIMEOUT = 30.0
 MAX_CHANGES = 200
-"""Changes of one request; the rest follow in the next. To take in the answer to so many takes a few
-milliseconds."""
+"""Changes per request. Applying the reply to this many takes a few milliseconds."""
 
 
 class IsrUpdates:
-    """One request is in flight at a time; what gathers meanwhile goes together."""
+    """Sends ISR changes. One request is in flight, and new changes are batched meanwhile."""
 
     def __init__(
         self,
@@ -45,11 +44,11 @@ class IsrUpdates:
         self._events = Events("isr")
 
     def wake(self) -> None:
-        """There may be something in the outbox."""
+        """Check for pending ISR changes."""
         self._wake.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Send changes until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -77,8 +76,8 @@ class IsrUpdates:
             reply = await self._controller.call(command, TIMEOUT)
             assert isinstance(reply, AlterPartitionReply)
         except KafkaError as error:
-            # It may or may not have been done. The pending change stands, and with it the high watermark,
-            # until the metadata or the next answer tells.
+            # The outcome is unknown. The change stays pending, and limits the high watermark, until the
+            # metadata or the next reply decide.
             self._events.warning("isr.unanswered", partitions=len(changes), reason=error.code.name)
             for partition, _ in changes:
                 self._outbox.want_isr_change(partition)
@@ -108,7 +107,7 @@ class IsrUpdates:
 
 
 def alter_partition_item(change: IsrChange) -> AlterPartitionItem:
-    """The change as the controller is asked for it."""
+    """Convert an ISR change into an item of AlterPartition."""
     return AlterPartitionItem(
         topic_id=UUID(bytes=change.topic_id),
         partition=change.partition,

@@ -1,8 +1,7 @@
-"""A broker's life as the controller sees it: registered, fenced, serving, leaving.
+"""A broker's lifecycle at the controller: registered, fenced, serving, shutting down.
 
-Every process registers under an incarnation of its own and gets an epoch; heartbeats under that epoch keep
-it alive. It serves once the controller has unfenced it, which it does when the broker has caught up with
-the metadata.
+Each process registers as a new incarnation and gets a broker epoch. Heartbeats with that epoch renew its
+session. The controller unfences the broker once it has caught up with the metadata.
 """
 
 from __future__ import annotations
@@ -34,16 +33,19 @@ class HeartbeatSettings(msgspec.Struct, frozen=True):
 
 
 class BrokerSupersededError(Exception):
-    """Another process has registered under this broker's id, or it was unregistered: this one must stop."""
+    """The broker must stop: another process has registered with its id, or it was unregistered."""
 
 
 _CONTROLLERS_TROUBLE = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_SERVER_ERROR})
-"""Answers that say nothing of this broker, though no client would send the same request again."""
+"""Errors of the controller itself. The broker retries them, although clients would not."""
 
 
 class BrokerLifecycle:
-    """`metadata_offset` tells how far this broker has applied the metadata; `limps` whether its disk
-    hangs, or did a moment ago."""
+    """Registers and sends heartbeats.
+
+    `metadata_offset` returns the applied metadata offset; `limps` returns whether the disk has stalled
+    recently.
+    """
 
     def __init__(
         self,
@@ -67,9 +69,9 @@ class BrokerLifecycle:
         self._events = Events("broker")
 
     async def register(self, registration: RegisterBroker) -> int:
-        """Register with the active controller, for as long as that takes; returns the broker epoch.
+        """Register with the active controller, retrying forever; returns the broker epoch.
 
-        Raises KafkaError for what will not get better by itself (another cluster's id, say).
+        Raises KafkaError for a permanent error, such as a wrong cluster id.
         """
         waits_for: ErrorCode | None = None
         while True:
@@ -88,7 +90,7 @@ class BrokerLifecycle:
             return reply.broker_epoch
 
     def _say_what_it_waits_for(self, error: KafkaError) -> None:
-        """One line; raises what waiting does not help."""
+        """Log a retriable error in one line, or raise a permanent error."""
         if error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             self._events.info("broker.waits_for_old_session", reason=error.message)
         elif error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
@@ -100,7 +102,7 @@ class BrokerLifecycle:
             raise error
 
     def nudge(self) -> None:
-        """Send a heartbeat now: there is something to tell, or a new controller to tell it to."""
+        """Send a heartbeat now, because the broker's state or the active controller has changed."""
         self._wake.set()
 
     async def run(self) -> None:

@@ -1,8 +1,7 @@
-"""Makes sure that this broker knows all metadata that were committed before a given moment.
+"""Ensures that this broker has all metadata committed before a given moment.
 
-Each broker hears of changes at another time. A topic that is missing in its image may have been deleted, or
-may have been created a moment ago. Before something is given up for good because its topic is missing, the
-image has to be as new as that decision.
+Metadata reach each broker at a different time. A topic that is missing from an image may be deleted or brand
+new. Before an irreversible decision about a missing topic, the image must be up to date.
 """
 
 from __future__ import annotations
@@ -13,14 +12,14 @@ from kraft.broker.peers.metadata_cache import MetadataCache
 from metadata.controller.commands.all_commands import AllocateProducerIds, AllocateProducerIdsReply
 
 TIMEOUT = 5.0
-"""Seconds that the controller may take, and again that its record may take to arrive."""
+"""Seconds to wait for the controller's reply, and again for its record."""
 
 
 class MetadataBarrier:
-    """Has the active controller commit a record, and waits until that record has arrived here.
+    """Asks the active controller to commit a record, and waits for that record to arrive.
 
-    The record hands a block of producer ids to this broker, which are not used: every controller knows that
-    command, and there are 2^63 ids. A deposed controller cannot commit it.
+    The record allocates a block of producer ids that stays unused. Every release knows this command, and
+    there are 2^63 ids. A deposed controller cannot commit the record.
     """
 
     def __init__(self, broker_id: int, metadata: MetadataCache, controller: ControllerChannel) -> None:

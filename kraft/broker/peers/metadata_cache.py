@@ -9,14 +9,14 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 
 
 class MetadataCache:
-    """Holds one image; replaced as a whole, after the replicas have become what it says."""
+    """Holds the published image, which is replaced after the replicas have applied a newer image."""
 
     def __init__(self) -> None:
         self.image: MetadataImage = EMPTY_IMAGE
         self._changed = asyncio.Event()
 
     def publish(self, image: MetadataImage) -> None:
-        """Make `image` the one that clients are told of."""
+        """Publish `image` to clients."""
         self.image = image
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
@@ -26,7 +26,7 @@ class MetadataCache:
         await self._changed.wait()
 
     async def wait_until(self, satisfied: Callable[[MetadataImage], bool], timeout: float) -> bool:
-        """Wait for an image that satisfies; False if none came within `timeout` seconds."""
+        """Wait for an image that meets the condition; return False after `timeout` seconds."""
         try:
             async with asyncio.timeout(timeout):
                 while not satisfied(self.image):

@@ -1,4 +1,4 @@
-"""Follows the committed metadata log from whichever controller is there, and keeps an image of it."""
+"""Follows the committed metadata log from any reachable controller, and maintains an image."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RETRY_PAUSE = 0.02
 
 
 class MetadataFeed:
-    """Tells `publisher` of each new image and `on_leader` when another controller becomes active."""
+    """Passes each new image to `publisher`, and calls `on_leader` when the active controller changes."""
 
     def __init__(
         self,
@@ -33,16 +33,16 @@ class MetadataFeed:
         self._on_leader = on_leader
         self._loader = MetadataLoader([publisher])
         self._told: int | None = None
-        """The offset that `publisher` was told of before a new start; None while it is told of everything."""
+        """The last published offset while the image is being rebuilt; otherwise None."""
         self._pieces: list[bytes] = []
-        """What has come of a snapshot."""
+        """The received pieces of a snapshot."""
         self._leader_id: int | None = None
         self._followed: tuple[int, asyncio.Timeout] | None = None
-        """Who is being followed, and what ends it."""
+        """The controller being followed, and the means to stop following."""
         self._events = Events("metadata")
 
     async def run(self) -> None:
-        """Follow until cancelled. Prefers the active controller, whose news come first."""
+        """Follow the log until cancelled. The active controller is preferred, since it has records first."""
         while True:
             for peer in sorted(self._peers.values(), key=lambda peer: peer.peer_id != self._leader_id):
                 if peer.connected and await self._is_left(peer):
@@ -50,7 +50,7 @@ class MetadataFeed:
             await asyncio.sleep(RETRY_PAUSE)
 
     async def _is_left(self, peer: Peer) -> bool:
-        """Follow a controller for as long as it goes; whether another one is preferred by then."""
+        """Follow one controller until the stream ends; return whether another controller is preferred."""
         try:
             async with asyncio.timeout(None) as end:
                 self._followed = peer.peer_id, end
@@ -63,8 +63,10 @@ class MetadataFeed:
         return False
 
     def prefer(self, leader_id: int) -> None:
-        """The active controller has answered: leave whoever else is being followed. That one may be cut off
-        from the quorum, and go on without any news."""
+        """Switch to the active controller.
+
+        Another controller may be cut off from the quorum, and get no records.
+        """
         self._leader_id = leader_id
         if self._followed is not None and self._followed[0] != leader_id:
             (_, end), self._followed = self._followed, None
@@ -79,14 +81,17 @@ class MetadataFeed:
                 try:
                     self._take(item.value)
                 except (MalformedError, ValueError) as error:
-                    # Not the log that our image came from.
+                    # The records do not continue our image.
                     self._events.error("feed.malformed", controller=peer.peer_id, reason=str(error))
                     self._start_over()
                     return
 
     def _start_over(self) -> None:
-        """Begin with an empty image. Whoever goes by an older image than before takes for deleted what is
-        younger, so nobody is told until it has come as far."""
+        """Restart with an empty image.
+
+        Nothing is published until the image reaches the last published offset: until then, newer topics would
+        look deleted.
+        """
         self._told = self._loader.image.offset if self._told is None else self._told
         self._loader = MetadataLoader()
 

@@ -1,11 +1,9 @@
-"""The other brokers: a link to each, and which of them are probably dead a moment before the controller
-says so.
+"""Keeps links to the other brokers, and suspects dead brokers before the controller fences them.
 
-A killed process takes its links with it at once, while the controller waits for a grace before it fences
-the broker. A client that asks for metadata in between would be sent to the dead leader, and several come
-back only after a second. So the leaders are asked whether they are there before a client is told of them
-(`suspected_leaders`). Suspicion ends by itself: if only the link between two brokers is cut, clients are not
-to suffer for long.
+A killed broker's links close at once, but the controller waits for a grace time. Meanwhile Metadata would
+send clients to the dead leader, and several clients then back off for a second. Leaders are therefore pinged
+before they are reported (`suspected_leaders`). Suspicion expires, so a cut link between two live brokers
+affects clients only briefly.
 """
 
 from __future__ import annotations
@@ -25,12 +23,11 @@ from metadata.image import MetadataImage
 
 PING = "broker.ping"
 PING_TIMEOUT = 0.1
-"""Seconds; who has a link but does not answer in this time is slow, or paused, and not suspected for it."""
+"""Seconds to wait for a ping. A broker with an open link is slow or paused, and is not suspected."""
 
 
 class Neighbours:
-    """Keeps one link to every other registered broker. `suspicion` is how long a lost link counts, in
-    seconds."""
+    """Keeps a link to every other registered broker. A lost link is suspected for `suspicion` seconds."""
 
     def __init__(
         self, local_id: int, make_peer: MakePeer, suspicion: float, monotonic: Callable[[], float]
@@ -50,7 +47,7 @@ class Neighbours:
         return self._peers.get(broker_id)
 
     def meet(self, image: MetadataImage) -> None:
-        """Follow who is registered, and where."""
+        """Update the links from the registered brokers and their addresses."""
         self._registered = {each: broker.incarnation.hex for each, broker in image.brokers.items()}
         for broker_id, broker in image.brokers.items():
             if broker_id == self._local_id:
@@ -71,12 +68,11 @@ class Neighbours:
             self._part_with(broker_id)
 
     def registered_only(self, handler: CallHandler) -> CallHandler:
-        """Answer the registered process of a broker alone.
+        """Accept calls only from a broker's registered incarnation; raises KafkaError STALE_BROKER_EPOCH.
 
-        A restored copy of the cluster has the same ids and the same secret. Until its brokers know where the
-        others of the copy are, they look for them here. What they fetch would count as the acknowledgements
-        of our own brokers. The check also refuses a broker that has just restarted, until its registration is
-        known here. It tries again. Raises KafkaError STALE_BROKER_EPOCH.
+        A restored copy of the cluster has the same ids and secret, and at first dials the original's
+        addresses. Its fetches would count as acknowledgements of the original's brokers. A restarted broker
+        is also rejected until its registration arrives here, and retries.
         """
 
         def answer(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
@@ -90,7 +86,7 @@ class Neighbours:
         return answer
 
     def _part_with(self, broker_id: int) -> None:
-        """It was unregistered; who comes back under its id is met anew."""
+        """Close the link to an unregistered broker. A new registration gets a new link."""
         self._lost_at.pop(broker_id, None)
         task = asyncio.ensure_future(self._peers.pop(broker_id).close())
         self._parting.add(task)
@@ -104,13 +100,12 @@ class Neighbours:
         self._lost_at.pop(broker_id, None)
 
     def lost_at(self, broker_id: int) -> float | None:
-        """When a broker was lost that is probably dead, though the metadata do not say so yet; None for one
-        of which that is not to be thought."""
+        """The time at which the link to a probably dead broker broke; None if the broker is not suspected."""
         lost_at = self._lost_at.get(broker_id)
         return None if lost_at is None or self._monotonic() - lost_at >= self._suspicion else lost_at
 
     async def look_at(self, broker_ids: Iterable[int]) -> None:
-        """Ask these brokers whether they are there, so that `lost_at` knows."""
+        """Ping these brokers, to bring `lost_at` up to date."""
         peers = [self._peers[each] for each in broker_ids if each in self._peers]
         await asyncio.gather(*(self._ping(peer) for peer in peers if peer.connected))
 

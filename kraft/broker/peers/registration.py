@@ -1,4 +1,4 @@
-"""Tells the controller who this broker is, where it is reached, and what its disks remember."""
+"""Builds a broker's registration: its identity, its addresses, and the state of its log directories."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Lets the replicas on this broker become what the metadata say, beside everything else that it does.
+"""Applies metadata images to this broker's replicas without blocking the event loop.
 
-1. An image is taken in at once.
-2. Replicas whose logs are open change their roles on the event loop, a slice at a time.
-3. Missing logs are opened, old ones in threads, and their replicas begin.
+1. The image's changes are queued at once.
+2. Open replicas change their roles on the event loop, a slice at a time.
+3. Missing logs are opened, existing logs in threads, and their replicas start.
 
-Clients are told of the image after the first slice, and of new partitions once their logs are open. If they
-ask for a replica whose turn has not come, it changes then (see `Replicas`).
+The image is published after the first slice, and new partitions once their logs are open. A request for a
+replica with a pending change applies that change first (see `Replicas`).
 """
 
 from __future__ import annotations
@@ -26,18 +26,20 @@ from replication.replicas import Replicas
 SLICE: Final = 0.005
 """Seconds of the event loop that changes take in each of its passes."""
 LOOKS_AT_ONCE: Final = 1000
-"""Partitions whose deadlines are looked at before others get their turn: a few milliseconds."""
+"""Partitions whose deadlines are checked in one step of a few milliseconds."""
 TRUST_DISK: Final = 0.25
-"""Seconds for which a disk that has answered a thread is expected to answer the event loop as well."""
+"""Seconds for which a disk that responded in a thread is trusted on the event loop."""
 SHOW_EVERY: Final = 0.1
-"""Seconds after which clients are told of the topics whose logs were opened meanwhile."""
+"""Seconds between publications of newly opened topics."""
 SHOW_SHARE: Final = 0.05
-"""The most of all time that this telling may take: with thousands of topics it costs milliseconds, and many
-more where the processor is busy."""
+"""The largest share of time that publishing may take.
+
+With thousands of topics it costs milliseconds, and much more on a busy processor.
+"""
 
 
 class ReplicaChanges:
-    """`show` is given each image that clients may be told of. `roles_changed` is called before that."""
+    """Applies images. Calls `roles_changed`, then passes each publishable image to `show`."""
 
     def __init__(
         self,
@@ -57,8 +59,7 @@ class ReplicaChanges:
         self._events = Events("broker")
 
     def take(self, image: MetadataImage) -> None:
-        """Begin to become what this image says. Most images ask for little, which is done at once. Raises
-        StorageError."""
+        """Start applying an image. Small changes complete at once. Raises StorageError."""
         self._image = image
         changed = self._replicas.begin(image, self._clock.monotonic())
         if changed:
@@ -70,13 +71,13 @@ class ReplicaChanges:
         self._show_visible()
 
     async def run(self) -> None:
-        """Do what takes longer, until cancelled. Raises StorageError."""
+        """Apply the remaining changes, until cancelled. Raises StorageError."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._go_on_changing())
             group.create_task(self._open_logs())
 
     async def look_at_deadlines(self, now: float) -> None:
-        """Let the partitions look at theirs. To be called several times a second."""
+        """Check the partitions' deadlines. Call several times a second."""
         for number, _ in enumerate(self._replicas.tick_steps(now), 1):
             if number % LOOKS_AT_ONCE == 0:
                 await asyncio.sleep(0)
@@ -109,8 +110,10 @@ class ReplicaChanges:
             self._show_visible()
 
     async def _take_steps(self, steps: LogSteps[None]) -> None:
-        """New logs are created on the event loop as long as the disk is quick: a thread would give up the
-        interpreter at each of many small system calls, and get it back only when the loop is idle."""
+        """Take steps; new logs are created on the event loop while the disk is fast.
+
+        A thread would release the GIL at each small system call, and regain it only when the loop is idle.
+        """
         now = self._clock.monotonic
         trusted_until = float("-inf")
         for step in steps:

@@ -1,4 +1,4 @@
-"""Batches for a replica that has lost some of its own to a bad disk, from any other replica."""
+"""Copies batches from any healthy replica to a replica with a corrupt segment."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_BYTES = 1 << 20
 
 
 class CopyRequest(NamedTuple):
-    """What lies between two offsets of a partition."""
+    """Asks for the batches between two offsets of a partition."""
 
     topic_id: bytes
     partition: int
@@ -28,7 +28,7 @@ class CopyRequest(NamedTuple):
 
     @classmethod
     def from_wire(cls, value: Any) -> CopyRequest:
-        """Raises KafkaError INVALID_REQUEST when `value` is of another form."""
+        """Parse the request; raises KafkaError INVALID_REQUEST if `value` is malformed."""
         match value:
             case [bytes(topic_id), int(partition), int(offset), int(up_to)]:
                 return cls(topic_id, partition, offset, up_to)
@@ -36,14 +36,14 @@ class CopyRequest(NamedTuple):
 
 
 class CopyReply(NamedTuple):
-    """Beside the batches: where to go on, and the aborted transactions whose markers are among them."""
+    """Accompanies the batches: the next offset, and the aborted transactions whose markers they contain."""
 
     next_offset: int
     aborted: list[AbortedTransaction]
 
     @classmethod
     def from_wire(cls, value: Any) -> CopyReply:
-        """Raises KafkaError CORRUPT_MESSAGE when `value` is of another form."""
+        """Parse the reply; raises KafkaError CORRUPT_MESSAGE if `value` is malformed."""
         match value:
             case [int(next_offset), [*aborted]]:
                 return cls(next_offset, [_transaction(each) for each in aborted])
@@ -58,17 +58,17 @@ def _transaction(value: Any) -> AbortedTransaction:
 
 
 class CopyServer:
-    """Answers with committed batches of the replicas that are here, whoever leads them."""
+    """Serves committed batches of local replicas, as leader or follower."""
 
     def __init__(self, replicas: Replicas, on_storage_failure: Callable[[BaseException], None]) -> None:
         self._replicas = replicas
         self._on_storage_failure = on_storage_failure
 
     def copy(self, _link: Link, value: Any) -> CallResult:
-        """Handle `COPY`: up to a MiB, and the offset where to go on, which is `up_to` if that was all.
+        """Handle `COPY`: return up to 1 MiB and the next offset, which is `up_to` at the end.
 
-        Raises KafkaError: INVALID_REQUEST, UNKNOWN_TOPIC_OR_PARTITION, OFFSET_NOT_AVAILABLE (not known here
-        to be committed), OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE; StorageError.
+        Raises KafkaError: INVALID_REQUEST, UNKNOWN_TOPIC_OR_PARTITION, OFFSET_NOT_AVAILABLE (above the local
+        high watermark), OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE; StorageError.
         """
         asked = CopyRequest.from_wire(value)
         partition = self._replicas.by_key((asked.topic_id, asked.partition))
@@ -89,7 +89,7 @@ class CopyServer:
 
 
 def _check_nothing_left(partition: LocalReplica, asked: CopyRequest) -> None:
-    """The asker takes it for compacted: to be told so of a batch would make it drop that for good."""
+    """Check that the range has no more batches. The requester would drop a missed batch as compacted."""
     if asked.offset >= asked.up_to:
         return
     following = partition.log.read(asked.offset, 1, up_to=partition.high_watermark)

@@ -36,8 +36,10 @@ class FetchServer:
         """Session epoch of each follower's last nudge. A nudge can overtake a bulk fetch."""
 
     def fetch(self, link: Link, value: Any) -> CallResult | asyncio.Future[CallResult]:
-        """Handle `FETCH`: answer at once if there is anything to send, else when there is or the wait is
-        over. Raises KafkaError, and StorageError when our log can not be read: a leader that failed."""
+        """Handle `FETCH`: reply when there is something to send or the wait expires.
+
+        Raises KafkaError, and StorageError if the leader's log is unreadable.
+        """
         request = ReplicaFetch.from_wire(value)
         if request.replica_id != link.peer_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
@@ -96,7 +98,7 @@ class _Wait:
         self.future.add_done_callback(self._done)
 
     def _wake(self) -> None:
-        # What is appended in this turn of the loop leaves together.
+        # All appends of this pass of the loop share one reply.
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._look)
@@ -107,7 +109,7 @@ class _Wait:
             self._answer(only_if_any=True)
 
     def finish(self) -> None:
-        """Answer now, with whatever there is."""
+        """Reply now, even without records."""
         if not self.future.done():
             self._answer(only_if_any=False)
 

@@ -19,17 +19,17 @@ from replication.fetches.fetcher import LeaderFetcher
 
 FETCH = "replica.fetch"
 NUDGE = "replica.nudge"
-"""A follower has something new to ask: its waiting fetch is to be answered at once, if only with nothing."""
+"""The call by which a follower ends its waiting fetch early, to send a new request."""
 
 PAUSE_AFTER_MISTAKE = 1.0
-"""Seconds until a leader is asked again after an exception that nobody foresaw."""
+"""Seconds to back off after an unexpected exception."""
 
 
 class FetchSettings(msgspec.Struct, frozen=True):
     """Times in seconds, sizes in bytes. `wait` is replica.fetch.wait.max.ms.
 
-    When an answer had `bulk_from` bytes, the follower is catching up: the next fetch is a request of its own,
-    which the kernel answers from the file. None where that does not pay.
+    After a reply of `bulk_from` bytes the follower is catching up. Its next fetch is a separate HTTP request,
+    served by `sendfile`. None disables this.
     """
 
     wait: float = 0.5
@@ -61,13 +61,13 @@ class FollowerLoops:
         self._events = Events("fetcher")
 
     async def run(self) -> None:
-        """Own the loops until cancelled."""
+        """Run the fetch loops until cancelled."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             await asyncio.get_running_loop().create_future()
 
     def changed(self, fetcher: LeaderFetcher) -> None:
-        """A fetcher has something new to ask: begin its loop, or shorten its wait."""
+        """Start a changed fetcher's loop, or end its waiting fetch."""
         wake = self._wakes.get(fetcher.leader_id)
         if wake is None:
             assert self._group is not None

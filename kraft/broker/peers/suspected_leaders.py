@@ -1,12 +1,12 @@
-"""What to tell a client of a leader that was lost a moment ago: nothing, until there is another one.
+"""Delays metadata responses about a leader that has just died, until its successor is elected.
 
-A client that is told of a dead leader tries to connect to it; one that is told of none asks again when its
-timer says so, after up to a second or more. The controller elects another leader in a fraction of that.
+A client that gets a dead leader tries to connect to it. A client that gets no leader retries after a second
+or more. The election takes a fraction of that time.
 
-librdkafka is told at once, and only once, that there is none. It asks again after 100 ms, and waits
-then as the others do. Its thread for a broker that it is told of no more takes that broker's partitions to
-nobody (2.16: `Reverting from preferred replica`), and if the same answer has named their new leader, it may
-do so after they have been taken there: they would be left until its timer looks at them, up to a second.
+librdkafka first gets one immediate response without a leader; its retry after 100 ms then waits. When a
+broker vanishes from the metadata, librdkafka's thread for that broker detaches its partitions (2.16:
+`Reverting from preferred replica`). If the same response names the new leader, the detaching can undo the
+move. The partitions then stall until a timer fires, for up to a second.
 """
 
 from __future__ import annotations
@@ -20,8 +20,7 @@ from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.neighbours import Neighbours
 
 ELECTION_TIMEOUT: Final = 0.5
-"""Seconds that an answer waits for an election at most: what is asked later on the same connection is
-answered later."""
+"""Longest wait for an election, in seconds. Later requests on the same connection wait as well."""
 
 
 class SuspectedLeaders:
@@ -37,19 +36,21 @@ class SuspectedLeaders:
         return self._neighbours.lost_at(broker_id) is not None
 
     async def replaced(self, leaders: Callable[[], set[int]], client: ClientConnection | None = None) -> None:
-        """Ask other brokers that `leaders` names whether they are there; wait a moment for the metadata to
-        name others in place of those that are not, unless that is what `client` has to hear."""
+        """Ping the brokers that `leaders` returns, and wait briefly for the successors of dead leaders.
+
+        Returns at once if `client` must first learn of the loss.
+        """
         await self._neighbours.look_at(leaders())
         lost = self._lost(leaders())
         if lost and not (client is not None and self._is_news(client, lost)):
             await self._metadata.wait_until(lambda _image: not self._lost(leaders()), ELECTION_TIMEOUT)
 
     def _lost(self, leaders: set[int]) -> dict[int, float]:
-        """Those that are probably dead, and when they were lost."""
+        """The suspected brokers, with the times at which their links broke."""
         return {each: at for each in leaders if (at := self._neighbours.lost_at(each)) is not None}
 
     def _is_news(self, client: ClientConnection, lost: dict[int, float]) -> bool:
-        """Whether a client has to be told that these are lost, and was not."""
+        """Whether the client still needs an immediate response about these lost brokers."""
         if not is_librdkafka(client.client_software):
             return False
         if lost.items() <= self._told.get(client, {}).items():
@@ -59,6 +60,8 @@ class SuspectedLeaders:
 
 
 def is_librdkafka(software: tuple[str, str]) -> bool:
-    """Whether a client's name and version (KIP-511) are those of librdkafka, or of what wraps it, as in
-    `confluent-kafka-python` and `2.16.1-rdkafka-2.16.0`."""
+    """Whether a client's software (KIP-511) is librdkafka or a wrapper.
+
+    An example is `confluent-kafka-python` with version `2.16.1-rdkafka-2.16.0`.
+    """
     return any("rdkafka" in each for each in software)

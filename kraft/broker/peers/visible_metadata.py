@@ -1,4 +1,4 @@
-"""Leaves out of an image what clients should not be told of yet."""
+"""Hides partitions from clients until their logs are open."""
 
 from __future__ import annotations
 
@@ -13,11 +13,10 @@ from metadata.image import MetadataImage, TopicsImage
 def without_unopened(
     image: MetadataImage, unopened: Iterable[bytes], shown: MetadataImage, whole: MetadataImage
 ) -> MetadataImage:
-    """The image without new topics and added partitions of `unopened`, topics with logs that are not open
-    yet.
+    """The image without the new topics and partitions among `unopened`, whose logs are not open yet.
 
-    `shown` is what clients know. The result is only as new as `whole`, the last image of which nothing was
-    left out: whoever takes a missing topic for deleted has to wait for a newer one.
+    `shown` is the published image. The result has the offset of `whole`, the last complete image. Code that
+    treats a missing topic as deleted therefore waits for a newer image.
     """
     by_name, by_id = dict(image.topics.by_name), dict(image.topics.by_id)
     for each in unopened:

@@ -1,11 +1,11 @@
-"""The one place that touches pysyncobj's module globals.
+"""The only module that patches pysyncobj's globals.
 
-`pysyncobj.syncobj` reads the time, draws election timeouts and opens its journal through names of its own
-module. They are replaced here, once, by ones that answer for the driver that is inside pysyncobj at the
-moment. So several drivers live in one process, each with its own clock and its own source of chance, and a
-whole history can be replayed. While no driver is inside, the names do what they always did.
+`pysyncobj.syncobj` uses globals to read the time, draw election timeouts and open its journal. They are
+replaced once, by proxies for the driver that is currently calling pysyncobj. So drivers in one process each
+have their own clock and randomness, and a run can be replayed. Outside a driver's call, the proxies behave
+like the originals.
 
-This holds for drivers of one thread: a driver never yields to another while it is inside.
+All drivers must share one thread. A driver never yields during a call into pysyncobj.
 """
 
 from __future__ import annotations
@@ -51,25 +51,25 @@ syncobj.createJournal = _ambient.create_journal
 
 
 def enter(time: float, rng: ElectionRandomness) -> None:
-    """From here on pysyncobj sees this time and this chance; `leave` ends it."""
+    """Make pysyncobj use this time and randomness until `leave`."""
     _ambient.now = time
     _ambient.rng = rng
 
 
 def now() -> float:
-    """The time of the driver that is inside."""
+    """The current driver's time."""
     return _ambient.monotonic()
 
 
 def leave() -> None:
-    """No driver is inside any more."""
+    """Clear the current driver."""
     _ambient.now = None
     _ambient.rng = None
 
 
 @contextmanager
 def constructing(journal: Any) -> Iterator[None]:
-    """While inside, a new SyncObj gets `journal`."""
+    """Within this context, a new SyncObj gets `journal`."""
     _ambient.journal = journal
     try:
         yield

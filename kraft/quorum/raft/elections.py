@@ -1,4 +1,4 @@
-"""When this node stands for election, and what it answers to others who would."""
+"""Decides when this node starts an election, and answers pre-vote requests."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ PASSED = -math.inf
 
 
 class Elections:
-    """Looks at the election deadline before pysyncobj does, which would raise the term the moment it has
-    passed.
-    """
+    """Intercepts the election deadline, at which pysyncobj would raise the term immediately."""
 
     def __init__(
         self,
@@ -41,7 +39,7 @@ class Elections:
         self._asked_at = -math.inf
 
     def between(self, low: float, high: float) -> float:
-        """A time span drawn evenly."""
+        """A uniformly random duration."""
         return low + (high - low) * self._rng.random()
 
     def _timeout(self) -> float:
@@ -56,17 +54,17 @@ class Elections:
         self._pre_vote.abandon()
 
     def link_opened(self, now: float) -> None:
-        """A peer can be reached: while nobody is known to lead there is little to wait for."""
+        """A peer became reachable: shorten the wait if no leader is known."""
         if not self._raft.is_leader and self._raft.leader_id is None:
             self._raft.election_deadline = min(self._raft.election_deadline, now + self._grace())
 
     def link_closed(self, peer: int, now: float) -> None:
-        """The leader's process is gone, or cut off: do not wait for the whole timeout."""
+        """Shorten the election timeout if the leader's link closed."""
         if peer == self._raft.leader_id:
             self._raft.election_deadline = min(self._raft.election_deadline, now + self._grace())
 
     def before_tick(self, now: float, disk_stalled: bool) -> None:
-        """Let pysyncobj find a deadline that has passed only if an election would be won."""
+        """Show pysyncobj an expired deadline only if this node would win the election."""
         raft = self._raft
         if raft.is_leader:
             return
@@ -96,7 +94,7 @@ class Elections:
             raft.election_deadline = PASSED
 
     def asked(self, peer: int, message: RaftMessage, now: float, disk_stalled: bool) -> None:
-        """`peer` wants to know whether it would be voted for."""
+        """Handle a pre-vote request from `peer`."""
         raft = self._raft
         own = VoterStanding(
             node_id=self._config.node_id,
@@ -116,7 +114,7 @@ class Elections:
         self._transport.send_when_durable(peer, answer)
 
     def answered(self, peer: int, message: RaftMessage) -> None:
-        """`peer` has answered a question of this node."""
+        """Handle a pre-vote response from `peer`."""
         if message["term"] > self._raft.term:
             self._pre_vote.abandon()
             self._raft.adopt_term(message["term"])

@@ -1,8 +1,8 @@
-"""The rules that pysyncobj does not keep and Raft needs, each a function of a message and the log.
+"""The Raft safety rules that pysyncobj lacks, as functions of a message and the log.
 
-Committed entries are lost, or a state machine goes back in time, where one of them is missing; the simulation
-takes them away one at a time and finds that, `counts_vote` apart: its network repeats nothing. Section
-numbers are those of the Raft paper (Ongaro and Ousterhout, 2014).
+Without any one rule, committed entries are lost or a state machine is rolled back. The simulation shows this
+by disabling each rule in turn. The exception is `counts_vote`, since the simulated network duplicates no
+messages. Section numbers refer to the Raft paper (Ongaro and Ousterhout, 2014).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from kraft.quorum.raft.messages import Entry
 
 
 class LogView(Protocol):
-    """What a guard looks at: the entries that are here, from `first_index` to `last_index`."""
+    """A guard's view of the local entries, from `first_index` to `last_index`."""
 
     @property
     def first_index(self) -> int: ...
@@ -28,7 +28,7 @@ class LogView(Protocol):
 
 
 class Admitted(msgspec.Struct, frozen=True):
-    """Hand `message` on; if `reply_next` is not None it is the next index that the reply asks for."""
+    """Pass `message` on. `reply_next`, if set, is the next index for the reply."""
 
     message: RaftMessage
     reply_next: int | None = None
@@ -40,16 +40,14 @@ class Refused(msgspec.Struct, frozen=True):
     reason: str
 
 
-# 1. A follower removes entries at a conflict and nowhere else (§5.3, receiver rule 3). pysyncobj removes
-#    everything after prevLogIdx, so an old or repeated message takes away entries that were acknowledged
-#    since.
+# 1. A follower truncates only at a conflict (§5.3, receiver rule 3). pysyncobj truncates everything after
+# prevLogIdx, so a stale or repeated message would remove acknowledged entries.
 
 
 def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted | Refused:
-    """An append_entries of the current term, cut down to the entries that are not here.
+    """Trim an append_entries of the current term to the entries that are missing locally.
 
-    The reply vouches for what the message vouched for, not for a tail behind it, and the commit index is not
-    moved past that either.
+    Neither the reply nor the commit index goes beyond the entries that the message covers.
     """
     previous: int = message["prevLogIdx"]
     if previous > log.last_index:
@@ -83,7 +81,7 @@ def admit_append(log: LogView, committed: int, message: RaftMessage) -> Admitted
 
 
 def _start_of_term(log: LogView, index: int) -> int:
-    """The first index of the run of entries that have the term of the one at `index` (end of §5.3)."""
+    """The first index with the same term as the entry at `index` (end of §5.3)."""
     term = log.term_at(index)
     while index > log.first_index and log.term_at(index - 1) == term:
         index -= 1
@@ -94,7 +92,7 @@ def _start_of_term(log: LogView, index: int) -> int:
 
 
 def answers_current_term(reply_term: int, current_term: int) -> bool:
-    """Whether a reply is about this leadership and not about an earlier one."""
+    """Whether a reply belongs to the current term."""
     return reply_term == current_term
 
 
@@ -103,47 +101,45 @@ def counts_vote(peer: int, counted: set[int]) -> bool:
     return peer not in counted
 
 
-# 3. Nothing is said that a power cut could take back (§5: "updated on stable storage before responding").
+# 3. A message is sent only when its state is durable (§5: "updated on stable storage before responding").
 
 
 def may_leave(required: int, synced: int) -> bool:
-    """Whether a message may be sent that depends on the journal's first `required` changes."""
+    """Whether a message that depends on the journal's first `required` changes may be sent."""
     return required <= synced
 
 
 def counted_up_to(acknowledged: int, synced_index: int) -> int:
-    """How much of a follower's acknowledgement counts: pysyncobj takes its own entries for stored at once, so
-    no follower may be ahead of this leader's own disk.
+    """Cap a follower's acknowledgement at the leader's durable index.
+
+    The cap is needed because pysyncobj assumes that the leader's entries are durable at once.
     """
     return min(acknowledged, synced_index)
 
 
 def may_commit_alone(written: int, synced: int) -> bool:
-    """Whether a quorum of one may go on to commit: there is no follower whose answer would be held back."""
+    """Whether a single-voter quorum may commit. It has no follower acknowledgement to delay."""
     return written == synced
 
 
-# 4. A proposal belongs to the term and the offset that it was decided for. pysyncobj passes proposals on to
-#    whoever leads by then.
+# 4. A proposal is valid only in its own term and at its own offset. pysyncobj forwards proposals to any later
+# leader.
 
 
 def accepts_proposal(term: int, leading: int | None) -> bool:
-    """Whether a proposal of `term` may be appended by a node that leads in the term `leading`, or does not
-    lead.
-    """
+    """Whether a proposal of `term` may be appended. `leading` is the term that this node leads, if any."""
     return leading is not None and term == leading
 
 
 def lands(term: int, expected_offset: int, entry_term: int, next_offset: int) -> bool:
-    """Whether a committed batch is delivered; the same on every node, as all of it is in the log."""
+    """Whether a committed batch is delivered. Depends only on the log, so all nodes agree."""
     return term == entry_term and expected_offset == next_offset
 
 
 # 5. is not a rule of Raft: nothing is ever unpickled (see `commands` and `messages`).
 
-# 6. A snapshot replaces the log only where the log lacks what the snapshot holds (§7, receiver rule 6).
-#    pysyncobj installs what it is sent: an old one takes the state back, and acknowledged entries behind it
-#    are dropped.
+# 6. A snapshot replaces the log only if the log lacks its entries (§7, receiver rule 6). pysyncobj installs
+# any snapshot. An old snapshot would roll back the state and drop acknowledged entries.
 
 
 def admit_snapshot(log: LogView, committed: int, index: int, term: int) -> bool:
@@ -153,9 +149,8 @@ def admit_snapshot(log: LogView, committed: int, index: int, term: int) -> bool:
     return not (log.first_index <= index <= log.last_index and log.term_at(index) == term)
 
 
-# 7. A commit index counts for entries that the same message vouches for (§5.3, receiver rule 5). A message
-#    with a piece of a snapshot vouches for none; pysyncobj moves the commit index to the end of the log all
-#    the same, over entries that the leader may not have.
+# 7. A commit index applies only to entries that the same message covers (§5.3, receiver rule 5). A snapshot
+# piece covers no entries. pysyncobj still commits the whole log, including entries that the leader may lack.
 
 
 def vouches_for_nothing(message: RaftMessage, committed: int) -> RaftMessage:

@@ -1,4 +1,4 @@
-"""pysyncobj's way out: what it sends waits here until the disk has what the message relies on."""
+"""Holds pysyncobj's outgoing messages until the state that they depend on is durable."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ class _Held(msgspec.Struct, frozen=True):
 
 
 class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no types
-    """Sends at once what relies on nothing, and the rest when it may leave, in order.
+    """Sends independent messages at once, and other messages in order once their state is durable.
 
-    Replies and votes of a term that has passed meanwhile are dropped: what they say may not be true any more.
+    Replies and votes from a past term are dropped, since they may be stale.
     """
 
     def __init__(self, links: QuorumLinks, journal: Journal, snapshots: OutgoingSnapshots) -> None:
@@ -63,7 +63,7 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
         )
 
     def reply_alive(self, peer: int) -> None:
-        """Tell the leader that this node heard it, and nothing about the log; does not wait for the disk."""
+        """Confirm contact to the leader, without acknowledging entries or waiting for the disk."""
         if self._journal.term_is_durable:
             says = {"next_node_idx": 0, "success": False, "reset": False}
             self._links.send(peer, {"type": "next_node_idx", "term": self._journal.getCurrentTerm(), **says})
@@ -76,11 +76,11 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
             self._held.append(_Held(self._journal.written, self._journal.getCurrentTerm(), peer, message))
 
     def answering(self, next_index: int | None) -> None:
-        """Until called with None: the next index that pysyncobj's replies shall carry."""
+        """Override the next index in pysyncobj's replies, until called with None."""
         self._reply_next = next_index
 
     def release(self) -> None:
-        """Send what may leave now."""
+        """Send the held messages whose state is now durable."""
         while self._held and guard.may_leave(self._held[0].required, self._journal.synced):
             held = self._held.popleft()
             if held.term == self._journal.getCurrentTerm():
@@ -88,5 +88,5 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
 
     @property
     def holds(self) -> bool:
-        """Whether something waits for the disk."""
+        """Whether a message waits for the disk."""
         return bool(self._held)

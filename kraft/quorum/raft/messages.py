@@ -1,8 +1,7 @@
-"""What may come in over a link: every message is checked here before anything believes it.
+"""Validates every incoming Raft message before it is used.
 
-The names of types and fields are pysyncobj's where it has the message (`append_entries`, `next_node_idx`,
-`request_vote`, `response_vote`, `timeout_now`), with a term added to every reply. `pre_vote`,
-`pre_vote_reply` and `stale_term` are ours.
+`append_entries`, `next_node_idx`, `request_vote`, `response_vote` and `timeout_now` use pysyncobj's names and
+fields, with a term added to every reply. `pre_vote`, `pre_vote_reply` and `stale_term` are ours.
 """
 
 from __future__ import annotations
@@ -19,11 +18,11 @@ MAX_TERM = 2**31 - 1
 MAX_INDEX = 2**62
 
 Entry = tuple[bytes, int, int]
-"""Command, index, term: as pysyncobj has it."""
+"""Command, index and term, in pysyncobj's format."""
 
 
 class SnapshotPiece(NamedTuple):
-    """Some bytes of an encoded snapshot, which goes up to the entry (`last_index`, `last_term`)."""
+    """A piece of an encoded snapshot that ends at the entry (`last_index`, `last_term`)."""
 
     data: bytes
     first: bool
@@ -37,11 +36,11 @@ _KINDS = frozenset(bytes([kind]) for kind in CommandKind)
 
 
 class MalformedMessageError(Exception):
-    """A peer sent what no node of this program sends."""
+    """A peer sent an invalid message."""
 
 
 def parse(message: object) -> RaftMessage:
-    """The message with the fields that its type has and no other, each of its type and within its bounds.
+    """Return the message with only its known fields, checked for type and range.
 
     Raises MalformedMessageError.
     """

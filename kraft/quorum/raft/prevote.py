@@ -10,7 +10,7 @@ import msgspec
 
 
 class PreVote:
-    """The rounds of one node: at most one is open; a reply to an earlier one counts for nothing."""
+    """A node's pre-vote rounds. At most one round is open; replies to earlier rounds are ignored."""
 
     def __init__(self, majority: int) -> None:
         self._majority = majority
@@ -23,7 +23,7 @@ class PreVote:
         return self._granted is not None
 
     def begin(self, own_id: int) -> int:
-        """Open a new round, with this node's own yes; returns its number."""
+        """Open a round that includes this node's own vote, and return its number."""
         self._round += 1
         self._granted = {own_id}
         return self._round
@@ -33,12 +33,12 @@ class PreVote:
         self._granted = None
 
     def granted(self, peer: int, round_number: int) -> None:
-        """`peer` would vote for this node."""
+        """Record that `peer` granted its pre-vote."""
         if self._granted is not None and round_number == self._round:
             self._granted.add(peer)
 
     def won(self) -> bool:
-        """Whether a majority would; closes the round then."""
+        """Whether a majority granted the pre-vote. If so, closes the round."""
         if self._granted is None or len(self._granted) < self._majority:
             return False
         self._granted = None
@@ -46,7 +46,7 @@ class PreVote:
 
 
 class VoterStanding(msgspec.Struct, frozen=True):
-    """What a node knows of itself when it is asked for a pre-vote."""
+    """The local state that decides a pre-vote request."""
 
     node_id: int
     term: int
@@ -54,18 +54,18 @@ class VoterStanding(msgspec.Struct, frozen=True):
     last_log_index: int
     leads: bool
     follows: int | None
-    """The leader that was heard of lately, over a link that is still there."""
+    """The leader, if it was in contact recently and its link is still open."""
     asks_itself: bool
-    """Whether it has asked others a moment ago."""
+    """Whether this node has just requested pre-votes itself."""
     disk_stalled: bool
 
 
 def would_vote(
     own: VoterStanding, candidate: int, term: int, last_log_term: int, last_log_index: int
 ) -> bool:
-    """Whether this node would vote for `candidate`, which is in `term` now and would stand in the next.
+    """Whether this node would vote for `candidate` in the term after `term`.
 
-    Of two with the same log that ask at the same moment the higher id goes first: they would split the vote.
+    Between simultaneous candidates with equal logs, the higher id wins. This avoids a split vote.
     """
     if own.leads or own.disk_stalled or term < own.term:
         return False

@@ -1,7 +1,7 @@
-"""pysyncobj's SyncObj with its insides in reach: the only file that names them.
+"""Wraps pysyncobj's SyncObj. No other file uses its private members.
 
-What a SyncObj does by itself and must not do here is replaced: unpickling commands and dumps, its queue of
-proposals, its log compaction. Node ids are ints, so that its sets iterate in the same order in every process.
+Replaces SyncObj's unpickling of commands and dumps, its proposal queue and its log compaction. Node ids are
+ints, so that sets iterate in the same order in every process.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ class RaftNode(Node):  # type: ignore[misc]  # pysyncobj has no types
 
 
 class StateMachine(Protocol):
-    """Who is told of committed entries."""
+    """The receiver of committed entries."""
 
     def apply_entry(self, index: int, term: int, command: bytes) -> None: ...
 
 
 class _NoPoller:
-    """pysyncobj polls its sockets at the end of a tick; here are none."""
+    """Replaces the socket poll at the end of pysyncobj's tick, since there are no sockets."""
 
     def poll(self, timeout: float) -> None:
         """Nothing to wait for."""
@@ -88,15 +88,15 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__serializer = None
         self._poller = _NoPoller()
         if self.term > journal.getCurrentTerm():
-            # A power cut may leave entries of a term and not the term, which SyncObj then takes from them for
-            # itself alone: its replies would carry the journal's, and no leader would believe them.
+            # After a power cut, entries may be newer than the stored term. SyncObj adopts their term without
+            # updating the journal. Replies would carry the stale term, and leaders would ignore them.
             self._SyncObj__setCurrentTerm(self.term, None)
 
     def __dir__(self) -> list[str]:
         """SyncObj looks through its attributes for replicated methods; there are none."""
         return []
 
-    # What replaces parts of SyncObj.
+    # Overrides of SyncObj.
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: N802
         index = self._SyncObj__raftLastApplied + 1
@@ -112,10 +112,10 @@ class Raft(SyncObj):  # type: ignore[misc]
         raise AssertionError("snapshots are installed by the driver")
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
-        """To each connected peer what it lacks, or a heartbeat.
+        """Send each connected peer its missing entries, or a heartbeat.
 
-        SyncObj's own would send an empty message over and over while there is no piece of a snapshot to be
-        had, and a large entry pickled and in pieces.
+        SyncObj's version repeats empty messages while no snapshot piece is available. It also pickles and
+        splits large entries.
         """
         self._SyncObj__newAppendEntriesTime = ambient.now() + self._config.heartbeat_interval
         for node in self._by_id.values():
@@ -147,7 +147,7 @@ class Raft(SyncObj):  # type: ignore[misc]
     def _checkCommandsToApply(self) -> None:  # noqa: N802
         """Proposals wait in the driver, which knows their terms."""
 
-    # What the driver asks and does.
+    # Methods for the driver.
 
     @property
     def term(self) -> int:
@@ -190,7 +190,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__raftElectionDeadline = when
 
     def postpone_election(self, when: float) -> None:
-        """Wait for a leader until `when`, even if the last one asked this node to stand."""
+        """Wait for a leader until `when`, even if the previous leader requested an election."""
         self._SyncObj__transferInProgress = False
         self.election_deadline = when
 
@@ -208,23 +208,23 @@ class Raft(SyncObj):  # type: ignore[misc]
         return self._by_id[peer]
 
     def tick(self) -> None:
-        """Elect, commit, apply, send heartbeats: whatever the time asks for."""
+        """Run the work that is due: elect, commit, apply, send heartbeats."""
         self.doTick(0)
 
     def elect_itself(self) -> None:
-        """The election of a quorum of one; SyncObj would commit in that tick, before anything is durable."""
+        """Elect the only voter. SyncObj's own election would commit before anything is durable."""
         self._SyncObj__setCurrentTerm(self.term + 1, self.selfNode.id)
         self._SyncObj__onBecomeLeader()
 
     def append(self, commands: Sequence[bytes]) -> int:
-        """Add entries as the leader, to be sent by `send_entries`; the index of the first."""
+        """Append entries as the leader, and return the first index. `send_entries` sends them."""
         first = self._journal.last_index + 1
         for index, command in enumerate(commands, first):
             self._journal.add(command, index, self.term)
         return first
 
     def send_entries(self) -> None:
-        """Send every peer what it lacks, or a heartbeat."""
+        """Send every peer its missing entries, or a heartbeat."""
         self._SyncObj__sendAppendEntries()
 
     def hear(self, transport: Any, peer: int, message: RaftMessage) -> None:
@@ -232,9 +232,9 @@ class Raft(SyncObj):  # type: ignore[misc]
         transport._onMessageReceived(self._by_id[peer], message)
 
     def hear_acknowledgement(self, transport: Any, peer: int, message: RaftMessage, next_index: int) -> None:
-        """A success up to what `message` says; entries up to `next_index` are not sent again.
+        """Handle a successful append reply, without resending entries up to `next_index`.
 
-        SyncObj would start over from the acknowledged entry with everything that is under way.
+        SyncObj would resend all in-flight entries after the acknowledged entry.
         """
         node = self._by_id[peer]
         sent = self._SyncObj__raftNextIndex.get(node, next_index)
@@ -244,17 +244,17 @@ class Raft(SyncObj):  # type: ignore[misc]
             self._SyncObj__raftNextIndex[node] = goes_on_at
 
     def raise_match(self, peer: int, index: int) -> None:
-        """The entries up to `index` are durable at `peer`, and count now."""
+        """Count the entries up to `index` as durable at `peer`."""
         node = self._by_id[peer]
         match = self._SyncObj__raftMatchIndex
         match[node] = max(match.get(node, 0), index)
 
     def match_index(self, peer: int) -> int:
-        """For a leader: up to where `peer` has this log, durably, as far as is known."""
+        """For a leader: the last index known to be durable at `peer`."""
         return int(self._SyncObj__raftMatchIndex.get(self._by_id[peer], 0))
 
     def next_index(self, peer: int) -> int:
-        """For a leader: what it sends to `peer` next."""
+        """For a leader: the next index to send to `peer`."""
         return int(self._SyncObj__raftNextIndex.get(self._by_id[peer], 0))
 
     def last_response(self, peer: int) -> float:
@@ -262,26 +262,26 @@ class Raft(SyncObj):  # type: ignore[misc]
         return float(self._SyncObj__lastResponseTime.get(self._by_id[peer], 0.0))
 
     def excuse_followers(self, seconds: float) -> None:
-        """This node itself was not running for so long: nobody could have answered."""
+        """Extend the followers' response deadlines by the time that this node was paused."""
         times = self._SyncObj__lastResponseTime
         for node in times:
             times[node] += seconds
 
     def adopt_term(self, term: int) -> None:
-        """Another node is in a later term: follow it there."""
+        """Adopt another node's later term."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)
             self._SyncObj__setState(_FOLLOWER)
             self._SyncObj__raftLeader = None
 
     def step_down(self, deadline: float) -> None:
-        """Stop leading in this term; stand again after `deadline` at the earliest."""
+        """Stop leading in this term. Start no election before `deadline`."""
         self._SyncObj__setState(_FOLLOWER)
         self._SyncObj__raftLeader = None
         self.election_deadline = deadline
 
     def hand_over(self) -> bool:
-        """Ask the follower that has everything to stand for election; False if there is none."""
+        """Ask a caught-up follower to start an election; False if there is none."""
         reasons: list[int] = []
         self.transferLeadership(None, lambda _, reason: reasons.append(reason))
         return reasons == [FAIL_REASON.SUCCESS]

@@ -1,4 +1,4 @@
-"""What comes in from a peer: past the guards, and then to pysyncobj."""
+"""Passes incoming messages through the guards to pysyncobj."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kraft.quorum.storage.journal import Journal
 
 
 class Incoming(NamedTuple):
-    """A message that `messages.parse` returned, and what there is to know beside it."""
+    """A message from `messages.parse`, with its context."""
 
     peer: int
     message: RaftMessage
@@ -29,7 +29,7 @@ Handler = Callable[[Incoming], bool]
 
 
 class Reception:
-    """One method per type of message. Each returns False for what no node that keeps the rules would send."""
+    """One handler per message type. Each returns False for a protocol violation."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class Reception:
         }
 
     def handle(self, incoming: Incoming) -> bool:
-        """Whether the sender kept the rules."""
+        """Handle a message; False if the sender violated the protocol."""
         return self._handlers[incoming.message["type"]](incoming)
 
     # As a follower.
@@ -141,19 +141,19 @@ class Reception:
         self._raft.hear_acknowledgement(self._transport, peer, counting, next_index)
 
     def count_acknowledgements(self) -> None:
-        """This node's own disk has come further: so may what followers said before."""
+        """Recount earlier follower acknowledgements after the local durable index advanced."""
         if self._raft.is_leader:
             for peer, acknowledged in self._acknowledged.items():
                 counted = guard.counted_up_to(acknowledged, self._journal.synced_index)
                 self._raft.raise_match(peer, counted)
 
     def forget_acknowledgements(self) -> None:
-        """Leadership begins or ends."""
+        """Clear the acknowledgements when leadership begins or ends."""
         self._acknowledged.clear()
         self._caught_up.clear()
 
     def caught_up_at(self, peer: int) -> float | None:
-        """When `peer` last had everything that was committed, as far as this leader knows."""
+        """The last time that `peer` was known to have all committed entries."""
         return self._caught_up.get(peer)
 
     # Elections.

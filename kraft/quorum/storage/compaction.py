@@ -29,8 +29,10 @@ from metadata.log import MetadataLogListener
 
 
 class Job(NamedTuple):
-    """`work` blocks, on the disk's worker or, if it only `computes`, beside it; `finished` is called on the
-    driver's thread after it."""
+    """Blocking `work` for the disk thread, or for the compute thread if it only `computes`.
+
+    `finished` runs afterwards on the driver's thread.
+    """
 
     work: Callable[[], None]
     finished: Callable[[], None]
@@ -38,7 +40,7 @@ class Job(NamedTuple):
 
 
 class _Taking:
-    """This node's state after `entries`, while it is being encoded and when it is."""
+    """A local snapshot of the state after `entries`, during and after its encoding."""
 
     def __init__(self, entries: tuple[Entry, Entry], next_offset: int, state: Callable[[], bytes]) -> None:
         self._entries = entries
@@ -47,12 +49,12 @@ class _Taking:
         self.snapshot: Snapshot | None = None
 
     def encode(self) -> None:
-        """Takes long with thousands of partitions."""
+        """Encode the state. Slow with thousands of partitions."""
         self.snapshot = Snapshot(self._entries, self._next_offset, self._state())
 
 
 class _Received(msgspec.Struct, frozen=True):
-    """A whole snapshot that waits to be stored, who sent it, and in which term."""
+    """A complete snapshot that waits to be stored, with its sender and term."""
 
     snapshot: Snapshot
     peer: int
@@ -89,7 +91,7 @@ class RaftLogCompaction:
         self._transport: GuardedTransport
 
     def start(self, raft: Raft, transport: GuardedTransport) -> None:
-        """Deliver the snapshot that is on disk. (Raft sends what this makes, and this moves Raft on.)"""
+        """Deliver the stored snapshot. Raft sends this object's snapshots, and this object advances Raft."""
         self._raft, self._transport = raft, transport
         snapshot, self._store.snapshot = self._store.snapshot, None
         if snapshot is not None:
@@ -100,25 +102,25 @@ class RaftLogCompaction:
 
     @property
     def installs(self) -> bool:
-        """Whether a snapshot of the leader is being stored; later entries have nothing to go on from yet."""
+        """Whether a leader's snapshot is being stored. Later entries cannot be appended yet."""
         return self._received is not None
 
     def applied(self, index: int, records: int, size: int) -> None:
-        """So many records of entry `index`, in so many bytes, are being delivered."""
+        """Count the records and bytes that entry `index` delivers."""
         self.next_offset += records
         self._offsets.applied(index, self.next_offset)
         self._records += records
         self._bytes += size
 
     def log_end_of(self, next_offset: int) -> int:
-        """The log end, in entries, of who has the metadata records before `next_offset`; -1 if unknown."""
+        """Convert the metadata offset `next_offset` to a log end in Raft entries; -1 if unknown."""
         if next_offset >= self.next_offset:  # entries without records may follow the last one
             return self._raft.commit_index + 1
         entry = self._offsets.last_entry(next_offset)
         return -1 if entry is None else entry + 1
 
     def receive(self, peer: int, piece: SnapshotPiece, term: int) -> None:
-        """A piece of a snapshot that the guard admits."""
+        """Accept a snapshot piece that passed the guard."""
         whole = self._incoming.add(peer, piece)
         if whole is None or self.installs:
             return
@@ -131,11 +133,11 @@ class RaftLogCompaction:
             self._received = _Received(snapshot, peer, term)
 
     def forget_pieces(self) -> None:
-        """What has come of a snapshot is not wanted."""
+        """Discard a partly received snapshot."""
         self._incoming.clear()
 
     def next_job(self) -> Job | None:
-        """What the disk is to do now, if anything. May ask the listener for its state."""
+        """The next disk job, if any. May request the listener's state."""
         if self._busy:
             return None
         if self._received is not None:
@@ -181,7 +183,7 @@ class RaftLogCompaction:
         snapshot, index = received.snapshot, received.snapshot.id.last_index
         if guard.admit_snapshot(self._journal, raft.commit_index, index, snapshot.id.last_term):
             self._counters.snapshots_installed += 1
-            self._taken = None  # which holds less
+            self._taken = None  # the local snapshot is older
             self._records = self._bytes = 0
             self._journal.install(snapshot)
             raft.install(index)

@@ -1,6 +1,6 @@
-"""The port to a disk that works aside: writes and syncs happen off the event loop, one after the other.
+"""Runs disk writes and syncs sequentially, off the event loop.
 
-They never wait for work that only computes.
+Disk work never waits for CPU-bound work.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ class DiskWorker(Protocol):
     """Does blocking work in the order in which it was given."""
 
     def run(self, work: Work, done: DiskWorkDone) -> None:
-        """Call `work` aside, then `done` on the caller's loop: with None, or with what it raised: a
-        StorageError, or whatever a mistake of ours is.
+        """Run `work` in the background, then `done` on the caller's loop.
+
+        `done` receives None, or the exception from `work`: a StorageError or a bug.
         """
 
     def compute(self, work: Work, done: DiskWorkDone) -> None:
-        """As `run`, for long work that does not touch the disk: the disk goes on meanwhile."""
+        """Like `run`, for long CPU-bound work. Disk work continues meanwhile."""
 
     def close(self) -> None:
-        """Wait for what has begun; what has not is dropped."""
+        """Wait for running work, and drop queued work."""
 
 
 class ThreadDiskWorker:
-    """A thread per disk, and one that computes. Must be created on the event loop that `done` is to be called
-    on."""
+    """One disk thread and one compute thread. Create it on the event loop that should run `done`."""
 
     def __init__(self, name: str = "quorum-disk") -> None:
         self._loop = asyncio.get_running_loop()

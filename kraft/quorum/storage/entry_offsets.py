@@ -1,7 +1,6 @@
-"""Where metadata offsets are among Raft's entries, for the latest of them.
+"""Maps recent metadata offsets to Raft indexes.
 
-Metadata records and Raft's entries are counted apart (see `metadata.log`): brokers tell how many records they
-have applied, voters how many entries they have.
+The two are counted separately (see `metadata.log`). Brokers report applied records; voters report entries.
 """
 
 from __future__ import annotations
@@ -13,22 +12,21 @@ KEPT = 4096
 
 
 class EntryOffsets:
-    """Remembers, for the last KEPT entries with records, which records were there after them."""
+    """Stores the next metadata offset for each of the last KEPT entries with records."""
 
     def __init__(self) -> None:
         self._ends: deque[tuple[int, int]] = deque(maxlen=KEPT)
 
     def restart(self, index: int, next_offset: int) -> None:
-        """A snapshot has all up to entry `index`, which are the records before `next_offset`."""
+        """Restart from a snapshot that ends at entry `index`, before metadata offset `next_offset`."""
         self._ends.clear()
         self._ends.append((next_offset, index))
 
     def applied(self, index: int, next_offset: int) -> None:
-        """With entry `index` there are the records before `next_offset`, more than before it."""
+        """Record that entry `index` advanced the metadata to `next_offset`."""
         self._ends.append((next_offset, index))
 
     def last_entry(self, next_offset: int) -> int | None:
-        """The last entry that somebody with the records before `next_offset` is known to have; None where
-        that is longer ago than what is remembered."""
+        """The last entry covered by the records before `next_offset`; None if no longer stored."""
         at = bisect_right(self._ends, next_offset, key=lambda end: end[0])
         return self._ends[at - 1][1] if at else None

@@ -1,11 +1,11 @@
-"""The Raft log, the term and the vote in memory, and what of them is on disk.
+"""Holds the Raft log, term and vote in memory, and tracks which changes are durable.
 
-pysyncobj changes a journal in the middle of handling a message. The journal notes each change; the driver
-hands the notes to the disk (`stored.py`) after the message, any number at once, and one sync serves all of
-them. Positions in the sequence of changes say what a message that leaves has to wait for.
+pysyncobj changes the journal while it handles a message. Afterwards the driver passes the recorded changes to
+the disk (`stored.py`), where they share one sync. An outgoing message waits for a position in this sequence
+of changes.
 
-The commit index is not stored: a leader tells it again, or counts it again. A stored one could lie, by
-covering entries whose replacement was lost in a power cut.
+The commit index is not stored; a leader resends or recomputes it. A stored commit index could cover stale
+entries whose replacement was lost in a power cut.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from kraft.quorum.storage.snapshots import Snapshot
 
 
 class Append(msgspec.Struct, frozen=True):
-    """Entries to add at the end; their indexes follow each other."""
+    """Entries to append, with consecutive indexes."""
 
     entries: list[Entry]
 
 
 class Truncate(msgspec.Struct, frozen=True):
-    """Entries from `index` on are gone. Must be durable before anything is written in their place."""
+    """Remove the entries from `index` on. Must be durable before replacements are written."""
 
     index: int
 
 
 class Reset(msgspec.Struct, frozen=True):
-    """All entries are gone, and these two stand in their place: the last two that a snapshot holds."""
+    """Replace all entries with the last two entries of a snapshot."""
 
     entries: list[Entry]
 
@@ -54,9 +54,7 @@ JournalChange = Append | Truncate | Reset | Discard | Vote
 
 
 class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
-    """See the module. The upper half is pysyncobj's interface, whose positions count from the first entry
-    here.
-    """
+    """The in-memory Raft log. In pysyncobj's interface, positions count from the first retained entry."""
 
     def __init__(self, entries: list[Entry], vote: Vote) -> None:
         self._entries = entries
@@ -66,9 +64,9 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         self._flight: int | None = None
         self._flying_index: int | None = None
         self.written = 0
-        """Changes so far."""
+        """The number of changes so far."""
         self.synced = 0
-        """How many of them are durable."""
+        """The number of durable changes."""
         self.synced_index = self._entries[-1][1] if self._entries else 0
         """The last entry that is durable, and still in the log."""
 
@@ -117,15 +115,15 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         return self._vote.voted_for
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803
-        """Not stored; see the module."""
+        """Ignored: the commit index is not stored."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802
         return 1
 
     def _destroy(self) -> None:
-        """Nothing is held here."""
+        """There are no resources to release."""
 
-    # Ours, in Raft's indexes.
+    # Our own interface, which uses Raft indexes.
 
     @property
     def first_index(self) -> int:
@@ -163,28 +161,28 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         self._note(Reset(list(snapshot.entries)))
 
     def discard_below(self, index: int) -> None:
-        """Drop the entries before `index`: a snapshot that is durable holds what they did."""
+        """Drop the entries before `index`, which a durable snapshot covers."""
         count = index - self.first_index
         if count > 0:
             self._entries = self._entries[count:]
             self._note(Discard(index))
 
-    # The way to the disk.
+    # Persistence.
 
     @property
     def is_flying(self) -> bool:
-        """Whether changes are on their way to the disk."""
+        """Whether changes are being written to disk."""
         return self._flight is not None
 
     def take(self) -> list[JournalChange]:
-        """The changes that the disk has not been given yet; `landed` has to follow before the next call."""
+        """Take the unwritten changes. Call `landed` before the next `take`."""
         changes, self._changes = self._changes, []
         self._flight = self.written
         self._flying_index = self.last_index
         return changes
 
     def landed(self) -> None:
-        """What `take` gave is durable."""
+        """Mark the changes from `take` as durable."""
         if self._flight is None:
             raise AssertionError("nothing was taken")
         self.synced = self._flight
@@ -195,7 +193,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
 
     @property
     def has_changes(self) -> bool:
-        """Whether there is something for the disk."""
+        """Whether unwritten changes exist."""
         return bool(self._changes)
 
     def _note(self, change: JournalChange) -> None:

@@ -26,7 +26,7 @@ _BODY = Struct(">QQQQII")
 _VERSION = 1
 _SUFFIX = ".checkpoint"
 _KEPT = 2
-"""Files that stay: the newest, and the one before it, which a follower may just be reading."""
+"""Snapshot files to keep: the newest, and its predecessor, which a follower may be reading."""
 
 
 class SnapshotId(NamedTuple):
@@ -58,7 +58,7 @@ class CorruptMetadataSnapshotError(Exception):
 
 
 def encode(snapshot: Snapshot) -> bytes:
-    """The file's bytes; shapes are in this module's constants."""
+    """Encode a snapshot file. This module's constants define the layout."""
     (before, _, term_before), (command, index, term) = snapshot.entries
     head = _BODY.pack(index, term, term_before, snapshot.next_offset, len(before), len(command))
     body = b"".join((head, before, command, snapshot.state))
@@ -66,7 +66,7 @@ def encode(snapshot: Snapshot) -> bytes:
 
 
 def decode(data: bytes) -> Snapshot:
-    """Raises CorruptSnapshotError."""
+    """Decode a snapshot file. Raises CorruptMetadataSnapshotError."""
     if len(data) < _HEAD.size + _BODY.size:
         raise CorruptMetadataSnapshotError(f"{len(data)} bytes are too few")
     magic, version, checksum = _HEAD.unpack_from(data)
@@ -85,7 +85,7 @@ def decode(data: bytes) -> Snapshot:
 
 
 def publish(storage: Storage, directory: str, snapshot: Snapshot) -> None:
-    """Store a snapshot durably, and remove those that nobody needs now. Raises StorageError."""
+    """Store a snapshot durably, and remove obsolete snapshots. Raises StorageError."""
     name = snapshot.id.file_name
     temporary = f"{directory}/{name}.part"
     file = storage.open(temporary, create=True)
@@ -102,7 +102,7 @@ def publish(storage: Storage, directory: str, snapshot: Snapshot) -> None:
 
 
 def read(storage: Storage, directory: str, snapshot: SnapshotId) -> bytes:
-    """The whole file. Raises FileNotFoundError, StorageError."""
+    """Read a whole snapshot file. Raises FileNotFoundError, StorageError."""
     return _read(storage, f"{directory}/{snapshot.file_name}")
 
 
@@ -115,9 +115,7 @@ def _read(storage: Storage, path: str) -> bytes:
 
 
 def newest(storage: Storage, directory: str) -> Snapshot | None:
-    """The snapshot that a node starts from; half-written ones are removed. Raises StorageError if it is
-    damaged.
-    """
+    """Load the newest snapshot, and remove partial files. Raises StorageError if it is corrupt."""
     for name in storage.list(directory):
         if name.endswith(f"{_SUFFIX}.part"):
             storage.remove(f"{directory}/{name}")
@@ -135,7 +133,7 @@ def _names(storage: Storage, directory: str) -> list[str]:
 
 
 class IncomingSnapshot:
-    """Pieces put together again; any gap starts it over. At most `limit` bytes are kept."""
+    """Reassembles a snapshot of at most `limit` bytes. A gap restarts the transfer."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -144,7 +142,7 @@ class IncomingSnapshot:
         self._of: tuple[int, int, int] | None = None
 
     def add(self, peer: int, piece: SnapshotPiece) -> bytes | None:
-        """Take a piece from `peer`; the whole once it is complete, else None."""
+        """Add a piece from `peer`. Returns the snapshot once it is complete, else None."""
         of = (peer, piece.last_index, piece.last_term)
         if piece.first:
             self._pieces, self._size, self._of = [], 0, of
@@ -161,20 +159,20 @@ class IncomingSnapshot:
         return whole
 
     def clear(self) -> None:
-        """Forget what has come."""
+        """Discard the received pieces."""
         self._pieces, self._size, self._of = [], 0, None
 
 
 class SnapshotReader(Protocol):
-    """Where the bytes of stored snapshots are."""
+    """Reads the bytes of stored snapshots."""
 
     def read_snapshot(self, snapshot: SnapshotId) -> bytes | None: ...
 
 
 class OutgoingSnapshots:
-    """Cuts the newest snapshot into pieces, for each follower.
+    """Splits the newest snapshot into pieces for each follower.
 
-    A follower is given so many pieces in a round, so that a large snapshot does not fill up its link.
+    The pieces per round are limited, so that a large snapshot does not saturate the link.
     """
 
     def __init__(self, config: QuorumConfig, reader: SnapshotReader) -> None:
@@ -186,7 +184,7 @@ class OutgoingSnapshots:
         self.newest: SnapshotId | None = None
 
     def allow_round(self, now: float) -> None:
-        """Let each follower have more pieces, if the last time is long enough ago."""
+        """Renew each follower's allowance of pieces, if a new round is due."""
         if now >= self._next_round:
             self._next_round = now + self._config.heartbeat_interval
             self._sent.clear()

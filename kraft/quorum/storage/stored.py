@@ -29,7 +29,7 @@ _READ_BYTES = 1024 * 1024
 
 
 class QuorumStore:
-    """What a node found when it started, and the way to write more. Raises StorageError throughout."""
+    """Holds the state recovered at startup, and writes changes. All methods may raise StorageError."""
 
     def __init__(self, storage: Storage, directory: str, log: Log) -> None:
         self._storage = storage
@@ -41,13 +41,13 @@ class QuorumStore:
 
     @classmethod
     def open(cls, storage: Storage, directory: str, *, max_entry_bytes: int, now_ms: int) -> QuorumStore:
-        """Read everything back; `directory` is a directory of `log.dirs`, and is created if need be.
+        """Recover the stored state from `directory`, one of `log.dirs`. Creates it if needed.
 
-        Entries behind a torn write are cut off: they were never synced, so nobody was told of them.
+        Entries after a torn write are truncated. They were never synced, and so never acknowledged.
         """
         path = f"{directory}/{LOG_DIRECTORY}"
         storage.make_directory(path)
-        storage.sync_directory(directory)  # or a power cut takes the whole log, synced as it is
+        storage.sync_directory(directory)  # otherwise a power cut can lose the whole synced log
         snapshot = snapshots.newest(storage, path)
         start = 1 if snapshot is None else snapshot.id.last_index - 1
         config = LogConfig(
@@ -61,15 +61,14 @@ class QuorumStore:
         log = Log.open(storage, path, config, now_ms=now_ms, log_start=start)
         store = cls(storage, path, log)
         store.entries = store._recover(snapshot, start)
-        # A process that was killed leaves bytes in the page cache that were read just now, and are not
-        # durable yet.
+        # After a kill, the recovered bytes may exist only in the page cache.
         store._sync()
         store.vote = store._read_vote()
         store.snapshot = snapshot
         return store
 
     def _recover(self, snapshot: Snapshot | None, start: int) -> list[Entry]:
-        """The entries from `start` on; those that do not go on from the snapshot are replaced by its own."""
+        """Read the entries from `start`. If they do not continue the snapshot, use its entries instead."""
         if self._log.end_offset < start or (self._log.end_offset == start and snapshot is None):
             self._log.reset_to(start)
         entries = self._read(start)
@@ -102,8 +101,7 @@ class QuorumStore:
                 case Append(entries):
                     self._append(entries)
                 case Truncate(index):
-                    # Durable before anything takes the place: or a power cut could leave old and new entries
-                    # mixed.
+                    # The truncation must be durable first, or a power cut could mix old and new entries.
                     self._log.truncate_to(index)
                     self._sync()
                 case Reset(entries):
@@ -117,11 +115,11 @@ class QuorumStore:
         self._sync()
 
     def close(self) -> None:
-        """Nothing may be under way."""
+        """Close the store. No operation may be running."""
         self._log.close(clean=True)
 
     def publish(self, snapshot: Snapshot) -> None:
-        """Store a snapshot durably, and remove those that nobody needs now."""
+        """Store a snapshot durably, and remove obsolete snapshots."""
         snapshots.publish(self._storage, self._directory, snapshot)
 
     def read_snapshot(self, snapshot: SnapshotId) -> bytes | None:

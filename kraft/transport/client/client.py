@@ -1,4 +1,4 @@
-"""The client's side of a peer: one link that is kept up, dialled again whenever it is lost."""
+"""Maintains one client link to a peer, and reconnects when the link is lost."""
 
 from __future__ import annotations
 
@@ -26,49 +26,51 @@ from kraft.transport.mistakes import MistakeLog
 
 
 class PeerOptions(msgspec.Struct, frozen=True):
-    """What is rarely anything but the default. Times are seconds."""
+    """Options that rarely change. Times are seconds."""
 
     role: str = "node"
-    """What this node is, told to the other side as `Link.peer_role`."""
+    """This node's role, which the peer sees as `Link.peer_role`."""
 
     incarnation: str = ""
-    """This process, told to the other side as `Link.peer_incarnation`."""
+    """This process's incarnation, which the peer sees as `Link.peer_incarnation`."""
 
     limits: Limits = DEFAULT_LIMITS
     backoff_min: float = 0.02
     backoff_max: float = 0.5
-    """The wait before the next attempt doubles from one to the other; half of it is drawn from `rng`."""
+    """The reconnect backoff doubles up to this limit. Half of each wait is jitter from `rng`."""
 
     rng: random.Random = msgspec.field(default_factory=random.Random)
     ssl_context: ssl.SSLContext | None = None
     """When given, the peer is dialled with TLS."""
 
     on_mistake: Callable[[BaseException], None] | None = None
-    """Called with each exception that nobody foresaw, while dialling or in `on_up` and `on_down`. Without it
-    they are logged. The peer is dialled again all the same."""
+    """Called with unexpected exceptions from connecting, `on_up` and `on_down`.
+
+    By default they are logged. Reconnecting continues either way.
+    """
 
 
 _USUAL = PeerOptions()
 
 
 class Up(msgspec.Struct, frozen=True):
-    """There is a link."""
+    """The link is open."""
 
     connection: PeerConnection
 
 
 class Down(msgspec.Struct, frozen=True):
-    """There is none, for this reason."""
+    """The link is down, for this reason."""
 
     reason: PeerError
 
 
 class Peer:
-    """Another node, as this one reaches it.
+    """A client for another node.
 
-    `on_up` is called when a link is there and may be used, `on_down` when it was lost and everything under
-    way on it has failed; both without arguments. Calls made in between fail at once: nothing is queued for a
-    peer that is away. Everything happens on the loop that ran `start`.
+    `on_up()` is called when a link is usable. `on_down()` is called after the link is lost and its pending
+    calls have failed. Without a link, calls fail at once and nothing is queued. Everything runs on the loop
+    that called `start`.
     """
 
     def __init__(
@@ -100,14 +102,14 @@ class Peer:
         self._logged = ""
 
     def configure(self, options: PeerOptions) -> Self:
-        """Take these options; before `start`."""
+        """Set the options. Call before `start`."""
         assert self._task is None, "options are fixed from start on"
         self._options = options
         return self
 
     @property
     def peer_id(self) -> int:
-        """The other side's node id; whoever answers at the address has to prove it."""
+        """The peer's node id, which the server must prove in the handshake."""
         return self._peer_id
 
     @property
@@ -117,12 +119,12 @@ class Peer:
 
     @property
     def last_error(self) -> PeerError | None:
-        """Why there is no link; None when there is one."""
+        """The reason why the link is down; None while connected."""
         return self._state.reason if isinstance(self._state, Down) else None
 
     @property
     def address(self) -> tuple[str, int]:
-        """Host and port. A new address drops the link to the old one and is dialled at once."""
+        """Host and port. Setting a new address drops the link and reconnects at once."""
         return self._address
 
     @address.setter
@@ -134,9 +136,9 @@ class Peer:
 
     @property
     def incarnation(self) -> str:
-        """The process that is looked for, in hexadecimal; empty if any will do.
+        """The expected incarnation, in hexadecimal; empty accepts any.
 
-        A new incarnation drops the link to another process, and is dialled at once.
+        Setting a new incarnation drops a link to any other process, and reconnects at once.
         """
         return self._incarnation
 
@@ -149,7 +151,7 @@ class Peer:
             self._moved()
 
     def _moved(self) -> None:
-        """Leave whoever is linked or dialled now, and dial anew at once."""
+        """Drop the current link or connection attempt, and reconnect at once."""
         self._hurry.set()
         if self._dialling is not None:
             self._dialling.cancel()
@@ -157,22 +159,21 @@ class Peer:
             self._state.connection.drop(PeerUnavailable("the peer has restarted or changed its address"))
 
     def start(self) -> None:
-        """Keep a link up from now on."""
+        """Connect, and keep reconnecting."""
         assert self._task is None, "started twice"
         self._task = asyncio.get_running_loop().create_task(self._keep_up(), name=f"peer {self._peer_id}")
 
     async def close(self) -> None:
-        """Drop the link, for good. `on_down` is called if there was one."""
+        """Close permanently. Calls `on_down` if a link was open."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait((self._task,))
 
     async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> Response:
-        """Ask and wait for the answer, for `timeout` seconds at most.
+        """Call a method, and wait up to `timeout` seconds for the response.
 
-        `bulk` is for answers with a payload of 64 KiB and more: an HTTP request of its own, whose payload the
-        kernel sends from the file. Raises PeerUnavailable, PeerTimeout, and the KafkaError that the handler
-        raised. Cancelling the call cancels the handler.
+        Use `bulk` for payloads of 64 KiB or more: a separate HTTP request, answered with sendfile. Raises
+        PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the handler.
         """
         connection = self._connection()
         if bulk:
@@ -180,20 +181,18 @@ class Peer:
         return await connection.call(method, value, timeout)
 
     async def stream(self, method: str, value: Any) -> AsyncGenerator[Response, None]:
-        """What the peer pushes, until its handler returns; asked for with the first item.
+        """Yield the peer's items until its handler returns. The first iteration sends the request.
 
-        Raises PeerUnavailable when the link is lost, and the KafkaError that the handler raised, after the
-        items that came before. A consumer that lags holds back this stream alone. To leave early close the
-        generator (`contextlib.aclosing`): that ends the handler too.
+        After the received items, raises the handler's KafkaError, or PeerUnavailable if the link is lost. A
+        slow consumer delays only this stream. To leave early, close the generator (`contextlib.aclosing`),
+        which also ends the handler.
         """
         async with contextlib.aclosing(self._connection().stream(method, value)) as items:
             async for item in items:
                 yield item
 
     def notify(self, method: str, value: Any) -> bool:
-        """Send without waiting for anything; False when there is no link. True says that it was sent, no
-        more.
-        """
+        """Send without waiting; False without a link. True does not guarantee delivery."""
         return isinstance(self._state, Up) and self._state.connection.notify(method, value)
 
     def _connection(self) -> PeerConnection:
@@ -222,7 +221,7 @@ class Peer:
                 await self._pause(delay)
 
     async def _dial_until_moved(self) -> PeerConnection | None:
-        """A link to where the peer is now; None if it has moved meanwhile. Raises PeerError."""
+        """Connect to the peer's current address; None if the peer moved meanwhile. Raises PeerError."""
         sought = (self._address, self._incarnation)
         dialling = self._dialling = asyncio.get_running_loop().create_task(self._dial())
         try:
@@ -270,7 +269,7 @@ class Peer:
         (self._options.on_mistake or self._mistakes)(error)
 
     def _log(self, error: PeerError) -> None:
-        """One line for each reason in a row; a peer that is away is an everyday thing."""
+        """Log only when the reason changes, since unreachable peers are routine."""
         text = str(error)
         if text != self._logged:
             self._logged = text
@@ -290,7 +289,7 @@ class Peer:
             limit=limits.bulk_connections + 1,
             ssl=self._options.ssl_context or True,
             resolver=PatientResolver(),
-            ttl_dns_cache=None,  # one link is one process: bulk calls go where the link goes
+            ttl_dns_cache=None,  # bulk calls must reach the same process as the link
         )
         http = aiohttp.ClientSession(
             connector=connector,
@@ -306,7 +305,7 @@ class Peer:
             connector.abort()
             await http.close()
             raise PeerUnavailable(f"{url.authority} did not answer within {limits.dead_after} s") from None
-        except (aiohttp.ClientError, OSError, UnicodeError) as error:  # the last: a label that is too long
+        except (aiohttp.ClientError, OSError, UnicodeError) as error:  # UnicodeError: DNS label too long
             await http.close()
             raise PeerUnavailable(f"{url.authority}: {str(error) or type(error).__name__}") from error
         except PeerError:
@@ -321,7 +320,7 @@ class Peer:
             raise
 
     def _url(self) -> URL:
-        """PeerUnavailable for what is no host: the other node says where it is, and cannot stop this one."""
+        """Raises PeerUnavailable for an invalid host, so that a peer's address cannot crash this node."""
         host, port = self._address
         scheme = "http" if self._options.ssl_context is None else "https"
         try:

@@ -24,13 +24,11 @@ from kraft.transport.parts import Assembly, Parts, PartsSender
 from kraft.transport.pulse import Pulse
 
 GRACE = 0.2
-"""Seconds that a link which its owner closes has to send what was posted."""
+"""Seconds to flush queued messages when the owner closes a link."""
 
 
 def kafka_error(code: Any, message: Any) -> KafkaError:
-    """The KafkaError that travelled as a code and a message; a code that we do not know is
-    UNKNOWN_SERVER_ERROR.
-    """
+    """Build a KafkaError from a code and message. An unknown code becomes UNKNOWN_SERVER_ERROR."""
     try:
         return KafkaError(ErrorCode(code), str(message))
     except ValueError:
@@ -38,7 +36,7 @@ def kafka_error(code: Any, message: Any) -> KafkaError:
 
 
 class PeerConnection:
-    """One WebSocket with everything that is under way on it, and the HTTP connections of its bulk calls."""
+    """A WebSocket with its pending calls and streams, and the HTTP connections for bulk calls."""
 
     def __init__(
         self,
@@ -68,7 +66,7 @@ class PeerConnection:
         self._parts = PartsSender(self._outbox, self._incomplete)
 
     async def run(self) -> PeerError:
-        """Read until the link is lost, and say why. Everything under way fails; nothing stays behind."""
+        """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
         pulse = Pulse(
             lambda: self._socket.get_extra_info("socket"),
@@ -93,7 +91,7 @@ class PeerConnection:
         await self._close(0.0)
 
     async def _close(self, grace: float) -> None:
-        """Let what was sent leave for `grace` seconds, then cut. The WebSocket finds itself closed."""
+        """Flush for up to `grace` seconds, then abort the connection, which closes the WebSocket."""
         if grace == 0.0:
             self._connector.abort()
         with contextlib.suppress(TimeoutError):
@@ -132,7 +130,7 @@ class PeerConnection:
             try:
                 message = await self._socket.receive()
             except (aiohttp.ClientError, ConnectionError) as error:
-                # It answers pings by itself, and finds the link closing at that moment.
+                # aiohttp was answering a ping while the link closed.
                 return PeerUnavailable(f"the link was lost: {error}")
             if message.type is not aiohttp.WSMsgType.BINARY:
                 failure = self._socket.exception()
@@ -179,13 +177,13 @@ class PeerConnection:
         return self._outbox.post(messages.encode(kind, id_, name, value, limits=self._limits))
 
     def notify(self, method: str, value: Any) -> bool:
-        """Send and forget; False when the link is lost or this made it so. Raises TooLargeError."""
+        """Send and forget; False if the link is lost before or by this send. Raises TooLargeError."""
         data = messages.encode(Kind.NOTIFY, 0, method, value, limits=self._limits)
         messages.check_frame_size(method, data, self._limits)
         return self._outbox.post(data)
 
     async def call(self, method: str, value: Any, timeout: float) -> Response:
-        """One call over the WebSocket; PeerUnavailable, PeerTimeout, KafkaError."""
+        """Make a call over the WebSocket. Raises PeerUnavailable, PeerTimeout, KafkaError."""
         id_ = self._next_id
         self._next_id += 1
         data = messages.encode(Kind.CALL, id_, method, value, limits=self._limits)
@@ -200,7 +198,7 @@ class PeerConnection:
             return await future
         except asyncio.CancelledError:
             if future.done() and not future.cancelled():
-                future.exception()  # it came at the same moment, and nobody will ask for it
+                future.exception()  # mark a simultaneous failure as retrieved
             raise
         finally:
             timer.cancel()
@@ -213,7 +211,7 @@ class PeerConnection:
         self._post(Kind.CANCEL, id_, 0)
 
     def _expire(self, id_: int, method: str, timeout: float) -> None:
-        """An answer of which parts have come since the last look has as much time again."""
+        """Time out a call, or renew its timeout if response parts arrived since the last check."""
         if self._assembly.has_moved(id_):
             self._loop.call_later(timeout, self._expire, id_, method, timeout)
             return
@@ -240,8 +238,10 @@ class PeerConnection:
                 self._post(Kind.CANCEL, id_, 0)
 
     async def bulk(self, method: str, value: Any, timeout: float) -> Response:
-        """One call as an HTTP request of its own; PeerUnavailable, PeerTimeout, AuthenticationError,
-        KafkaError. The timeout is that of the answer's first byte, and of each further one.
+        """Make a call as a separate HTTP request.
+
+        The timeout restarts with each received byte. Raises PeerUnavailable, PeerTimeout,
+        AuthenticationError, KafkaError.
         """
         path = handshake.RPC_PATH + method
         body = messages.encode_value(method, value, self._limits)

@@ -1,4 +1,4 @@
-"""The TCP connections of one session, which can be cut as well as closed."""
+"""The TCP connections of one session, which can be aborted as well as closed."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from aiohttp.connector import Connection as TcpConnection
 class CuttableConnector(aiohttp.TCPConnector):
     """aiohttp's connector, with `abort`.
 
-    Closing a connection waits until everything written has left. To a peer that has stopped reading that is
-    never, so a link to such a peer has to be cut.
+    Closing a connection waits for buffered writes. If the peer has stopped reading, only an abort ends the
+    connection.
     """
 
     def __init__(self, **options: Any) -> None:
@@ -29,7 +29,7 @@ class CuttableConnector(aiohttp.TCPConnector):
         return connection
 
     def abort(self) -> None:
-        """Cut every connection; what was not sent is lost."""
+        """Abort every connection, discarding unsent data."""
         for transport in self._open:
             transport.abort()
         self._open.clear()

@@ -1,4 +1,4 @@
-"""The client's side of one stream: items that came and were not taken yet."""
+"""Buffers a stream's received items until the client consumes them."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ class IncomingStream:
 
     @property
     def held_bytes(self) -> int:
-        """Bytes that came and were not taken yet."""
+        """Received bytes that are not consumed yet."""
         return self._held
 
     def accept(self, item: Response, size: int) -> None:
-        """One more item, of `size` bytes. ProtocolError when the server had no credit for it."""
+        """Buffer an item of `size` bytes. Raises ProtocolError if the server exceeded its credit."""
         if self._held >= self._window:
             raise ProtocolError(f"a stream's item beyond the {self._window} bytes it may be ahead")
         self._items.append((item, size))
@@ -39,12 +39,12 @@ class IncomingStream:
         self._changed.set()
 
     def end(self, error: Exception | None) -> None:
-        """No item will follow; `error` is raised when those that came have been taken."""
+        """End the stream. `error` is raised after the buffered items are consumed."""
         self._ended = True if error is None else error
         self._changed.set()
 
     async def take(self) -> Response | None:
-        """The next item, None at the stream's end; raises what ended it early."""
+        """The next item, or None at the end. Raises the stream's error if it failed."""
         while not self._items:
             if isinstance(self._ended, Exception):
                 raise self._ended

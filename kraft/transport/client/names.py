@@ -1,9 +1,8 @@
-"""Looks up the addresses of peers' names, for as long as that takes.
+"""Resolves peer host names without a timeout.
 
-A look-up may take longer than a peer is dialled for: glibc waits five seconds for a silent first nameserver.
-So a look-up goes on when nobody waits any more, and the next attempt finds it or its result. There is one for
-each name at a time. Each has a thread of its own, which keeps neither other work waiting nor the process from
-ending.
+A lookup may outlast a connection attempt: glibc waits five seconds for a silent first nameserver. So the
+lookup continues, and the next attempt reuses it. Each name has one lookup at a time, in its own thread. The
+thread blocks neither other work nor process exit.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from typing import Final, NamedTuple
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 FRESH: Final = 2.0
-"""Seconds for which a result is used again: longer than the wait between two attempts to dial."""
+"""Seconds to cache a result; longer than the reconnect backoff."""
 
 _Question = tuple[str, int]
 """Name and address family."""
@@ -40,13 +39,13 @@ def _addresses(name: str, family: int) -> list[tuple[int, str]]:
 
 
 def _numeric(address: tuple[object, ...]) -> str:
-    """With its scope, which an address of one link alone needs."""
+    """The numeric address, with the scope that a link-local address needs."""
     host, scope = str(address[0]), address[3] if len(address) > 3 else 0
     return f"{host}%{scope}" if scope and "%" not in host else host
 
 
 def _look_up(question: _Question) -> _LookUp:
-    """The look-up of a name that is under way or has just ended, else a new one."""
+    """Reuse a running or recent lookup of the name, or start a new lookup."""
     now = time.monotonic()
     for other, known in tuple(_LOOK_UPS.items()):
         if known.ended_at and now - known.ended_at[0] > FRESH:
@@ -54,7 +53,7 @@ def _look_up(question: _Question) -> _LookUp:
     if question in _LOOK_UPS:
         return _LOOK_UPS[question]
     begun = _LOOK_UPS[question] = _LookUp(Future(), [])
-    begun.addresses.set_running_or_notify_cancel()  # from now on, whoever gives up leaves it alone
+    begun.addresses.set_running_or_notify_cancel()  # waiters can no longer cancel the lookup
 
     def work() -> None:
         try:
@@ -68,7 +67,7 @@ def _look_up(question: _Question) -> _LookUp:
 
 
 class PatientResolver(AbstractResolver):
-    """aiohttp's port to the names."""
+    """An aiohttp resolver that uses the shared lookups."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -82,4 +81,4 @@ class PatientResolver(AbstractResolver):
         ]
 
     async def close(self) -> None:
-        """Nothing is kept here."""
+        """There are no resources to release."""

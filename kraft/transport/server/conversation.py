@@ -18,11 +18,11 @@ from kraft.transport.server.link import Link
 _EVENTS = Events("transport")
 
 BURST = 16
-"""Items that a stream sends in one go while nothing makes it wait; then others have their turn."""
+"""Items that a stream may send in a row before it yields to other tasks."""
 
 
 class Window:
-    """How far a stream may run ahead of its consumer: bytes sent and not yet credited back."""
+    """A stream's flow control: bounds the bytes that are sent and not yet credited."""
 
     __slots__ = ("_limit", "_room", "_used")
 
@@ -37,13 +37,13 @@ class Window:
         await self._room.wait()
 
     def sent(self, size: int) -> None:
-        """An item of `size` bytes is on its way."""
+        """Count a sent item of `size` bytes."""
         self._used += size
         if self._used >= self._limit:
             self._room.clear()
 
     def credited(self, size: int) -> None:
-        """The consumer took `size` bytes. ProtocolError when that is more than it was sent."""
+        """Credit `size` consumed bytes. Raises ProtocolError if fewer bytes are outstanding."""
         if not 0 < size <= self._used:
             raise ProtocolError(f"a credit of {size} bytes where {self._used} are out")
         self._used -= size
@@ -52,10 +52,10 @@ class Window:
 
 
 class Conversation:
-    """Runs what one peer asks for over its link.
+    """Serves one peer's requests on its link.
 
-    Nothing here waits: a handler that answers at once is answered inside `received`, without a task. Calls
-    and streams that take longer belong to the link and end with it.
+    No method waits. Synchronous handlers are answered inside `received`, without a task. Longer calls and
+    streams end with the link.
     """
 
     def __init__(self, link: Link, handlers: Handlers, outbox: SendQueue) -> None:
@@ -70,7 +70,7 @@ class Conversation:
         link.on_close(self._parts.close)
 
     def received(self, data: bytes) -> None:
-        """Take one message; ProtocolError when the peer does not keep the protocol."""
+        """Handle a message. Raises ProtocolError for a protocol violation."""
         message = messages.decode(data, self._handlers.limits)
         match message.kind:
             case Kind.CALL:
@@ -104,7 +104,7 @@ class Conversation:
             self._call(message)
 
     def _incomplete(self, error: Exception) -> None:
-        """Only cutting the link tells the peer that the rest does not come."""
+        """Abort the link, which is the only way to signal an incomplete message."""
         _EVENTS.warning("link.cut", peer=self._link.peer_id, reason=f"{type(error).__name__}: {error}")
         self._link.close()
 
@@ -132,7 +132,7 @@ class Conversation:
         outcome.add_done_callback(functools.partial(self._finished, Kind.REPLY, message.id))
 
     def _finished(self, kind: int, id_: int, work: asyncio.Future[Any]) -> None:
-        """Answer, unless the peer has given up or gone; a failure that is ours is told of either way."""
+        """Reply unless the peer has cancelled or disconnected. A local bug is reported either way."""
         if self._running.get(id_) is not work:
             if not work.cancelled():
                 self._handlers.settled(work)
@@ -144,7 +144,7 @@ class Conversation:
     def _notify(self, message: Message) -> None:
         handler = self._handlers.notifications.get(message.name)
         if handler is None:
-            return  # sent by a node of a later version, for which nobody waits
+            return  # from a newer node, which expects no reply
         try:
             handler(self._link, message.value)
         except Exception as error:  # noqa: BLE001 - the root of the handler; nobody waits for an answer
@@ -164,7 +164,7 @@ class Conversation:
         task.add_done_callback(functools.partial(self._finished, Kind.END, message.id))
 
     async def _push(self, message: Message, handler: StreamHandler, window: Window) -> CallResult:
-        """Send items as far as the consumer keeps up; the next one is asked for when there is room for it."""
+        """Send items at the consumer's pace. Fetch the next item only when the window has room."""
         items = handler(self._link, message.value)
         burst = 0
         try:

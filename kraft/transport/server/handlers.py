@@ -1,9 +1,10 @@
-"""The methods that a node answers, and what becomes of a handler's outcome.
+"""Registers a node's methods, and turns handler outcomes into replies.
 
-A handler's failure is one of three. `KafkaError` is the caller's and travels to it. `StorageError` is the
-disk's and travels as KAFKA_STORAGE_ERROR. Everything else is a mistake of this code: the caller gets
-UNKNOWN_SERVER_ERROR, and `on_mistake` is called. No request ends the node: the caller would take the same
-request to the next node, and end that as well.
+- A `KafkaError` is sent to the caller.
+- A `StorageError` is sent as KAFKA_STORAGE_ERROR.
+- Any other exception is a bug. The caller gets UNKNOWN_SERVER_ERROR, and `on_mistake` is called.
+
+No request stops the node, because the caller's retry would stop the next node too.
 """
 
 from __future__ import annotations
@@ -29,15 +30,15 @@ NotifyHandler = Callable[[Link, Any], None]
 CallOutcome = CallResult | KafkaError
 
 MAX_REFUSAL = 4096
-"""Characters of an error's message that travel: some errors repeat what they were asked for."""
+"""Character limit of a sent error message, since some errors quote the request."""
 
 METHOD_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 
 
 class Handlers(msgspec.Struct, frozen=True):
-    """Handlers by method, and callbacks for links that open.
+    """Handlers by method, and callbacks for new links.
 
-    `on_mistake` is called with each exception that nobody foresaw. It only reports: the node goes on.
+    `on_mistake` reports each unexpected exception. The node keeps running.
     """
 
     limits: Limits
@@ -55,9 +56,10 @@ class Handlers(msgspec.Struct, frozen=True):
             raise ValueError(f"{method!r} has a handler already")
 
     def handle(self, method: str, handler: CallHandler) -> None:
-        """Answer `Peer.call`. A handler that returns a Reply is answered without a task; one that returns a
-        future or a coroutine is answered when that is done, and it is cancelled when the caller gives up
-        or the link closes.
+        """Register a handler for `Peer.call`.
+
+        A direct result is sent without a task. A future or coroutine is awaited, and is cancelled if the
+        caller cancels or the link closes.
         """
         self.check_name(method)
         self.calls[method] = handler
@@ -70,12 +72,12 @@ class Handlers(msgspec.Struct, frozen=True):
         self.streams[method] = handler
 
     def handle_notify(self, method: str, handler: NotifyHandler) -> None:
-        """Take `Peer.notify`, in the order in which the peer sent it among its calls."""
+        """Register a handler for `Peer.notify`. Notifications and calls arrive in sending order."""
         self.check_name(method)
         self.notifications[method] = handler
 
     def begin(self, link: Link, method: Any, value: Any) -> CallOutcome | asyncio.Future[CallResult]:
-        """Call the handler of a call: what it answers at once, or the future that will have it."""
+        """Invoke a call's handler. Returns its immediate result, or a future."""
         handler = self.calls.get(method)
         if handler is None:
             return unknown_method(method)
@@ -86,14 +88,14 @@ class Handlers(msgspec.Struct, frozen=True):
             return self.refusal(error)
 
     def settled(self, future: asyncio.Future[Any]) -> Any:
-        """What a finished future holds; a KafkaError in place of a failure."""
+        """The result of a finished future, or a KafkaError if it failed."""
         if future.cancelled():
             return KafkaError(ErrorCode.REQUEST_TIMED_OUT, "the request was cancelled")
         error = future.exception()
         return future.result() if error is None else self.refusal(error)
 
     def refusal(self, error: BaseException) -> KafkaError:
-        """What to tell the caller of a handler's exception. Reports an exception that nobody foresaw."""
+        """Convert a handler's exception into the caller's error. Reports unexpected exceptions."""
         match error:
             case KafkaError():
                 return error
@@ -112,8 +114,10 @@ class Handlers(msgspec.Struct, frozen=True):
         return messages.encode(kind, id_, 0, reply.value, limits=self.limits, payload=payload)
 
     def render(self, kind: int, id_: int, outcome: CallOutcome, whole: int) -> bytes | Parts:
-        """The message that carries an outcome, in parts if that has more than `whole` bytes. A reply that
-        cannot be sent is the handler's failure."""
+        """Encode an outcome, in parts above `whole` bytes.
+
+        An unsendable reply counts as a handler failure.
+        """
         if isinstance(outcome, CallResult):
             try:
                 return self._encode_answer(kind, id_, outcome, whole)
@@ -133,7 +137,7 @@ class Handlers(msgspec.Struct, frozen=True):
         return data if len(data) <= whole else Parts(id_, data, (), limits)
 
     def render_header(self, outcome: CallOutcome) -> tuple[bytes, tuple[Attachment, ...]]:
-        """The message of a bulk reply up to its payload, and the payload, which is to follow unread."""
+        """The encoded header of a bulk reply, and its still unread payload."""
         if isinstance(outcome, CallResult):
             try:
                 messages.check_payload_size("reply", payload_size(outcome.payload), self.limits)
@@ -145,11 +149,11 @@ class Handlers(msgspec.Struct, frozen=True):
         return self._encode_refusal(Kind.REPLY, 0, outcome), ()
 
     def _encode_refusal(self, kind: int, id_: int, refusal: KafkaError) -> bytes:
-        """Cannot fail: the text is cut, and what UTF-8 cannot carry is replaced."""
+        """Encode an error. Never fails: long text is truncated, and invalid characters are replaced."""
         text = refusal.message[:MAX_REFUSAL].encode(errors="replace").decode()
         return messages.encode(kind, id_, int(refusal.code), text, limits=self.limits)
 
 
 def unknown_method(method: Any) -> KafkaError:
-    """What a peer of another version gets to hear."""
+    """The error for an unknown method, which a peer of another version may call."""
     return KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"this node does not know {str(method)[:100]!r}")

@@ -30,7 +30,7 @@ class Link:
 
     @property
     def peer_id(self) -> int:
-        """The node id that the other side proved to have."""
+        """The peer's authenticated node id."""
         return self._session.client.node_id
 
     @property
@@ -40,7 +40,7 @@ class Link:
 
     @property
     def peer_incarnation(self) -> str:
-        """The process on the other side, in hexadecimal; empty where it does not say."""
+        """The peer's incarnation, in hexadecimal; empty if the peer sent none."""
         return self._session.client.incarnation
 
     @property
@@ -50,7 +50,7 @@ class Link:
 
     @property
     def session(self) -> PeerSession:
-        """What requests of this link are checked with."""
+        """The session that authenticates this link's requests."""
         return self._session
 
     @property
@@ -66,11 +66,11 @@ class Link:
             self._callbacks.append(callback)
 
     def close(self) -> None:
-        """Cut the connection; the callbacks follow when the loop has noticed."""
+        """Abort the connection. The callbacks run once the event loop notices."""
         self._abort()
 
     def own(self, work: asyncio.Future[Any]) -> None:
-        """Cancel this work when the link closes; it is forgotten when it is done."""
+        """Cancel this task if the link closes before the task is done."""
         if self._closed:
             work.cancel()
             return
@@ -78,9 +78,9 @@ class Link:
         work.add_done_callback(self._owned.discard)
 
     async def ended(self, on_mistake: Callable[[BaseException], None] = _LOG) -> None:
-        """The connection is gone: call back, cancel what the link owns, see it end. For the server only.
+        """Run the close callbacks, then cancel and await the link's tasks. For the server only.
 
-        A callback that fails is reported to `on_mistake`, and the others are called all the same.
+        A failing callback is reported to `on_mistake`. The remaining callbacks still run.
         """
         self._closed = True
         callbacks, self._callbacks = self._callbacks, []

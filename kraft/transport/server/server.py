@@ -1,7 +1,7 @@
-"""The one HTTP port of a node: handshake, links, bulk calls, and whatever routes the node adds for people.
+"""A node's HTTP port: handshake, links, bulk calls, and additional routes for operators.
 
-`kraft.transport.handshake` spells out how a peer gets in. Nothing but the handshake's small bodies is read
-from a connection before that, and a connection that says nothing is closed.
+`kraft.transport.handshake` describes authentication. Before authentication, only the handshake's small bodies
+are read. Silent connections are closed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Answering = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class AuthenticationFailures:
-    """How often somebody was turned away. Each reason is logged once; `REASONS` of them are remembered."""
+    """Counts failed authentications. Logs each reason once, and remembers up to `REASONS` reasons."""
 
     REASONS = 1000
 
@@ -48,7 +48,7 @@ class AuthenticationFailures:
         self.count = 0
 
     def add(self, error: Exception, remote: str | None) -> None:
-        """Count one, and log it unless its reason has been."""
+        """Count a failure, and log it if its reason is new."""
         self.count += 1
         reason = str(error)
         if reason not in self._logged and len(self._logged) < self.REASONS:
@@ -57,11 +57,11 @@ class AuthenticationFailures:
 
 
 class NodeServer:
-    """Serves other nodes. Register `handlers`, add routes to `app` if there are more, then `start`.
+    """Serves other nodes. Register `handlers`, add any further routes to `app`, then call `start`.
 
-    `on_mistake` is called with each exception that nobody foresaw in a handler, a route or a callback of a
-    link. Without it they are logged. The request fails, or the link is closed, and the node goes on. A peer
-    may have several links at a time: the loss of one may be noticed after the next is there.
+    `on_mistake` receives unexpected exceptions from handlers, routes and link callbacks. By default they are
+    logged. The request fails or the link closes, and the node keeps running. A peer may have several links,
+    since it can reconnect before the old link's loss is noticed.
     """
 
     def __init__(
@@ -99,9 +99,7 @@ class NodeServer:
         return tuple(self._links.values())
 
     async def start(self, host: str, port: int) -> int:
-        """Listen; the port that was bound, which is another one if `port` is 0. OSError when it cannot be
-        had.
-        """
+        """Listen and return the bound port; `port` 0 picks a free port. Raises OSError."""
         runner = web.AppRunner(
             self.app,
             access_log=None,
@@ -124,7 +122,7 @@ class NodeServer:
         return port
 
     async def close(self) -> None:
-        """Stop listening, cut every link and wait for what they were doing."""
+        """Stop listening, abort every link, and wait for the links' tasks."""
         for server in self._servers:
             server.close()
         for link in self.links:
@@ -134,12 +132,12 @@ class NodeServer:
             await self._runner.cleanup()
             for transport in connections:
                 if transport is not None:
-                    transport.abort()  # closing waits for whoever does not read, and `wait_closed` for that
+                    transport.abort()  # a peer that does not read would block `wait_closed`
         for server in self._servers:
             await server.wait_closed()
 
     def _accept(self) -> asyncio.BaseProtocol:
-        """A protocol for one more connection, which has a deadline for its first request."""
+        """Create the protocol for a new connection, with a deadline for its first request."""
         assert self._runner is not None
         assert self._runner.server is not None
         self._make_room(self._runner.server.connections)
@@ -166,7 +164,7 @@ class NodeServer:
     def _middleware(self) -> Middleware:
         @web.middleware
         async def turn_away(request: web.Request, handler: Answering) -> web.StreamResponse:
-            """What is wrong with a request becomes a status, and the end of its connection."""
+            """Answer an invalid request with an HTTP error status, and close its connection."""
             self._silent.discard(request.protocol)
             try:
                 return await handler(request)
@@ -190,7 +188,7 @@ class NodeServer:
         return turn_away
 
     async def _body(self, request: web.Request, limit: int) -> bytes:
-        """The request's body, which has to be announced and arrive in time; ProtocolError."""
+        """Read the body. Raises ProtocolError unless its length is declared and it arrives in time."""
         size = request.content_length
         if size is None or size > limit:
             raise ProtocolError(f"a body of {size} bytes where {limit} are allowed")
@@ -246,7 +244,7 @@ class NodeServer:
             pulse.stop()
             del self._links[session.id]
             outbox.close()
-            abort()  # a peer that does not read would keep a connection that is merely closed
+            abort()  # a plain close would hang on a peer that does not read
             await link.ended(self.handlers.on_mistake)
         return socket
 
@@ -255,7 +253,7 @@ class NodeServer:
             try:
                 message = await socket.receive()
             except ConnectionError:
-                return  # it answers pings by itself, and found the link closing at that moment
+                return  # aiohttp was answering a ping while the link closed
             if message.type is not WSMsgType.BINARY:
                 return
             conversation.received(message.data)
@@ -284,7 +282,7 @@ class NodeServer:
             await bulk.write_payload(request, response, payload)
             await response.write_eof()
         except (OSError, StorageError, ShortFileError) as error:
-            # Only cutting the connection tells the peer that the bytes which were announced do not come.
+            # Aborting the connection is the only way to signal an incomplete body.
             self._events.info("bulk.cut", peer=link.peer_id, reason=str(error))
             if request.transport is not None:
                 request.transport.abort()
@@ -294,9 +292,9 @@ class NodeServer:
 
     @staticmethod
     def _cut_with(link: Link, request: web.Request) -> asyncio.Future[None]:
-        """Cut the connection of a bulk call when its link closes, for the peer may read no more.
+        """Abort a bulk call's connection when its link closes, since the peer may have stopped reading.
 
-        Cancel the future when the answer was sent.
+        Cancel the future once the response is sent.
         """
         sending: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 

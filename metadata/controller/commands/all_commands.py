@@ -1,8 +1,8 @@
-"""What the controller can be asked, and what it answers.
+"""The controller's commands and replies.
 
-Every command and reply is a frozen struct that `metadata.serde.to_wire` and `from_wire` carry between
-nodes. Errors of a single item (a topic, a partition, a resource) stand in its result; an error of the whole
-command is raised by the controller as KafkaError. `COMMANDS` names them all.
+Each is a frozen struct, sent between nodes with `metadata.serde.to_wire` and `from_wire`. An error of one
+topic, partition or resource appears in that item's result. An error of the whole command is raised as
+KafkaError. `COMMANDS` lists the commands.
 """
 
 from __future__ import annotations
@@ -114,15 +114,16 @@ __all__ = [
 
 
 class RegisterBroker(msgspec.Struct, frozen=True):
-    """A broker process came up. `incarnation_id` is drawn anew at each start of a process.
+    """Register a broker process. `incarnation_id` is random for each process start.
 
-    `previous_broker_epoch` is the epoch under which this broker last shut down cleanly, -1 if it did not or
-    never ran (KIP-966): a broker without it may have lost the end of its logs. `log_dirs` are the ids of its
-    log directories: a broker with a new disk has lost all of them. `metadata_id` names the metadata log under
-    which its logs were written (None if it has none). All producer ids below `next_producer_id` were given
-    out, and no leader epoch in the logs reaches `leader_epochs_end`.
-    Raises INCONSISTENT_CLUSTER_ID, DUPLICATE_BROKER_REGISTRATION (another process lives under this id; try
-    again), INVALID_REGISTRATION.
+    `previous_broker_epoch` is the epoch of the last clean shutdown (KIP-966). It is -1 on a first start or
+    after an unclean shutdown, when the ends of the logs may be lost. `log_dirs` are the log directory ids; a
+    new disk has new ids. `metadata_id` names the metadata log that the broker's logs belong to, or is None.
+    All producer ids below `next_producer_id` were allocated. All leader epochs in the logs are below
+    `leader_epochs_end`.
+
+    Raises INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION, or DUPLICATE_BROKER_REGISTRATION (another live
+    process has this id; retry).
     """
 
     broker_id: int
@@ -142,16 +143,16 @@ class RegisterBroker(msgspec.Struct, frozen=True):
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):
-    """The epoch that the broker must name in everything it says from now on."""
+    """The broker epoch, required in all further requests of the broker."""
 
     broker_epoch: int
 
 
 class BrokerHeartbeat(msgspec.Struct, frozen=True):
-    """A broker is alive, and which state it wants. Raises STALE_BROKER_EPOCH: register again or stop.
+    """A broker's heartbeat and requested state. Raises STALE_BROKER_EPOCH: register again or stop.
 
-    `current_metadata_offset` is the offset of the last metadata record that the broker has applied (-1:
-    none). `limps`: its disk hangs, so it wants to be fenced if others can take over.
+    `current_metadata_offset` is the last applied metadata offset, or -1. With `limps`, the broker's disk
+    hangs, and the broker asks to be fenced if other brokers can take over.
     """
 
     broker_id: int
@@ -165,7 +166,7 @@ class BrokerHeartbeat(msgspec.Struct, frozen=True):
 
 
 class BrokerHeartbeatReply(msgspec.Struct, frozen=True):
-    """The state that the broker is in. `should_shutdown`: it leads nothing any more and may stop."""
+    """The broker's state. With `should_shutdown`, the broker leads no partition and may stop."""
 
     is_caught_up: bool
     is_fenced: bool
@@ -173,17 +174,17 @@ class BrokerHeartbeatReply(msgspec.Struct, frozen=True):
 
 
 class BrokerConnected(msgspec.Struct, frozen=True):
-    """The broker's stream to the active controller stands, first or again: ends a grace that is running."""
+    """The broker's stream to the active controller is open. Ends any disconnect grace period."""
 
     broker_id: int
     broker_epoch: int
 
 
 class BrokerDisconnected(msgspec.Struct, frozen=True):
-    """The broker's stream broke: unless BrokerConnected comes within `broker.disconnect.grace.ms`, it is
-    fenced.
+    """The broker's stream broke.
 
-    A stale epoch is ignored: the stream was that of an earlier incarnation.
+    The broker is fenced unless BrokerConnected follows within `broker.disconnect.grace.ms`. A stale epoch is
+    ignored, since that stream belonged to an earlier incarnation.
     """
 
     broker_id: int
@@ -191,13 +192,13 @@ class BrokerDisconnected(msgspec.Struct, frozen=True):
 
 
 class UnregisterBroker(msgspec.Struct, frozen=True):
-    """Forget a broker for good. Raises BROKER_ID_NOT_REGISTERED."""
+    """Remove a broker permanently. Raises BROKER_ID_NOT_REGISTERED."""
 
     broker_id: int
 
 
 class EmptyReply(msgspec.Struct, frozen=True):
-    """The reply to a command that has nothing to tell."""
+    """A reply without data."""
 
 
 # Partitions
@@ -211,7 +212,7 @@ class IsrMember(NamedTuple):
 
 
 class AlterPartitionItem(msgspec.Struct, frozen=True):
-    """The ISR that a leader proposes for one partition, and the state which it changes (compare and set)."""
+    """A leader's proposed ISR for one partition, with the expected state (compare and set)."""
 
     topic_id: UUID
     partition: int
@@ -230,14 +231,15 @@ class AlterPartition(msgspec.Struct, frozen=True):
 
 
 class AlterPartitionResult(msgspec.Struct, frozen=True):
-    """What became of one partition. On success (NONE) the fields tell its state after the change; on any
-    error but an unknown topic or partition they tell its present state, for the leader to compare with its
-    own.
+    """The result for one partition.
 
-    NOT_CONTROLLER: the leader knows later epochs than this controller, which is therefore not the active one.
-    FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION: the state has moved on, which the leader learns by the log.
-    INELIGIBLE_REPLICA: a proposed member is fenced, leaving, or another incarnation than the one that
-    fetched. NEW_LEADER_ELECTED: the change was made, and ended the leadership.
+    On success the fields hold the new state. On an error they hold the current state, unless the topic or
+    partition is unknown.
+
+    - NOT_CONTROLLER: the leader knows later epochs, so this controller is not active.
+    - FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION: the leader's state is stale; the metadata log updates it.
+    - INELIGIBLE_REPLICA: a proposed member is fenced, leaving, or has restarted since its fetch.
+    - NEW_LEADER_ELECTED: the change was applied, and ended the leadership.
     """
 
     topic_id: UUID
@@ -278,8 +280,7 @@ class AllocateProducerIdsReply(msgspec.Struct, frozen=True):
 
 
 class Tick(msgspec.Struct, frozen=True):
-    """Time has passed: fence brokers whose session ended, balance leaders when it is due. Never sent by a
-    node."""
+    """A timer event: fence brokers with expired sessions, balance leaders if due. Never sent by a node."""
 
 
 Command: TypeAlias = (
@@ -348,5 +349,7 @@ def _specs() -> dict[str, CommandSpec]:
 
 
 COMMANDS: Final[Mapping[str, CommandSpec]] = MappingProxyType(_specs())
-"""Every command that may come from another node, by its name. BrokerConnected and BrokerDisconnected are
-what the node observes itself, so they are not among them."""
+"""The commands that other nodes may send, by name.
+
+BrokerConnected and BrokerDisconnected are local events, so they are excluded.
+"""

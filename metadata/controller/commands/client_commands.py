@@ -1,8 +1,7 @@
-"""Commands about clients and users, and their replies: quotas (KIP-546) and SCRAM credentials (KIP-554).
-`all_commands` has the rest.
+"""Commands and replies for quotas (KIP-546) and SCRAM credentials (KIP-554). See also `all_commands`.
 
-`offset` in a reply is that of the last record of the decision (-1: none): a broker that has applied it shows
-what was decided.
+A reply's `offset` is the decision's last record, or -1. A broker shows the change once it has applied that
+offset.
 """
 
 from __future__ import annotations
@@ -23,21 +22,21 @@ class QuotaOp(NamedTuple):
 
 
 class QuotaAlteration(NamedTuple):
-    """What becomes of the quotas of one entity."""
+    """The quota changes for one entity."""
 
     entity: tuple[QuotaEntityPart, ...]
     ops: tuple[QuotaOp, ...]
 
 
 class AlterClientQuotas(msgspec.Struct, frozen=True):
-    """Change quotas, each entity on its own."""
+    """Change quotas, independently for each entity."""
 
     entries: tuple[QuotaAlteration, ...]
     validate_only: bool = False
 
 
 class QuotaResult(msgspec.Struct, frozen=True):
-    """What became of one entity."""
+    """The result for one entity."""
 
     entity: tuple[QuotaEntityPart, ...]
     error_code: ErrorCode = ErrorCode.NONE
@@ -52,7 +51,7 @@ class AlterClientQuotasReply(msgspec.Struct, frozen=True):
 
 
 class ScramDeletion(NamedTuple):
-    """A credential to remove; `mechanism` may be a number that is no ScramMechanism."""
+    """A credential to remove. `mechanism` may be an unknown number."""
 
     user: str
     mechanism: int
@@ -69,14 +68,14 @@ class ScramUpsertion(NamedTuple):
 
 
 class AlterUserScramCredentials(msgspec.Struct, frozen=True):
-    """Change credentials, each user on its own; a user can be named once."""
+    """Change credentials, independently for each user. A user may appear only once."""
 
     deletions: tuple[ScramDeletion, ...] = ()
     upsertions: tuple[ScramUpsertion, ...] = ()
 
 
 class ScramResult(msgspec.Struct, frozen=True):
-    """What became of one user."""
+    """The result for one user."""
 
     user: str
     error_code: ErrorCode = ErrorCode.NONE

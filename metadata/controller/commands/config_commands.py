@@ -11,7 +11,7 @@ from kafkawire.errors import ErrorCode
 
 
 class AlterConfigOp(IntEnum):
-    """What to do with a config value (KIP-339). APPEND and SUBTRACT are for lists."""
+    """An operation on a config value (KIP-339). APPEND and SUBTRACT are for lists."""
 
     SET = 0
     DELETE = 1
@@ -20,8 +20,7 @@ class AlterConfigOp(IntEnum):
 
 
 class ConfigAlteration(NamedTuple):
-    """One change of one key; `value` is not looked at for DELETE. `op` may be a number that is no
-    AlterConfigOp: the resource is then refused."""
+    """A change of one key. DELETE ignores `value`. An unknown `op` fails the whole resource."""
 
     name: str
     op: int
@@ -38,9 +37,9 @@ class AlterConfigsResource(msgspec.Struct, frozen=True):
 
 
 class IncrementalAlterConfigs(msgspec.Struct, frozen=True):
-    """Change configs; the changes of one resource happen together or not at all.
+    """Change configs, atomically for each resource.
 
-    `replace` is how clients did it before KIP-339: what is not named goes back to its default.
+    `replace` resets omitted keys to their defaults, as before KIP-339.
     """
 
     resources: tuple[AlterConfigsResource, ...]
@@ -49,7 +48,7 @@ class IncrementalAlterConfigs(msgspec.Struct, frozen=True):
 
 
 class AlterConfigsResult(msgspec.Struct, frozen=True):
-    """What became of one resource."""
+    """The result for one resource."""
 
     type: int
     name: str

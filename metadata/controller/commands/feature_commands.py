@@ -8,8 +8,7 @@ import msgspec
 
 
 class FeatureUpdate(NamedTuple):
-    """A feature and the level that it is to have; 0 removes it. `upgrade_type` may be a number that is no
-    UpgradeType: the update is then refused."""
+    """A feature and its new level; 0 removes the feature. An unknown `upgrade_type` is rejected."""
 
     name: str
     level: int

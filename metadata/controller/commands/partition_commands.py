@@ -1,8 +1,7 @@
-"""Commands that administrators give about partitions, and their replies. `all_commands` has
-the rest.
+"""Admin commands and replies for partitions. See also `all_commands`.
 
-`offset` in a reply is that of the last record of the decision (-1: none): a broker that has applied it shows
-what was decided.
+A reply's `offset` is the decision's last record, or -1. A broker shows the change once it has applied that
+offset.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from kafkawire.errors import ErrorCode
 
 
 class ElectionType(IntEnum):
-    """Which election is asked for (KIP-460)."""
+    """The type of a requested election (KIP-460)."""
 
     PREFERRED = 0
     UNCLEAN = 1
@@ -30,14 +29,14 @@ class RequestedPartition(NamedTuple):
 
 
 class ElectLeaders(msgspec.Struct, frozen=True):
-    """Elect leaders for the partitions, or with None for all that need it."""
+    """Elect leaders for the partitions. None selects all partitions that need an election."""
 
     election_type: ElectionType
     partitions: tuple[RequestedPartition, ...] | None = None
 
 
 class ElectLeaderResult(msgspec.Struct, frozen=True):
-    """What became of one partition."""
+    """The result for one partition."""
 
     topic: str
     partition: int
@@ -46,15 +45,14 @@ class ElectLeaderResult(msgspec.Struct, frozen=True):
 
 
 class ElectLeadersReply(msgspec.Struct, frozen=True):
-    """One result per partition asked for; with None asked, one per partition that had an election."""
+    """One result per requested partition, or per election held if the request was None."""
 
     partitions: tuple[ElectLeaderResult, ...]
     offset: int = -1
 
 
 class Reassignment(NamedTuple):
-    """The replicas that a partition is to have, the preferred leader first. None cancels the reassignment
-    that is under way."""
+    """A partition's target replicas, preferred leader first. None cancels an ongoing reassignment."""
 
     topic: str
     partition: int
@@ -62,15 +60,17 @@ class Reassignment(NamedTuple):
 
 
 class AlterPartitionReassignments(msgspec.Struct, frozen=True):
-    """Move partitions to other brokers (KIP-455), each on its own. Unless the number of replicas may change,
-    a target of another size is refused (KIP-860)."""
+    """Reassign partitions independently of each other (KIP-455).
+
+    A target with a different replication factor is rejected unless that change is allowed (KIP-860).
+    """
 
     partitions: tuple[Reassignment, ...]
     allow_replication_factor_change: bool = True
 
 
 class ReassignmentResult(msgspec.Struct, frozen=True):
-    """What became of one partition."""
+    """The result for one partition."""
 
     topic: str
     partition: int

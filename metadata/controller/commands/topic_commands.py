@@ -12,8 +12,7 @@ from kafkawire.errors import ErrorCode
 
 
 class ReplicaAssignment(msgspec.Struct, frozen=True):
-    """The brokers of one partition, the preferred leader first. `partition` is -1 where the order tells
-    it."""
+    """A partition's brokers, preferred leader first. `partition` is -1 if implied by the order."""
 
     partition: int
     broker_ids: tuple[int, ...]
@@ -37,8 +36,11 @@ class NewTopic(msgspec.Struct, frozen=True):
 
 
 class CreateTopics(msgspec.Struct, frozen=True):
-    """Create topics, each on its own. `internal`: asked by the cluster itself, which alone may create
-    `__consumer_offsets` and its like. Raises POLICY_VIOLATION for an excessive number of partitions."""
+    """Create topics independently of each other.
+
+    Only the cluster's own `internal` requests may create topics such as `__consumer_offsets`. Raises
+    POLICY_VIOLATION for too many partitions.
+    """
 
     topics: tuple[NewTopic, ...]
     validate_only: bool = False
@@ -56,8 +58,11 @@ class TopicConfigResult(msgspec.Struct, frozen=True):
 
 
 class CreateTopicResult(msgspec.Struct, frozen=True):
-    """What became of one topic. `topic_id`, counts and configs are set on success; `topic_id` is None when
-    it was only validated. `configs` are those that differ from what the reply says of all topics."""
+    """The result for one topic.
+
+    `topic_id`, counts and configs are set on success. `topic_id` is None for validate-only requests.
+    `configs` holds only the differences from the reply's shared `configs`.
+    """
 
     name: str
     error_code: ErrorCode = ErrorCode.NONE
@@ -69,8 +74,10 @@ class CreateTopicResult(msgspec.Struct, frozen=True):
 
 
 class CreateTopicsReply(msgspec.Struct, frozen=True):
-    """One result per topic, in the order of the command. `configs` are the values of a topic that asked for
-    none: thousands of topics share them, and the reply stays small."""
+    """One result per topic, in command order.
+
+    `configs` holds the defaults once for all topics, which keeps the reply small.
+    """
 
     topics: tuple[CreateTopicResult, ...]
     configs: tuple[TopicConfigResult, ...] = ()
@@ -91,7 +98,7 @@ class DeleteTopics(msgspec.Struct, frozen=True):
 
 
 class DeleteTopicResult(msgspec.Struct, frozen=True):
-    """What became of one topic; `name` is None if an unknown id was asked, `topic_id` if an unknown name."""
+    """The result for one topic. `name` is None for an unknown id, `topic_id` for an unknown name."""
 
     name: str | None
     topic_id: UUID | None
@@ -106,8 +113,10 @@ class DeleteTopicsReply(msgspec.Struct, frozen=True):
 
 
 class NewPartitions(msgspec.Struct, frozen=True):
-    """A topic to grow to `count` partitions in all. `assignments` lists the new ones in order; None leaves
-    their places to the controller."""
+    """A topic to grow to `count` partitions in total.
+
+    `assignments` lists the new partitions in order. With None, the controller places them.
+    """
 
     name: str
     count: int
@@ -122,7 +131,7 @@ class CreatePartitions(msgspec.Struct, frozen=True):
 
 
 class CreatePartitionsResult(msgspec.Struct, frozen=True):
-    """What became of one topic."""
+    """The result for one topic."""
 
     name: str
     error_code: ErrorCode = ErrorCode.NONE

@@ -1,8 +1,7 @@
-"""Changes of thousands of partitions at once, in steps that are short.
+"""Changes thousands of partitions in short steps.
 
-A broker that dies takes part in most partitions of its cluster, and the controller that has to change them
-all also has to answer the heartbeats of the others. What happens to partitions in the same state is worked
-out once.
+A broker failure affects most partitions, and the controller must keep answering heartbeats meanwhile.
+Partitions in the same state share one computed change.
 """
 
 from __future__ import annotations
@@ -20,20 +19,22 @@ from metadata.partition_records import NO_TOPIC, SameChange, SharedChanges
 from metadata.records import MetadataRecord
 
 EFFORT_PER_STEP: Final = 2500
-"""What one step may take: a partition that is like one before it counts 1, others UNLIKE. About 10 ms."""
+"""The budget of one step, about 10 ms. A repeated partition state costs 1, a new state UNLIKE."""
 UNLIKE: Final = 20
 ANOTHER_TOPIC: Final = 4
-"""What a topic adds, whose image is replaced."""
+"""The cost of replacing a topic's image."""
 AT_ONCE: Final = EFFORT_PER_STEP // (1 + UNLIKE + ANOTHER_TOPIC)
-"""Partitions that need no steps, however different they are."""
+"""Up to this many partitions are changed without steps, whatever their states."""
 
 MakeChange = Callable[[PartitionImage, TopicRules], Change]
 """The change that a partition needs; it may depend on its replicas, not on its epochs."""
 
 
 class BulkChanges:
-    """Changes partitions, each once, and counts the effort. `may_lead` tells the brokers that are
-    active once that is done."""
+    """Changes each partition once, and counts the effort.
+
+    `may_lead` selects the brokers that are active after the change.
+    """
 
     def __init__(self, view: View, make: MakeChange, may_lead: Callable[[int], bool]) -> None:
         self._view = view
@@ -97,13 +98,15 @@ PartitionPlaces = list[tuple[int, str]]
 """Partitions, each by its number and the name of its topic."""
 
 Pick = Callable[[Sequence[PartitionImage]], list[int]]
-"""Picks partitions by their positions. It is given all partitions of the cluster, so it should be one
-comprehension."""
+"""Selects partitions by position. Runs over the whole cluster, so keep it to one comprehension."""
 
 
 def find(view: View, pick: Pick) -> PartitionPlaces:
-    """The partitions that are picked. The first ones of all topics come before the last ones of a large
-    topic, so that nobody waits for another's thousands."""
+    """The selected partitions.
+
+    Every topic's first partitions precede a large topic's last partitions, so that large topics do not delay
+    small topics.
+    """
     topics = list(view.image.topics)
     by_topic = [topic.partitions for topic in topics]
     starts = list(accumulate(map(len, by_topic), initial=0))
@@ -123,11 +126,10 @@ def change_in_steps(
     pick: Pick,
     begin: Callable[[View], BulkChanges],
 ) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Change the partitions that would still be picked when their turn comes, and return the view after
-    it."""
+    """Change the partitions that still match in their step, and return the resulting view."""
     if not places:
         return view
-    view = yield ()  # to find them may have taken as long as a step
+    view = yield ()  # the search may have used up a step
     changes = begin(view)
     for number, name in places:
         topic = view.image.topics.get(name)

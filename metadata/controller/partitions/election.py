@@ -1,18 +1,18 @@
-"""How one partition changes: its ISR, its eligible replicas and its leader, in one record.
+"""Computes the record that changes a partition's ISR, eligible replicas and leader.
 
-This is Kafka's `PartitionChangeBuilder` with eligible leader replicas (KIP-966) on. Every change of a
-partition after its creation is made here, so that the rules hold everywhere:
+This is Kafka's `PartitionChangeBuilder` with eligible leader replicas (KIP-966) enabled. All changes of
+existing partitions follow these rules:
 
-- A replica that leaves the ISR while that falls below `min.insync.replicas` stays *eligible*: the high
-watermark stands still from then on, so the replica keeps having all that was ever committed. The ISR may
-become empty.
-- A replica that registered after an unclean stop is *lost*: it may miss the end of its log, so it is
-neither in sync nor eligible.
-- A reassignment (KIP-455) is done when all replicas that it adds are in sync; those that it removes leave in
-the same record.
-- A leader is elected from the ISR, else from the eligible replicas. When neither has anyone left, the replica
-that left the ISR last is taken back when it comes with the disk that it had (`former_isr`), or, if the topic
-allows it, any replica that still has its log. Both may lose records, which the recovery state tells.
+- A replica stays *eligible* if the ISR is below `min.insync.replicas` once the replica has left. The high
+  watermark then stops, so the replica still has all committed records. The ISR may become empty.
+- A replica that registers after an unclean shutdown is *lost*. It may lack the end of its log, so it is
+  neither in sync nor eligible.
+- A reassignment (KIP-455) completes when all added replicas are in sync. The removed replicas leave in the
+  same record.
+- The leader is elected from the ISR, else from the eligible replicas.
+- If both sets are empty, the last ISR member is elected when it returns with its disk (`former_isr`). If the
+  topic allows it, any replica with a log is elected. Both cases may lose records, as the recovery state
+  shows.
 """
 
 from __future__ import annotations
@@ -32,22 +32,24 @@ from metadata.records import NO_LEADER, FormerMember, LeaderRecoveryState, Parti
 
 
 class Election(Enum):
-    """Whom to elect."""
+    """The election strategy."""
 
     ONLINE = auto()
-    """Keep the leader if it may lead, else take the first replica that may."""
+    """Keep the leader if it is electable, else elect the first electable replica."""
     PREFERRED = auto()
-    """Take the preferred leader if it may lead."""
+    """Elect the preferred leader if it is electable."""
     UNCLEAN = auto()
-    """As ONLINE, and if nobody may lead, any replica that lives and has its log."""
+    """Like ONLINE, but fall back to any live replica that has its log."""
     FORCED = auto()
-    """As UNCLEAN, and if nobody has a log, any replica that lives: a person has asked for it."""
+    """Like UNCLEAN, but fall back to a live replica without a log. Requested by an operator."""
 
 
 class Change(msgspec.Struct, frozen=True):
-    """What happens to a partition. `isr` is the ISR to be; `lost` are replicas that stopped uncleanly;
-    `recovery` is the recovery state that the leader reports; `assignment` are the replicas to be, None if
-    they stay."""
+    """A requested partition change.
+
+    `isr` is the target ISR. `lost` lists replicas that shut down uncleanly. `recovery` is the state reported
+    by the leader. `assignment` holds the target replicas, or None if unchanged.
+    """
 
     isr: tuple[int, ...]
     election: Election = Election.ONLINE
@@ -57,7 +59,7 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class _State(NamedTuple):
-    """The part of a partition that a change works out."""
+    """The partition fields that a change computes."""
 
     isr: tuple[int, ...]
     elr: tuple[int, ...]
@@ -76,8 +78,7 @@ def change_partition(
     rules: TopicRules,
     brokers: Brokers,
 ) -> PartitionChangeRecord | None:
-    """The record that makes `change`, or None when nothing comes of it. `brokers` are as they are once the
-    change is made."""
+    """The record for `change`, or None if nothing changes. `brokers` is the state after the change."""
     # A reassignment is done in the record that makes its last new replica in-sync.
     assignment, isr = settled(change.assignment or assignment_of(partition), change.isr, rules.min_isr)
     change = replace(change, isr=isr, assignment=assignment)
@@ -86,8 +87,8 @@ def change_partition(
     before = before._replace(former=former_isr(partition, isr, assignment.replicas, brokers))
     state = _elect(partition, before, change, brokers)
     if len(state.isr) >= enough:
-        # Acknowledged records need nobody else from here on, and the high watermark moves without the others.
-        # An election from the ELR gets here too when min.insync.replicas was lowered since.
+        # The high watermark now advances without replicas outside the ISR, so they stop being eligible. An
+        # election from the ELR also gets here if min.insync.replicas was lowered.
         state = state._replace(elr=(), last_known=())
     elif not state.isr and partition.isr and partition.has_leader:
         state = state._replace(last_known=(partition.leader,))
@@ -97,7 +98,7 @@ def change_partition(
 
 
 def _with_eligible(partition: PartitionImage, change: Change, assignment: ReplicaSets, enough: int) -> _State:
-    """The partition with its new ISR, and with the replicas that thereby become or remain eligible."""
+    """The partition with its new ISR and the resulting ELR."""
     isr = change.isr
     recovery = partition.leader_recovery_state if change.recovery is None else change.recovery
     if len(isr) >= enough:
@@ -108,7 +109,7 @@ def _with_eligible(partition: PartitionImage, change: Change, assignment: Replic
 
 
 def _elect(partition: PartitionImage, state: _State, change: Change, brokers: Brokers) -> _State:
-    """The state with the leader that it has from now on."""
+    """The state after the leader election."""
     may_lead = brokers.may_lead
     replicas = state.assignment.replicas
     in_sync = [replica for replica in replicas if replica in state.isr and may_lead(replica)]
@@ -133,7 +134,7 @@ def _elect(partition: PartitionImage, state: _State, change: Change, brokers: Br
 def _elected_with_loss(
     partition: PartitionImage, state: _State, election: Election, brokers: Brokers
 ) -> int | None:
-    """The leader when no replica that is known to have everything can lead."""
+    """Elect a leader when no electable replica is known to have all committed records."""
     replicas = state.assignment.replicas
     leader: int | None = None
     if not state.isr and not state.elr:
@@ -149,7 +150,7 @@ def _record(
     topic_id: UUID, number: int, partition: PartitionImage, state: _State, epoch_floor: int
 ) -> PartitionChangeRecord | None:
     replicas, adding, removing = state.assignment
-    # Whoever is no replica any more must not be counted by a leader that has not heard of it: another epoch.
+    # Removing a replica bumps the leader epoch, so that a leader with stale metadata cannot count it.
     same_leader = (
         state.leader == partition.leader
         and set(partition.replicas) <= set(replicas)

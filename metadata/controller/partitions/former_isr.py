@@ -1,9 +1,9 @@
-"""Ranks the replicas of a partition that has neither an in-sync nor an eligible one left.
+"""Ranks the replicas of a partition whose ISR and ELR are both empty.
 
-Replicas are kept in the order in which they left the ISR: the later, the more they have. The last of them is
-taken back as the leader. While its broker is away the partition waits. A broker that comes back without a
-log directory that it had when it left the ISR (a replaced disk) has lost its copy: the replica that left
-before is next. Only when every replica has lost its copy may any of them begin with an empty log.
+A replica that left the ISR later has more records, so the last to leave becomes leader. The partition waits
+while that broker is down. A broker that returns without one of its log directories (a replaced disk) has lost
+its copy. The previous replica in the ranking is then next. A replica may lead with an empty log only if all
+copies are lost.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ from metadata.records import FormerMember
 
 
 class Brokers(NamedTuple):
-    """The brokers, as an election looks at them: all that are registered, which of them may lead, and below
-    which leader epoch their logs may have records that the metadata do not know of."""
+    """The input of an election: registered brokers, electable brokers, and the leader epoch floor.
+
+    Below the floor, logs may hold records unknown to the metadata.
+    """
 
     registered: Mapping[int, BrokerImage]
     may_lead: Callable[[int], bool]
@@ -32,12 +34,12 @@ class Brokers(NamedTuple):
 
 
 def brokers_of(view: View) -> Brokers:
-    """The brokers as they are."""
+    """The current state of the brokers."""
     return Brokers(view.image.brokers, view.is_active, view.image.leader_epoch_floor)
 
 
 def has_directories(before: Sequence[UUID], now: Sequence[UUID]) -> bool:
-    """Whether a broker still has every log directory that it had; True where one of both is not known."""
+    """Whether a broker still has all its former log directories; True if either list is unknown."""
     return not before or not now or set(before) <= set(now)
 
 
@@ -65,7 +67,7 @@ def last_copy(
     partition: PartitionImage, members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers
 ) -> int | None:
     """The replica with the most complete log if it may lead now; None while the partition has to wait."""
-    if not members:  # nothing was recorded before the first change by this release
+    if not members:  # earlier releases did not record former members
         members = [FormerMember(member, ()) for member in partition.last_known_elr if member in replicas]
     for member in members:
         if not brokers.have_lost(member):
@@ -76,7 +78,7 @@ def last_copy(
 
 
 def with_copies(members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers) -> list[int]:
-    """The replicas whose logs are not known to be lost, those first that left the ISR last."""
+    """The replicas whose logs are not known to be lost, most recent ISR members first."""
     lost = {member.broker_id for member in members if brokers.have_lost(member)}
     ranked = dict.fromkeys((*(member.broker_id for member in members), *replicas))
     return [replica for replica in ranked if replica not in lost]

@@ -22,7 +22,7 @@ from metadata.replay import changed_partition
 
 
 def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterPartitionReply]:
-    """Judge each proposal on its own. The broker's epoch has been checked."""
+    """Validate each proposal independently. The caller has checked the broker epoch."""
     records: list[PartitionChangeRecord] = []
     changed: dict[tuple[UUID, int], PartitionImage] = {}
     results = []
@@ -68,9 +68,9 @@ def _judge(
 
 
 def _refusal(view: View, broker_id: int, partition: PartitionImage, item: AlterPartitionItem) -> ErrorCode:
-    """Why a proposal is refused, in the order in which Kafka's controller looks."""
+    """The error for an invalid proposal. The checks run in Kafka's order."""
     if item.leader_epoch > partition.leader_epoch or item.partition_epoch > partition.partition_epoch:
-        # The leader has seen what this controller has not: another one is active.
+        # The leader has newer metadata, so another controller is active.
         return ErrorCode.NOT_CONTROLLER
     if item.leader_epoch < partition.leader_epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
@@ -93,7 +93,7 @@ def _refusal(view: View, broker_id: int, partition: PartitionImage, item: AlterP
 
 
 def _eligible(view: View, member: IsrMember) -> bool:
-    """Whether a broker may be in an ISR: neither fenced nor leaving, and the process that fetched."""
+    """Whether a broker may be in an ISR: not fenced, not leaving, not restarted since its fetch."""
     broker = view.image.brokers.get(member.broker_id)
     return (
         broker is not None and view.is_active(member.broker_id) and member.broker_epoch in {-1, broker.epoch}

@@ -1,4 +1,4 @@
-"""Partitions in bulk: what becomes of them when brokers come and go, and when elections are asked for."""
+"""Bulk partition changes for brokers that join or leave, and for requested elections."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MAX_ELECTIONS_PER_BALANCE: Final = 1000
 
 
 def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -> list[MetadataRecord]:
-    """Take brokers out of every ISR and every leadership; those who are `lost` out of every ELR too."""
+    """Remove brokers from every ISR and leadership. `lost` brokers also leave every ELR."""
     changes = _removal(view, leaving, lost=lost)
     for number, name in find(view, _held_by(view, leaving, lost=lost)):
         changes.change(view.image.topics.by_name[name], number)
@@ -36,8 +36,10 @@ def remove_brokers(view: View, leaving: frozenset[int], *, lost: bool = False) -
 def withdraw(
     view: View, leaving: frozenset[int], *, lost: bool = False
 ) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Do beforehand and in steps what `remove_brokers` would do at once, where that is much. The view must
-    say that the brokers are leaving, or a leader takes them back into its ISR meanwhile."""
+    """Do the work of a large `remove_brokers` in advance, in steps.
+
+    The view must mark the brokers as leaving, or a leader could add them back to its ISR.
+    """
     held = _held_by(view, leaving, lost=lost)
     places = find(view, held)
     if len(places) <= AT_ONCE:
@@ -46,8 +48,11 @@ def withdraw(
 
 
 def _held_by(view: View, brokers: frozenset[int], *, lost: bool) -> Pick:
-    """Partitions with one of the brokers in the ISR, where the leader is as well; in the ELR if that counts;
-    and those of restored metadata whose leader epoch is not above that in the broker's log."""
+    """Select partitions with one of the brokers in the ISR (leaders included), or optionally the ELR.
+
+    After a metadata restore, also select partitions whose leader epoch does not exceed the epoch in the
+    broker's log.
+    """
     apart, floor = brokers.isdisjoint, view.image.leader_epoch_floor
     if not lost and not floor:
         return lambda partitions: [number for number, each in enumerate(partitions) if not apart(each.isr)]
@@ -69,8 +74,10 @@ def _removal(view: View, leaving: frozenset[int], *, lost: bool) -> BulkChanges:
 
 
 def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
-    """Elect leaders for partitions without one, now that a broker may lead again: for as many as one step
-    takes; the others are left to `elect_for_leaderless`."""
+    """Elect leaders for leaderless partitions after a broker became active.
+
+    Does one step; `elect_for_leaderless` handles the remaining partitions.
+    """
     changes = _elections(view, lambda other: other == broker_id or view.is_active(other))
     for number, name in find(view, _leaderless):
         if changes.is_enough:
@@ -80,13 +87,13 @@ def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
 
 
 def elect_for_leaderless(view: View) -> Generator[Sequence[MetadataRecord], View, View]:
-    """Elect leaders for all partitions without one that can have one, in steps."""
+    """Elect leaders for all leaderless partitions where possible, in steps."""
     places = find(view, _leaderless)
     return (yield from change_in_steps(view, places, _leaderless, _elections))
 
 
 def has_many_leaderless(view: View) -> bool:
-    """Whether so many partitions lack a leader that a broker which may lead again is elected in steps."""
+    """Whether the elections for leaderless partitions need several steps."""
     return len(find(view, _leaderless)) > AT_ONCE
 
 
@@ -95,7 +102,7 @@ def _leaderless(partitions: Sequence[PartitionImage]) -> list[int]:
 
 
 def reconsider(view: View, topics: Iterable[str]) -> list[MetadataRecord]:
-    """Apply the rules of topics to their partitions anew: those with an ELR, and those without a leader."""
+    """Reapply the topics' rules to partitions that have an ELR or no leader."""
     changes = _elections(view)
     for name in topics:
         topic = view.image.topics.get(name)
@@ -108,7 +115,7 @@ def reconsider(view: View, topics: Iterable[str]) -> list[MetadataRecord]:
 
 
 def _elections(view: View, may_lead: Callable[[int], bool] | None = None) -> BulkChanges:
-    """The rules, applied to partitions whose ISR stays."""
+    """Apply the election rules without proposing a new ISR."""
     return BulkChanges(
         view, lambda partition, rules: Change(partition.isr, _election(rules)), may_lead or view.is_active
     )
@@ -124,8 +131,7 @@ def leads_anything(view: View, broker_id: int) -> bool:
 
 
 def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
-    """Move leaderships to their preferred leaders, MAX_ELECTIONS_PER_BALANCE of them at most, and tell
-    whether there may be more."""
+    """Elect up to MAX_ELECTIONS_PER_BALANCE preferred leaders, and report whether more may remain."""
 
     def misplaced(partitions: Sequence[PartitionImage]) -> list[int]:
         return [
@@ -147,7 +153,7 @@ def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
 
 
 def elect_leaders(view: View, command: ElectLeaders) -> DecisionSteps[ElectLeadersReply]:
-    """Hold the elections that are asked for."""
+    """Run the requested elections."""
     records: list[PartitionChangeRecord] = []
     results = []
     for number, wanted in enumerate(_candidates(view, command), 1):
@@ -171,7 +177,7 @@ _ELECTION_MESSAGES: Final = {
 
 
 def _candidates(view: View, command: ElectLeaders) -> Iterator[RequestedPartition]:
-    """The partitions asked for, each once."""
+    """The requested partitions, without duplicates."""
     if command.partitions is not None:
         yield from dict.fromkeys(command.partitions)
         return

@@ -84,7 +84,7 @@ def _alter(
 
 
 def _cancel(view: View, entry: PartitionEntry, present: ReplicaSets) -> PartitionChangeRecord | None:
-    """Go back to the replicas from before."""
+    """Restore the original replicas."""
     if not present.in_progress:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "No partition reassignment is in progress.")
     partition, originals = entry.partition, present.original

@@ -1,7 +1,7 @@
-"""The replicas of a partition while they are being exchanged (KIP-455): pure values.
+"""Pure values for a partition's replicas during a reassignment (KIP-455).
 
-A reassignment first widens the replicas to old and new ones together. When the new ones are all in sync, the
-old ones leave, in the very record that took the last new one into the ISR.
+A reassignment first adds the new replicas. The record that brings the last new replica into the ISR also
+removes the old replicas.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from metadata.image import PartitionImage
 
 
 class ReplicaSets(NamedTuple):
-    """A partition's replicas, those of them that a reassignment adds, and those that it removes."""
+    """A partition's replicas, with the adding and removing replicas of a reassignment."""
 
     replicas: tuple[int, ...]
     adding: tuple[int, ...] = ()
@@ -29,18 +29,20 @@ class ReplicaSets(NamedTuple):
 
     @property
     def original(self) -> tuple[int, ...]:
-        """The replicas if the reassignment is given up."""
+        """The replicas if the reassignment is cancelled."""
         return _without(self.replicas, self.adding)
 
 
 def assignment_of(partition: PartitionImage) -> ReplicaSets:
-    """The present one."""
+    """The partition's current assignment."""
     return ReplicaSets(partition.replicas, partition.adding, partition.removing)
 
 
 def towards(present: ReplicaSets, target: tuple[int, ...]) -> ReplicaSets:
-    """The assignment on the way from `present` to `target`. Where another reassignment is under way, what it
-    was adding is still being added if it is wanted, and removed if not."""
+    """The intermediate assignment from `present` to `target`.
+
+    Adding replicas of an ongoing reassignment are still added if they are in `target`, and removed otherwise.
+    """
     removing = tuple(sorted(set(present.replicas).difference(target)))
     adding = tuple(sorted(set(target).difference(present.original)))
     return ReplicaSets((*target, *removing), adding, removing)
@@ -49,10 +51,10 @@ def towards(present: ReplicaSets, target: tuple[int, ...]) -> ReplicaSets:
 def settled(
     assignment: ReplicaSets, isr: tuple[int, ...], min_isr: int
 ) -> tuple[ReplicaSets, tuple[int, ...]]:
-    """The assignment and the ISR, with the reassignment done if its new replicas are in sync.
+    """The assignment and ISR, with the reassignment completed if its new replicas are in sync.
 
-    A replica that stays may be down meanwhile. Then those that are removed must be no more in-sync ones than
-    are added, and `min_isr` replicas have to be in sync without them.
+    If a remaining replica is down, completion must not remove more in-sync replicas than were added. It must
+    also leave `min_isr` replicas in sync.
     """
     adding, target, in_sync = assignment.adding, assignment.target, _without(isr, assignment.removing)
     if not assignment.in_progress or not in_sync or not set(adding) <= set(in_sync):

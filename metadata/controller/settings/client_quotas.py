@@ -1,4 +1,4 @@
-"""Which quotas there can be (KIP-546), as Kafka's `ClientQuotaControlManager` has it."""
+"""Validates and alters client quotas (KIP-546), like Kafka's `ClientQuotaControlManager`."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ _CLIENT_KEYS: Final[Mapping[str, int | None]] = {
     "request_percentage": None,
     "controller_mutation_rate": None,
 }
-"""The largest whole number that a quota can be, None where it need not be whole."""
+"""The maximum of each integer quota; None for fractional quotas."""
 _IP_KEYS: Final[Mapping[str, int | None]] = {"connection_creation_rate": _INT}
 
 
 def alter_quotas(view: View, command: AlterClientQuotas) -> DecisionSteps[AlterClientQuotasReply]:
-    """Change the quotas of each entity that can have them."""
+    """Change the quotas of each valid entity."""
     records: list[ClientQuotaRecord] = []
     results = []
     seen: set[tuple[QuotaEntityPart, ...]] = set()

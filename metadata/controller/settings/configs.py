@@ -59,9 +59,9 @@ MAX_KEYS: Final = 500
 
 
 def min_isr_records(view: View) -> list[MetadataRecord]:
-    """The records that give all nodes one `min.insync.replicas`, as eligible leader replicas need it.
+    """The records that make `min.insync.replicas` cluster-wide, as the ELR requires.
 
-    This node's own value becomes the cluster's if that has none, and those of single brokers go (KIP-966,
+    This node's value becomes the cluster default if none is set. Per-broker values are removed (KIP-966,
     Kafka's `maybeGenerateElrSafetyRecords`).
     """
     configs: list[ConfigRecord] = []
@@ -79,7 +79,7 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
 def alter_configs(
     view: View, command: IncrementalAlterConfigs
 ) -> DecisionSteps[IncrementalAlterConfigsReply]:
-    """Change each resource that can be, all of its keys or none."""
+    """Change each valid resource atomically."""
     counts = Counter((resource.type, resource.name) for resource in command.resources)
     configs: list[ConfigRecord] = []
     results = []
@@ -122,7 +122,7 @@ def check_length(name: str, text: str) -> None:
 def _alter(
     view: View, target: ConfigResource, resource: AlterConfigsResource, *, replace: bool
 ) -> list[ConfigRecord]:
-    """The records of one resource. Raises KafkaError for what is wrong with it."""
+    """The records for one resource. Raises KafkaError for an invalid change."""
     check_distinct_keys(resource)
     before = view.image.configs.of(target)
     after = {} if replace else dict(before)
@@ -199,7 +199,8 @@ def _apply(view: View, target: ConfigResource, alteration: ConfigAlteration, val
     except ValueError:
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unknown config operation {alteration.op}.") from None
     if op is AlterConfigOp.DELETE:
-        # MirrorMaker removes whatever has its default in the other cluster, which may know more keys.
+        # MirrorMaker deletes all keys that are at their default in the source cluster, even keys unknown
+        # here.
         if name in _KEYS[target.type]:
             _key(target, name)
         values.pop(name, None)
@@ -217,7 +218,7 @@ def _apply(view: View, target: ConfigResource, alteration: ConfigAlteration, val
 
 
 def _key(target: ConfigResource, name: str) -> ConfigKey:
-    """The key, which must be one that can be changed."""
+    """Look up a key, which must be dynamic."""
     if target.type is ConfigResourceType.TOPIC:
         return topic_key(name)
     if target.type is ConfigResourceType.GROUP:
@@ -233,8 +234,11 @@ def _key(target: ConfigResource, name: str) -> ConfigKey:
 
 
 def _check_agreed(target: ConfigResource, name: str) -> None:
-    """Raise KafkaError(INVALID_CONFIG) for min.insync.replicas of one broker: a leader that commits with
-    fewer replicas than the controller counts on might be followed by an eligible one that lacks records."""
+    """Raise KafkaError(INVALID_CONFIG) for a per-broker min.insync.replicas.
+
+    If a leader committed with fewer replicas than the controller assumes, an eligible successor could lack
+    records.
+    """
     if name == MIN_ISR and target.type is ConfigResourceType.BROKER and target.name:
         raise KafkaError(
             ErrorCode.INVALID_CONFIG,
@@ -249,8 +253,7 @@ def _layers(view: View, target: ConfigResource, values: Mapping[str, str]) -> Co
 
 
 def altered_list(key: ConfigKey, layers: ConfigLayers, op: AlterConfigOp, text: str) -> str:
-    """The text of a list after APPEND or SUBTRACT: of the resource's own value, else of the value in
-    effect."""
+    """Apply APPEND or SUBTRACT to the resource's override, or else to the effective value."""
     if key.type is not ConfigType.LIST:
         raise KafkaError(
             ErrorCode.INVALID_CONFIG, f"Can't {op.name} to key {key.name} because its type is not LIST."
@@ -266,7 +269,7 @@ def altered_list(key: ConfigKey, layers: ConfigLayers, op: AlterConfigOp, text: 
 
 
 def _with_partitions(view: View, configs: list[ConfigRecord]) -> list[MetadataRecord]:
-    """The records, followed by what they mean for partitions."""
+    """The records, followed by the resulting partition changes."""
     records: list[MetadataRecord] = [*configs]
     topics: set[str] = set()
     for record in configs:

@@ -15,11 +15,11 @@ from metadata.image import MetadataImage
 from metadata.records import FeatureLevelRecord
 
 _FIXED: Final = {feature.name: feature.finalized for feature in FEATURES}
-"""Features whose level comes with the release."""
+"""Features whose level is fixed by the release."""
 
 
 def update_features(view: View, command: UpdateFeatures) -> Decision[EmptyReply]:
-    """Finalize the levels. Raises KafkaError for the first that cannot be, and then none is changed."""
+    """Finalize the levels atomically. Raises KafkaError for the first invalid update."""
     counts = Counter(update.name for update in command.updates)
     records = []
     for update in command.updates:
@@ -38,7 +38,7 @@ def update_features(view: View, command: UpdateFeatures) -> Decision[EmptyReply]
 
 
 def _problem(image: MetadataImage, update: FeatureUpdate) -> str | None:
-    """What is wrong with an update, None if nothing is."""
+    """The reason why an update is invalid, or None."""
     if update.upgrade_type not in set(UpgradeType):
         return "The controller does not support the given upgrade type."
     if update.level < 0:
@@ -64,7 +64,10 @@ def _present(image: MetadataImage, name: str) -> int:
 
 
 def _not_supported(image: MetadataImage, update: FeatureUpdate) -> str | None:
-    """Why a level cannot be had: every registered broker has to support it, and somebody the feature."""
+    """The reason why a level is unsupported.
+
+    All registered brokers must support the level, and at least one broker the feature.
+    """
     fixed = _FIXED.get(update.name)
     if fixed is not None:
         return None if update.level == fixed else f"This release has it at {fixed} and no other."

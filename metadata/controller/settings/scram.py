@@ -28,7 +28,7 @@ _HASHES: Final = {ScramMechanism.SHA_256: "sha256", ScramMechanism.SHA_512: "sha
 def alter_credentials(
     view: View, command: AlterUserScramCredentials
 ) -> DecisionSteps[AlterUserScramCredentialsReply]:
-    """Change the credentials of each user that can be."""
+    """Apply each user's credential change if it is valid."""
     changes: list[ScramDeletion | ScramUpsertion] = [*command.deletions, *command.upsertions]
     counts = Counter(change.user for change in changes)
     records: list[UserScramCredentialRecord | RemoveUserScramCredentialRecord] = []

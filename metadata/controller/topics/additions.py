@@ -1,4 +1,4 @@
-"""Topics and partitions that one step adds, as few records."""
+"""Packs the topics and partitions that one step adds into few records."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from metadata.records import MetadataRecord
 
 
 class Additions:
-    """What is added to the image of `view`."""
+    """Collects additions to the image of `view`."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -25,8 +25,10 @@ class Additions:
     def add(
         self, topic_id: UUID, first: int, partitions: Sequence[ReplicaIds], *records: MetadataRecord
     ) -> None:
-        """A topic gets partitions, the first of them with this number; `records` come before. Raises
-        KafkaError if one of the partitions has no active replica, and then nothing is added."""
+        """Add partitions to a topic, from the given number on, preceded by `records`.
+
+        Raises KafkaError and adds nothing if a partition has no active replica.
+        """
         added = [self._images.get(replicas) or self._image(replicas) for replicas in partitions]
         self._records += records
         self._partitions.append(AddedPartitions(topic_id, first, added))
@@ -45,5 +47,5 @@ class Additions:
         return image
 
     def records(self) -> list[MetadataRecord]:
-        """All that was added."""
+        """The records of all additions."""
         return [*self._records, partitions_record(self._partitions)] if self._partitions else []

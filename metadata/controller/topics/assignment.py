@@ -1,4 +1,4 @@
-"""Replicas that a client chose itself, checked as Kafka's `ReplicationControlManager` does."""
+"""Validates manual replica assignments, like Kafka's `ReplicationControlManager`."""
 
 from __future__ import annotations
 
@@ -29,8 +29,11 @@ def numbered(assignments: Sequence[ReplicaAssignment]) -> list[tuple[int, ...]]:
 def check_replicas(
     image: MetadataImage, partitions: Sequence[tuple[int, ...]], factor: int | None, first: int = 0
 ) -> None:
-    """Check the replicas of partitions `first` and following, which must number `factor` each (None: as
-    many as the first has). Raises KafkaError(INVALID_REPLICA_ASSIGNMENT)."""
+    """Check the replica lists of the partitions from `first` on.
+
+    Each list must have `factor` replicas, or match the first list if `factor` is None. Raises
+    KafkaError(INVALID_REPLICA_ASSIGNMENT).
+    """
     for replicas in dict.fromkeys(partitions):
         check_replica_list(image, replicas, factor)
         factor = len(replicas)
@@ -43,8 +46,10 @@ def check_replicas(
 
 
 def check_replica_list(image: MetadataImage, replicas: tuple[int, ...], factor: int | None = None) -> None:
-    """Check the replicas of one partition, fenced ones included, which must number `factor` if it is given.
-    Raises KafkaError(INVALID_REPLICA_ASSIGNMENT)."""
+    """Check one partition's replicas, and their count if `factor` is given.
+
+    Fenced brokers count. Raises KafkaError(INVALID_REPLICA_ASSIGNMENT).
+    """
     if not replicas:
         raise _invalid("The manual partition assignment includes an empty replica list.")
     for broker_id in sorted(replicas):

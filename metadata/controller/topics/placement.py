@@ -1,10 +1,15 @@
-"""Where the replicas of new partitions go: evenly over brokers, apart over racks, away from fenced brokers.
+"""Places new replicas evenly over brokers and racks, avoiding fenced brokers.
 
-Each partition takes the brokers that hold the fewest replicas of the topic so far, of racks that it does
-not use yet; among equals those that lead less, then those that share fewer partitions with the brokers
-already chosen, then by turns. The preferred leader is the chosen broker that leads least; the next in line
-is another one each time, so that the leaderships of a broker that dies fall on many. Racks come first:
-where they differ in size, evenness yields to spread, as in Kafka's `StripedReplicaPlacer`.
+Each partition takes the brokers with the fewest replicas of the topic, from racks that it does not use yet.
+Ties are broken by:
+
+1. fewer leaderships,
+2. fewer partitions shared with the brokers already chosen,
+3. round robin.
+
+The chosen broker with the fewest leaderships is the preferred leader. The second replica varies, so that a
+failed broker's leaderships spread over many brokers. If racks differ in size, rack diversity wins over
+balance, as in Kafka's `StripedReplicaPlacer`.
 """
 
 from __future__ import annotations
@@ -19,13 +24,13 @@ from metadata.image import BrokerImage
 ReplicaIds = tuple[int, ...]
 
 _ROUND: Final = 1000
-"""Partitions that one round of placing has at most, unless there are more brokers."""
+"""Limit of the partitions in one placement round, unless there are more brokers."""
 _ROUNDS: Final = 20
-"""How often leaderships are passed on at most; a few rounds are enough in practice."""
+"""Limit of the leader balancing passes. A few suffice in practice."""
 
 
 def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> None:
-    """Raise KafkaError(INVALID_REPLICATION_FACTOR) when the brokers cannot carry so many replicas."""
+    """Raise KafkaError(INVALID_REPLICATION_FACTOR) if the brokers cannot satisfy the factor."""
     problem = ""
     if factor > len(brokers):
         problem = (
@@ -44,8 +49,11 @@ def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> Non
 def place(
     brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
 ) -> list[ReplicaIds]:
-    """Replicas for `count` partitions, the preferred leader first. `turn` says who comes first among equals;
-    `existing` are the partitions that the topic has. Raises like `check_replication_factor`."""
+    """Replicas for `count` partitions, preferred leader first.
+
+    `turn` breaks ties. `existing` holds the topic's current partitions. Raises like
+    `check_replication_factor`.
+    """
     steps = place_in_steps(brokers, count, factor, turn, existing)
     while True:
         try:
@@ -57,8 +65,7 @@ def place(
 def place_in_steps(
     brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
 ) -> Generator[int, None, list[ReplicaIds]]:
-    """As `place`, which takes long with many brokers: yields again and again how many microseconds it worked,
-    about."""
+    """Like `place`, which is slow with many brokers. Regularly yields estimated microseconds of work."""
     check_replication_factor(brokers, factor)
     placement = _Placement(brokers, factor, turn)
     for replicas, times in Counter(existing).items():
@@ -73,7 +80,7 @@ def place_in_steps(
         placement.even_out(block)
         placed += block
         if len(block) == placement.round and _is_even(block, placement.size):
-            # The next round would find everything as this one did, only larger by the same.
+            # All counts grew equally, so the next round would repeat this round.
             rounds = (count - len(placed)) // len(block)
             placed += block * rounds
             for replicas in block:
@@ -90,7 +97,7 @@ def _is_even(block: Sequence[ReplicaIds], brokers: int) -> bool:
 
 
 class _Placement:
-    """The partitions placed so far, counted."""
+    """Counters of the partitions placed so far."""
 
     def __init__(self, brokers: Sequence[BrokerImage], factor: int, turn: int) -> None:
         active = [broker for broker in brokers if broker.active]
@@ -105,13 +112,15 @@ class _Placement:
         self._together: Counter[tuple[int, int]] = Counter()
         self._next: Counter[tuple[int, ...]] = Counter()
         self.size = len(self._order)
-        """How many brokers take part."""
+        """The number of participating brokers."""
         self.round = self.size * max(2, min(2 * (self.size - 1), _ROUND // self.size))
-        """Partitions that are placed one by one. A whole number for each broker, and where that is not too
-        many, each pair of leader and follower comes twice."""
+        """The number of partitions that are placed individually: a multiple of the broker count.
+
+        If the limit allows, each pair of leader and follower occurs twice.
+        """
 
     def count(self, replicas: ReplicaIds, times: int = 1) -> None:
-        """So many partitions have these replicas."""
+        """Count partitions with these replicas."""
         for one in replicas:
             self._held[one] += times
             for other in replicas:
@@ -132,8 +141,7 @@ class _Placement:
         return replicas
 
     def even_out(self, placed: list[ReplicaIds]) -> None:
-        """Pass leaderships on inside partitions, where choosing one by one left a broker with two too
-        many."""
+        """Swap leaders within partitions if greedy placement gave a broker two leaderships too many."""
         for _ in range(_ROUNDS):
             changed = False
             for number, replicas in enumerate(placed):
@@ -146,7 +154,7 @@ class _Placement:
                 return
 
     def _in_order(self, chosen: Sequence[int]) -> ReplicaIds:
-        """The brokers of a partition, those first that should lead first."""
+        """A partition's brokers, in order of leader preference."""
         leader = min(chosen, key=lambda broker: (broker in self._resting, self._led[broker]))
         followers = sorted(
             (broker for broker in chosen if broker != leader),

@@ -1,4 +1,4 @@
-"""Places for the partitions of new topics, found in steps."""
+"""Places the partitions of new topics, in steps."""
 
 from __future__ import annotations
 
@@ -11,26 +11,27 @@ from metadata.controller.topics.placement import ReplicaIds, place, place_in_ste
 from metadata.records import MetadataRecord
 
 _MICROSECONDS: Final = 10_000
-"""How long one step may take, about."""
+"""The approximate time budget of one step."""
 
 
 class Places:
-    """Knows whose turn it is among brokers that are otherwise equal, so that topics of one partition spread
-    too."""
+    """Keeps the round-robin position among equal brokers, so that single-partition topics spread too."""
 
     def __init__(self, turn: int) -> None:
         self._turn = turn
 
     def at_once(self, view: View, count: int, factor: int) -> list[ReplicaIds]:
-        """Places for so many partitions, however long that takes."""
+        """Place the partitions without pausing."""
         return place(view.brokers(), count, factor, self._turn)
 
     def find(
         self, view: View, wanted: Sequence[tuple[int, int]], existing: Iterable[ReplicaIds] = ()
     ) -> Generator[Sequence[MetadataRecord], View, tuple[View, list[list[ReplicaIds]]]]:
-        """The present view, and places for topics, each with so many partitions and replicas, among the
-        brokers of `view`. Each topic has the `existing` partitions. A topic gets no places where its
-        replication factor is refused: `at_once` tells why."""
+        """Place topics on the brokers of `view`; return the current view and the placements.
+
+        Each topic has a partition count, a replication factor and the `existing` partitions. A topic with an
+        invalid replication factor gets no placement; `at_once` raises the error.
+        """
         brokers = view.brokers()
         cycle = max(1, len(brokers)) * max(1, sum(broker.active for broker in brokers))
         known: dict[tuple[int, int, int], list[ReplicaIds]] = {}

@@ -1,4 +1,4 @@
-"""Which names a topic may have: Kafka's rules (`Topic.validate`, `Topic.hasCollision`)."""
+"""Validates topic names by Kafka's rules (`Topic.validate`, `Topic.hasCollision`)."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ MAX_NAME_LENGTH: Final = 249
 """Leaves room for the partition number in the name of its directory."""
 
 SHOWN: Final = 40
-"""Characters of a name that is too long, in the error that says so."""
+"""Characters of an overlong name that its error message shows."""
 
 METADATA_LOG_NAME: Final = "__cluster_metadata"
-"""The quorum's own log goes by this name, and lies in a directory of this name."""
+"""The name of the metadata log and its directory."""
 
 _LEGAL: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 
@@ -41,7 +41,7 @@ def check_name(name: str) -> None:
 
 
 class TakenNames:
-    """Names that topics have. They are looked through once, however many new ones are compared with them."""
+    """Existing topic names, scanned once for any number of collision checks."""
 
     def __init__(self, names: Iterable[str]) -> None:
         self._names = names
@@ -63,7 +63,7 @@ class TakenNames:
             )
 
     def add(self, name: str) -> None:
-        """A name that was checked is taken."""
+        """Reserve a checked name."""
         if self._by_plain is not None and _is_ambiguous(name):
             self._by_plain[name.replace(".", "_")] = name
 
@@ -73,7 +73,7 @@ def _is_ambiguous(name: str) -> bool:
 
 
 def check_not_internal(name: str) -> None:
-    """Raise KafkaError(INVALID_TOPIC_EXCEPTION) for a topic that the cluster keeps for itself."""
+    """Raise KafkaError(INVALID_TOPIC_EXCEPTION) for an internal topic."""
     if name in INTERNAL_TOPICS:
         raise KafkaError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,

@@ -54,22 +54,21 @@ MAX_PARTITIONS_PER_BATCH: Final = 10_000
 
 
 class Topics:
-    """Decides on topics that come and grow."""
+    """Creates topics and adds partitions."""
 
     def __init__(self, random: RandomSource) -> None:
         self._random = random
         self._places = Places(random.getrandbits(16))
 
     def create(self, view: View, command: CreateTopics) -> DecisionSteps[CreateTopicsReply]:
-        """Create each topic that can be. Raises KafkaError(POLICY_VIOLATION) when there are too many
-        partitions."""
+        """Create each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(len(topic.assignments) or max(1, _size(view, topic)[0]) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
         sizes = {topic.name: _size(view, topic) for topic in command.topics if _is_placed_here(topic)}
         view, places = yield from self._places.find(view, list(sizes.values()))
         placed = dict(zip(sizes, places, strict=True))
         if len(command.topics) > ITEMS_PER_STEP:
-            view = yield ()  # the checks and the placement were a step
+            view = yield ()  # validation and placement used up a step
         taken = TakenNames(view.image.topics.by_name)
         configs = _ShownConfigs(view)
         added = Additions(view)
@@ -100,8 +99,7 @@ class Topics:
     def create_partitions(
         self, view: View, command: CreatePartitions
     ) -> DecisionSteps[CreatePartitionsReply]:
-        """Grow each topic that can be. Raises KafkaError(POLICY_VIOLATION) when there are too many
-        partitions."""
+        """Grow each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(topic.count - _partition_count(view.image, topic.name) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
         placed: dict[str, list[ReplicaIds]] = {}
@@ -145,7 +143,7 @@ class Topics:
         )
 
     def _replicas(self, view: View, topic: NewTopic, placed: list[ReplicaIds]) -> list[ReplicaIds]:
-        """The replicas of each partition: the client's choice, or ours."""
+        """Each partition's replicas, assigned manually or placed automatically."""
         if topic.assignments:
             for asked, what in (
                 (topic.replication_factor, "replication factor"),
@@ -172,8 +170,7 @@ class Topics:
         return self._still_led(view, placed, *_size(view, topic))
 
     def _still_led(self, view: View, placed: list[ReplicaIds], count: int, factor: int) -> list[ReplicaIds]:
-        """The places, or others where a broker has left since that was to lead alone. Raises KafkaError if
-        there are none."""
+        """The placement, redone if a partition has no active replica left. Raises KafkaError on failure."""
         active = {broker.broker_id for broker in view.brokers() if broker.active}
         if placed and not any(active.isdisjoint(replicas) for replicas in {*placed}):
             return placed
@@ -204,7 +201,7 @@ class _ShownConfigs:
     def __init__(self, view: View) -> None:
         self._view = view
         self.defaults = self._shown(TOPIC_KEYS, {})
-        """What a topic has that asks for nothing."""
+        """The configs of a topic without overrides."""
 
     def of(self, overrides: Mapping[str, str]) -> tuple[TopicConfigResult, ...]:
         """The configs that differ from the defaults for a topic with these overrides."""
@@ -220,7 +217,7 @@ class _ShownConfigs:
 
 
 def delete_topics(view: View, command: DeleteTopics) -> DecisionSteps[DeleteTopicsReply]:
-    """Delete each topic that can be. Raises KafkaError(TOPIC_DELETION_DISABLED)."""
+    """Delete each topic independently. Raises KafkaError(TOPIC_DELETION_DISABLED)."""
     if not view.config.delete_topic_enable:
         raise KafkaError(ErrorCode.TOPIC_DELETION_DISABLED, "Topic deletion is disabled.")
     topics = view.image.topics
@@ -283,13 +280,13 @@ def _overrides(topic: NewTopic) -> dict[str, str]:
 
 
 def _is_placed_here(topic: NewTopic) -> bool:
-    """Whether the controller is to find places, and can be asked to."""
+    """Whether the topic has no manual assignment, and valid counts for automatic placement."""
     numbers = topic.num_partitions, topic.replication_factor
     return not topic.assignments and 0 not in numbers and min(numbers) >= -1
 
 
 def _size(view: View, topic: NewTopic) -> tuple[int, int]:
-    """How many partitions and replicas a topic is to have."""
+    """A new topic's partition count and replication factor."""
     config, count, factor = view.config, topic.num_partitions, topic.replication_factor
     return (
         config.num_partitions if count == -1 else count,
@@ -298,7 +295,7 @@ def _size(view: View, topic: NewTopic) -> tuple[int, int]:
 
 
 def _check_growth(view: View, topic: NewPartitions) -> TopicImage:
-    """The topic as it is. Raises KafkaError if it cannot grow as asked."""
+    """The current topic. Raises KafkaError if it cannot grow as requested."""
     image = view.image.topics.get(topic.name)
     if image is None:
         raise KafkaError(

@@ -1,4 +1,4 @@
-"""Replicas whose time and log a test drives, as the coordinators' own tests have them."""
+"""Replicas with a test-controlled clock and log, as in the coordinator tests."""
 
 from tests.coordinator.conftest import clock, make_replica
 

@@ -1,4 +1,4 @@
-"""The runtime with a shard that could not be simpler: counters by name."""
+"""The coordinator runtime with a minimal shard: named counters."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class Counters:
         return ShardDecision((), ticket)
 
     def call(self, name: bytes) -> ShardDecision[int]:
-        """Count, and answer everybody who is parked."""
+        """Count, and answer all parked requests."""
         decision = self.count(name)
         answers = tuple(Answer(ticket, f"called by {name.decode()}") for ticket in self.parked)
         self.parked = []
@@ -97,7 +97,7 @@ def value(name: bytes) -> Callable[[Counters, float, int], int]:
 
 
 class Followed:
-    """Notes what the runtime tells."""
+    """Records the runtime's notifications."""
 
     def __init__(self) -> None:
         self.events: list[tuple[str, Any]] = []
@@ -156,13 +156,13 @@ class Scene:
 
 @pytest.fixture
 async def scene(make_replica: Any, clock: Any) -> Scene:
-    """One replica alone: what is appended is committed."""
+    """A single replica, so appends commit at once."""
     return Scene(make_replica("counters"), clock)
 
 
 @pytest.fixture
 async def pair(make_replica: Any, clock: Any) -> Scene:
-    """Two replicas: what is appended is committed when the follower has it."""
+    """Two replicas, so appends commit once the follower has them."""
     return Scene(make_replica("counters", replicas=2), clock)
 
 
@@ -174,7 +174,7 @@ async def error_of(future: asyncio.Future[Any]) -> ErrorCode:
 
 
 async def turn() -> None:
-    """Let everything that is due happen."""
+    """Run all due callbacks."""
     for _ in range(5):
         await asyncio.sleep(0)
 

@@ -82,7 +82,7 @@ class Scene:
         return code
 
     async def committed(self, *topics: str) -> tuple[int, ...] | None:
-        """The offset of the first partition of each; None while that is being loaded."""
+        """The committed offset of each topic's first partition; None while the coordinator loads."""
         command = FetchOffsets("g", tuple((topic, (0,)) for topic in topics))
         try:
             found = await self.coordinator.observe("g", lambda shard, *now: shard.fetch(command, *now))
@@ -119,7 +119,7 @@ async def test_an_assignment_is_refused_that_the_topic_has_no_room_for(scene: Sc
 
 
 async def test_what_the_topic_just_has_room_for_is_written(scene: Scene) -> None:
-    """To the byte: whatever is not refused gets into the log."""
+    """The size check is exact: every accepted write fits into the log."""
     errors = []
     for length in range(600, 1000):
         joined = await scene.join()

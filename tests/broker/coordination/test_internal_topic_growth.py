@@ -1,4 +1,4 @@
-"""What is added to internal topics that were created by fewer brokers than they want replicas."""
+"""Adding replicas to internal topics that were created with too few brokers."""
 
 from __future__ import annotations
 

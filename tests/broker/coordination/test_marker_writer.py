@@ -1,4 +1,4 @@
-"""Markers among committed offsets, whose coordinator is not always ready for them."""
+"""Transaction markers for `__consumer_offsets` when the group coordinator is not ready."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from replication.replicas import Replicas
 
 
 class Here:
-    """Every partition is."""
+    """Reports every partition as local."""
 
     def find(self, topic: str, index: int) -> Any:
         return (topic, index)

@@ -1,4 +1,4 @@
-"""Offsets of partitions that the group's coordinator hears of later than their consumers."""
+"""Offset commits for partitions that consumers learn of before the coordinator does."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TOPICS = TopicsImage({"t": TOPIC}, {TOPIC.topic_id: TOPIC})
 
 
 class Connection:
-    """Notes the answer."""
+    """Records the response."""
 
     def __init__(self) -> None:
         self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
@@ -68,7 +68,7 @@ class Groups:
 
 
 class Replicas:
-    """Those of a broker that has opened all its logs."""
+    """The replicas of a broker that has opened all its logs."""
 
     def __init__(self, metadata: MetadataCache) -> None:
         self._metadata = metadata

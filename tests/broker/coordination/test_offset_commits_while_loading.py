@@ -1,4 +1,4 @@
-"""What transactional producers of each version are told while a coordinator loads."""
+"""Errors returned to transactional producers of each version while a coordinator loads."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Loading:
         return len(group_id)
 
     def question(self, partition: object, producer: object) -> None:
-        """Its transaction is open."""
+        """The producer's transaction is open."""
 
     async def submit(self, group_id: str, decide: object) -> None:
         del group_id, decide

@@ -36,7 +36,7 @@ R = TypeVar("R")
 
 
 class SlowStorage(MemoryStorage):
-    """Opens the logs of the topic `new` once it may."""
+    """Blocks opening the logs of topic `new` until released."""
 
     def __init__(self) -> None:
         super().__init__(random.Random(1))
@@ -53,7 +53,7 @@ def topic(name: str, number: int, epoch: int = 0) -> TopicImage:
 
 
 class Place:
-    """Broker 1, as far as it coordinates groups."""
+    """The group-coordinating parts of broker 1."""
 
     def __init__(self) -> None:
         self.storage = SlowStorage()
@@ -85,7 +85,7 @@ class Place:
         return await self.groups.runtime.observe(0, lambda shard, *_: question(shard))
 
     async def write(self, record: LogRecord) -> None:
-        """Write what the coordinator before this one has written."""
+        """Write the previous coordinator's records."""
         await self.groups.runtime.submit(0, lambda *_: ShardDecision((record,), None))
 
     @asynccontextmanager
@@ -111,7 +111,7 @@ async def until_tidied(place: Place) -> None:
     is_busy = True
     while is_busy:
         await asyncio.sleep(0)
-        with suppress(KafkaError):  # it is loading
+        with suppress(KafkaError):  # the coordinator is loading
             is_busy = await place.ask(lambda shard: shard.next_deadline() <= 0)
 
 

@@ -1,4 +1,4 @@
-"""The coordinator on its runtime: nothing is told before it is committed, and all of it is then."""
+"""The transaction coordinator on its runtime: results are sent only after the commit, and then in full."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PLACE = ("orders", 0)
 
 
 class Node:
-    """A broker that coordinates one partition, on a log of two replicas, and hears of its markers."""
+    """A broker that coordinates one partition with two replicas and observes its markers."""
 
     def __init__(self, replica: Any, clock: Any) -> None:
         self.replica = replica
@@ -60,7 +60,7 @@ class Node:
         return [[await answer] for answer in answers]
 
     async def committed(self, future: asyncio.Task[Any]) -> Any:
-        """What `future` comes to once the other replica has what it wrote."""
+        """The result of `future` after the follower has replicated the write."""
         while not future.done():
             await asyncio.sleep(0)
             self.replica.follow()
@@ -182,7 +182,7 @@ async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) ->
 
 
 async def test_a_transaction_that_is_over_is_not_told_again(node: Node) -> None:
-    """Its marker would end the next one, which looks the same to the partition."""
+    """A repeated marker would end the next transaction, which looks the same to the partition."""
     producer = await node.begin()
     await node.committed(node.end(producer))
     _, answer = await node.sent.get()
@@ -204,7 +204,7 @@ async def test_a_transaction_that_is_over_is_not_told_again(node: Node) -> None:
 
 
 async def test_the_next_transaction_waits_for_the_end_of_the_one_before(node: Node) -> None:
-    """Its producer was answered when the fate was sealed; sent away, it would ask again much later."""
+    """The producer got its response when the outcome was decided. A rejection would cause a long backoff."""
     producer = await node.begin()
     await node.committed(node.end(producer))
     _, answer = await node.sent.get()
@@ -244,7 +244,7 @@ async def test_who_waits_for_an_end_hears_that_another_broker_coordinates_now(no
 
 
 async def test_a_partition_that_has_just_been_lost_is_left_out_of_the_list(node: Node) -> None:
-    """Its next coordinator lists it; nothing is wrong with the others here."""
+    """The partition's next coordinator lists it; the other local partitions are unaffected."""
     await node.begin()
     node.replica.lose()
     assert await node.coordinator.listing(ListFilter()) == []

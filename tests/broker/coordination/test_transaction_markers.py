@@ -1,4 +1,4 @@
-"""Markers find their way: to partitions that move, that wait, that are gone, past brokers that are silent."""
+"""Marker delivery to moved, waiting and deleted partitions, and despite unresponsive brokers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def always(_: int) -> bool:
 
 
 class Map:
-    """Who leads what, as the metadata say."""
+    """Partition leaders according to the metadata."""
 
     def __init__(self, leaders: dict[PartitionName, int]) -> None:
         self.leaders = leaders
@@ -203,7 +203,7 @@ def test_a_call_is_bounded(queue: MarkerQueue) -> None:
 
 
 class Brokers:
-    """Brokers that answer when they are told to."""
+    """Brokers that respond when the test says so."""
 
     def __init__(self) -> None:
         self.calls: asyncio.Queue[tuple[int, Sequence[Marker], asyncio.Future[ErrorCode]]] = asyncio.Queue()

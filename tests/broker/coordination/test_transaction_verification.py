@@ -1,4 +1,4 @@
-"""Questions to the coordinator of transactions, and what is remembered of those that nobody answered."""
+"""Verification requests to the transaction coordinator, and the state kept for unanswered requests."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NOW_MS = 1_700_000_000_000
 
 
 class Coordinator:
-    """Agrees to everything, where it is found."""
+    """Approves every request, if the coordinator is found."""
 
     leader: int | None = None
 
@@ -104,7 +104,7 @@ def test_a_batch_does_not_overtake_one_that_found_no_coordinator() -> None:
 
 
 class Adding:
-    """A coordinator that adds every partition, and knows who leads what by `leaders`."""
+    """A coordinator that adds every partition and looks up leaders in `leaders`."""
 
     def __init__(self) -> None:
         self.leaders: dict[tuple[str, int], int] = {}

@@ -1,4 +1,4 @@
-"""A producer adds partitions to its transaction that the coordinator hears of later."""
+"""A producer adds partitions to its transaction before the coordinator knows them."""
 
 from __future__ import annotations
 

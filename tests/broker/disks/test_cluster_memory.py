@@ -1,4 +1,4 @@
-"""A broker knows which cluster its logs belong to, and leaves them alone under the controllers of another."""
+"""A broker remembers its logs' cluster and does not touch them under another cluster's controllers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is synced and retained in the background while replicas come and go."""
+"""Background syncs and retention while replicas are added and removed."""
 
 from __future__ import annotations
 
@@ -38,8 +38,10 @@ TIMEOUT = 10.0
 
 
 class Hosted:
-    """The partitions of a broker. One in `leaving` is gone when it would be next, as a topic may be deleted
-    between two turns of the loop."""
+    """A broker's partitions.
+
+    Those in `leaving` vanish just before their turn, like a topic deleted between loop iterations.
+    """
 
     def __init__(self, directories: LogDirectories) -> None:
         self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
@@ -67,7 +69,7 @@ class Hosted:
 
 
 class PausedDirectories(LogDirectories):
-    """Removes what was deleted once it may."""
+    """Blocks the removal of deleted logs until released."""
 
     def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
         self.loop.call_soon_threadsafe(self.removing.set)
@@ -76,7 +78,7 @@ class PausedDirectories(LogDirectories):
 
 
 class SlowStorage(MemoryStorage):
-    """Syncs files below `slow` once it may, and tells when somebody waits for that."""
+    """Blocks syncs under `slow` until released, and signals when a sync is waiting."""
 
     def __init__(self, asked: Callable[[], object], slow: str = ROOT) -> None:
         super().__init__(random.Random(1))
@@ -93,7 +95,7 @@ class SlowStorage(MemoryStorage):
 
 
 class WatchedStorage(MemoryStorage):
-    """Tells when the file of a deleted segment is removed."""
+    """Signals when a deleted segment's file is removed."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(random.Random(1))
@@ -108,7 +110,7 @@ class WatchedStorage(MemoryStorage):
 
 
 class Place:
-    """A broker's logs, and what syncs and retains them."""
+    """A broker's logs with their sync and retention tasks."""
 
     def __init__(
         self,
@@ -141,7 +143,7 @@ class Place:
         self.directories.removing.set()
 
     def host(self, topic: str, number: int, *, awaited: bool = False) -> LocalReplica:
-        """A partition of which everything is old enough to go. Its acknowledgements may wait for syncs."""
+        """Add a partition whose records are all past retention. Its acknowledgements may wait for syncs."""
         topic_id = UUID(int=number)
         log, _ = self.directories.open(topic, topic_id, 0, CONFIG)
         for _ in range(9):
@@ -194,7 +196,7 @@ async def test_many_segments_are_deleted_a_few_at_a_time() -> None:
 
 
 async def test_deleted_segments_do_not_wait_for_the_next_look_at_retention() -> None:
-    """Nor for anything else that holds retention up: removing a deleted topic, here."""
+    """Nor do they wait for other work that delays retention, such as removing a deleted topic."""
     storage = WatchedStorage(asyncio.get_running_loop())
     place = Place(storage, removal=0.001)
     here = place.host("here", 1)
@@ -219,7 +221,7 @@ async def test_a_log_that_was_removed_while_its_sync_waited_is_not_synced() -> N
 
 
 async def test_a_sync_that_fails_while_the_broker_stops_is_a_failure_all_the_same() -> None:
-    """Another sync would succeed, and the logs be closed as if everything was on the disk."""
+    """A second sync would succeed, and the logs would be closed as if fully durable."""
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set))
@@ -260,7 +262,7 @@ async def test_a_log_whose_acknowledgements_wait_does_not_queue_behind_others() 
 
 
 async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
-    """Also when its acknowledgements begin to wait for syncs while one is under way."""
+    """This also holds if acknowledgements start to require syncs during a running sync."""
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set))

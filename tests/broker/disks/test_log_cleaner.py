@@ -1,4 +1,4 @@
-"""The shell of compaction: what it cleans and when it gives up, on a storage in memory."""
+"""The log cleaner on in-memory storage: choosing logs and aborting a cleaning."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ TIMEOUT = 10.0
 
 
 class CountingClock:
-    """A clock that goes a millisecond further each time that somebody looks."""
+    """A clock that advances 1 ms per read."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -47,7 +47,7 @@ class CountingClock:
 
 
 class Hosted:
-    """The partitions of a broker, as far as the cleaner asks."""
+    """A stub of a broker's partitions for the cleaner."""
 
     def __init__(self) -> None:
         self.partitions: dict[tuple[bytes, int], LocalReplica] = {}
@@ -60,7 +60,7 @@ class Hosted:
 
 
 class WatchedDirectories(LogDirectories):
-    """Tells when offsets were checkpointed, which ends each cleaning."""
+    """Signals the offset checkpoint that ends each cleaning."""
 
     def cleaned_offset_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         yield from super().cleaned_offset_steps(partitions)
@@ -272,7 +272,7 @@ async def test_others_have_their_turn_while_a_log_is_cleaned() -> None:
     async with running(place.cleaner.run()):
         await place.cleaned()
     other.cancel()
-    # The clock goes on by a millisecond per step, and a slice is two of them.
+    # The clock advances 1 ms per step, and a time slice is 2 ms.
     assert turns > 100
 
 

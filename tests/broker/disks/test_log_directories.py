@@ -1,4 +1,4 @@
-"""Log directories: whose log lies where, what was checkpointed, and what happens to what is deleted."""
+"""Log directories: placement, checkpoints and deletion."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from replication.settings import ReplicationSettings
 ROOT = "data"
 TOPIC_ID = UUID(int=7)
 MAGIC = 16
-"""Where the format of a batch stands."""
+"""Position of a batch's magic byte."""
 
 
 def storage_with_root() -> MemoryStorage:
@@ -185,7 +185,7 @@ def test_what_the_metadata_do_not_know_is_set_aside_and_not_deleted() -> None:
 
 
 def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
-    """Otherwise a restart would take for synced what was appended in place of the end that was cut."""
+    """Otherwise a restart would treat records appended after the truncation as synced."""
     storage = storage_with_root()
     place = directories(storage)
     log = opened(place)
@@ -201,7 +201,7 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
 
 
 def test_what_was_checkpointed_of_an_end_that_was_cut_says_nothing_of_what_takes_its_place() -> None:
-    """Of a log that restarts behind its leader everything would else be dropped, or never be compacted."""
+    """Otherwise a log that restarts behind its leader would be dropped entirely, or never compacted."""
     storage = storage_with_root()
     place = directories(storage)
     outbox = PendingWork(lambda: None, place.log_was_cut)
@@ -290,7 +290,7 @@ def test_of_a_log_that_is_deleted_before_anything_is_synced_nothing_is_kept() ->
 
 
 def test_a_log_lies_where_it_was_asked_for() -> None:
-    """Once; after that the log lies where it lies."""
+    """The requested placement applies once; afterwards the log stays in its directory."""
     storage = storage_with_root()
     storage.make_directory("other")
     place = LogDirectories(storage, [ROOT, "other"], SystemClock())
@@ -326,7 +326,7 @@ def old_topic(place: LogDirectories) -> LocalReplica:
 
 
 def test_what_was_checkpointed_of_a_deleted_topic_says_nothing_of_one_created_anew() -> None:
-    """Killed before the next checkpoint, the process would come back to a log that starts behind its end."""
+    """After a kill before the next checkpoint, the log's start offset would exceed its end."""
     storage = storage_with_root()
     place = directories(storage)
     place.delete(old_topic(place).log)
@@ -349,7 +349,7 @@ def test_nor_does_it_when_the_topic_was_created_anew_while_this_broker_was_away(
 
 
 def test_a_process_that_opened_no_log_says_nothing_of_how_they_were_left() -> None:
-    """It found no controller, say, and was stopped in good order: the power cut before it still counts."""
+    """For example, it found no controller and stopped cleanly. The earlier power cut still counts."""
     storage = storage_with_root()
     place = directories(storage)
     before = opened(place)
@@ -372,7 +372,10 @@ def test_a_process_without_logs_of_its_own_ends_cleanly() -> None:
 
 
 def test_a_process_that_never_registered_leaves_the_epoch_of_the_one_before() -> None:
-    """The controller knows that one: under another epoch the broker would pass for one that lost records."""
+    """The controller knows the earlier epoch.
+
+    With another epoch the broker would appear to have lost records.
+    """
     storage = storage_with_root()
     place = directories(storage)
     place.close([hosted(opened(place))], 7)
@@ -381,7 +384,7 @@ def test_a_process_that_never_registered_leaves_the_epoch_of_the_one_before() ->
 
 
 def test_checkpoints_keep_what_they_say_of_logs_that_are_not_open_yet() -> None:
-    """A broker that waits for a controller goes on with its checkpoints, and may be killed after one."""
+    """A broker keeps checkpointing while it waits for a controller, and may then be killed."""
     storage = storage_with_root()
     old_topic(directories(storage))
     storage.kill()
@@ -406,7 +409,7 @@ def test_checkpoints_forget_what_was_set_aside() -> None:
 
 
 def test_a_batch_that_is_none_any_more_keeps_no_log_from_being_opened() -> None:
-    """Nor the whole broker from starting: another replica has the batch."""
+    """The broker must still start: another replica has the batch."""
     storage = storage_with_root()
     place = directories(storage)
     log, _ = place.open("orders", TOPIC_ID, 0, LogConfig(segment_bytes=220))

@@ -1,4 +1,4 @@
-"""The shell of repairs: whom it asks for what is damaged, and how often."""
+"""The log scrubber: which brokers it asks for corrupt batches, and how often."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ US, OTHER, THIRD = 1, 2, 3
 
 
 class Clock:
-    """Goes a second further each time that somebody looks."""
+    """A clock that advances one second per read."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -45,7 +45,7 @@ class Clock:
 
 
 class Refusing:
-    """A broker that has nothing to give; notes when it was asked."""
+    """A broker that rejects every request and records the request times."""
 
     connected = True
 
@@ -92,7 +92,7 @@ class Here:
 
 
 async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each try copies what lies before the damage, up to a whole segment."""
+    """Each attempt copies the data before the damage, up to a whole segment."""
     monkeypatch.setattr(log_scrubber, "LOOK_EVERY", 0.0)
     clock = Clock()
     peers = {OTHER: Refusing(clock, 8), THIRD: Refusing(clock, 8)}

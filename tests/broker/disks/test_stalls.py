@@ -1,4 +1,4 @@
-"""A stall is one disk operation that hangs, whatever else takes long."""
+"""Only a single hanging disk operation counts as a stall; other delays do not."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TICK = 0.1
 
 
 class Watched:
-    """A detector, the stalls that it told of, and the seconds that the event loop has computed."""
+    """A detector, its reported stalls, and the event loop's CPU seconds."""
 
     def __init__(self) -> None:
         self.now = 100.0
@@ -26,7 +26,7 @@ class Watched:
         return self.detector.resting(self.now)
 
     def ticks(self, seconds: float) -> Iterator[None]:
-        """Let time pass, with a look at each tick."""
+        """Advance time, checking for stalls at each tick."""
         for _ in range(round(seconds / TICK)):
             self.now += TICK
             self.detector.look(self.now)

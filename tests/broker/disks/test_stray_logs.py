@@ -1,4 +1,4 @@
-"""Logs of topics that the metadata do not know: nothing deletes them, their topic's id brings them back."""
+"""Logs of topics missing from the metadata are never deleted, and are restored by topic id."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def root(storage: Storage, tmp_path: Path) -> str:
 
 
 class Process:
-    """One life of a broker, which knows these topics by name."""
+    """One broker incarnation that knows the named topics."""
 
     def __init__(self, storage: Storage, root: str, **topics: UUID) -> None:
         self.place = LogDirectories(storage, [root], SystemClock())
@@ -90,7 +90,7 @@ def test_logs_survive_any_number_of_starts_with_controllers_that_do_not_know_the
     process.end()
     for _ in range(3):
         Process(storage, root).end()
-    for _ in range(2):  # under its name there is another topic now, which is set aside as well
+    for _ in range(2):  # another topic now has the name, and is set aside too
         wrong = Process(storage, root, orders=OTHER)
         wrong.write("orders", 1)
         wrong.end()
@@ -194,7 +194,7 @@ def test_a_deleted_topic_is_gone_wherever_it_lies(storage, root):
 
 
 def test_a_move_that_was_interrupted_goes_on(tmp_path):
-    """File by file: the process ends before the last one, at the first try and at the way back."""
+    """The process dies before moving the last file, both on the first attempt and when moving back."""
 
     class Interrupted(LowerLayer):
         def rename(self, old: str, new: str) -> None:

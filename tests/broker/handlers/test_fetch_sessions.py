@@ -1,4 +1,4 @@
-"""How many fetch sessions are kept, and whose."""
+"""Capacity and eviction of fetch sessions."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ def sessions() -> ClientSessions:
 
 
 def request(session_id: int, epoch: int, *, size: int = 1, forgotten: int = 0) -> FetchRequest:
-    """A fetch that opens or closes a session with `size` partitions, or goes on without the first so many."""
+    """A fetch that opens or closes a session of `size` partitions, or drops its leading partitions."""
     wanted = [FetchPartition("t", each, -1, 0, -1, -1, 1000) for each in range(size if epoch <= 0 else 0)]
     gone = [("t", each) for each in range(forgotten)]
     return FetchRequest(-1, 0, 1, 1000, 0, session_id, epoch, wanted, gone, "")
 
 
 def test_who_comes_too_late_takes_nobodys_session(sessions: ClientSessions) -> None:
-    """More readers than sessions, all at work: whoever has one keeps it."""
+    """With more active readers than session slots, existing sessions are kept."""
     ids = [sessions.open(request(0, 0), now=0.0).session_id for _ in range(KEPT)]
     for turn in range(1, 1000):
         now = turn * 0.5
@@ -47,7 +47,7 @@ def test_the_session_that_was_idle_longest_makes_room(sessions: ClientSessions) 
 
 
 def test_the_smallest_session_makes_room_for_a_larger_one_once_it_is_old(sessions: ClientSessions) -> None:
-    """All are at work; whoever wants more gains more by a session."""
+    """All sessions are active; a reader with more partitions benefits more from a session."""
     sizes = (5, 3, 4)
     ids = [sessions.open(request(0, 0, size=size), now=0.0).session_id for size in sizes]
     for turn, now in ((1, EVICTION_AFTER - 1), (2, EVICTION_AFTER + 1)):

@@ -1,5 +1,4 @@
-"""A fetch that waits looks at partitions that have news, at no others, and finds what a new look at all
-would."""
+"""A waiting fetch rereads only changed partitions, with the same result as rereading all."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ PARTS = [FetchPartition("t", index, -1, 0, -1, -1, 10 * BATCH) for index in rang
 
 
 class Logs:
-    """Partitions with so many batches of BATCH bytes, one record each. Counts how often one is read."""
+    """Partitions of single-record batches of BATCH bytes. Counts the reads."""
 
     def __init__(self) -> None:
         self.batches = [0] * COUNT

@@ -1,5 +1,4 @@
-"""One connection's promises: order, and bounds on what waits on either side. Over real sockets, with answers
-that the test gives."""
+"""Ordering and buffer limits of one connection, over real sockets with scripted responses."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ def framed(payload: bytes) -> bytes:
 
 
 class Answers:
-    """What the other side does: the first byte of a request says when it is answered, always by itself."""
+    """Echoes each request. The request's first byte selects when."""
 
     def __init__(self) -> None:
         self.begun: list[bytes] = []
@@ -93,7 +92,7 @@ async def connect(listeners: Listeners) -> AsyncIterator[Callable[[], Awaitable[
 
 @pytest.fixture
 def uncollected() -> Iterator[None]:
-    """The garbage collector rests."""
+    """Disable the garbage collector."""
     gc.disable()
     yield
     gc.enable()
@@ -106,7 +105,7 @@ async def receive(reader: asyncio.StreamReader) -> bytes:
 
 
 async def quiet(answers: Answers) -> int:
-    """How many requests were begun once the loop has nothing left to do for them."""
+    """Number of requests started once the loop is idle."""
     before = -1
     while before != len(answers.begun):
         before = len(answers.begun)
@@ -116,7 +115,7 @@ async def quiet(answers: Answers) -> int:
 
 
 async def until_left(listeners: Listeners, count: int) -> None:
-    """Let the loop run until only so many connections are left."""
+    """Run the loop until the given number of connections remains."""
     async with asyncio.timeout(10):
         while len(listeners.connections) > count:  # noqa: ASYNC110 - it is the loop that has to go round
             await asyncio.sleep(0)
@@ -155,7 +154,7 @@ async def test_unanswered_requests_are_bounded(connect: Callable, answers: Answe
 
 
 async def test_what_a_client_does_not_read_is_not_made(connect: Callable, answers: Answers) -> None:
-    """The system's socket buffers take some megabytes; a hundred are asked for."""
+    """Socket buffers hold a few megabytes; the client requests a hundred."""
     answers.padding = MEGABYTE
     reader, writer = await connect()
     writer.transport.pause_reading()
@@ -171,7 +170,7 @@ async def test_what_a_client_does_not_read_is_not_made(connect: Callable, answer
 async def test_what_cannot_be_begun_is_not_read(
     connect: Callable, listeners: Listeners, answers: Answers
 ) -> None:
-    """Behind a request that holds, the connection takes what its buffer holds and leaves the rest to TCP."""
+    """Behind a blocking request, the connection fills its buffer and then relies on TCP backpressure."""
     _, writer = await connect()
     writer.write(framed(b"h0"))
     await answers.until_begun(1)
@@ -206,7 +205,7 @@ async def test_who_has_had_a_turn_is_not_read_before_the_next(answers: Answers) 
 
 
 async def test_many_who_send_much_share_a_turn(answers: Answers) -> None:
-    """Whoever waits for the event loop does not wait for a whole turn of each of them."""
+    """Other work on the event loop does not wait a full turn per sender."""
     milliseconds = itertools.count()
     listeners = Listeners(answers, LIMITS, now=lambda: next(milliseconds) / 1000)
     port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
@@ -234,7 +233,7 @@ async def test_a_frame_beyond_the_limit_closes(connect: Callable, answers: Answe
 
 
 async def test_idle_connections_are_closed(connect: Callable, listeners: Listeners, answers: Answers) -> None:
-    """One that waits for an answer is not idle; one that does not take its answers is."""
+    """A client that awaits a response is not idle; a client that does not read its responses is."""
     answers.padding = MEGABYTE
     waiting_reader, waiting_writer = await connect()
     waiting_writer.write(framed(b"l0"))
@@ -290,7 +289,7 @@ async def test_a_lost_connection_forgets_what_it_waited_for(
 async def test_a_lost_connection_gives_its_memory_back_at_once(
     connect: Callable, listeners: Listeners, uncollected: None
 ) -> None:
-    """What it has received may be large, and the collector comes when there are many objects."""
+    """Its buffer may be large, and garbage collection is triggered by object count, not size."""
     reader, writer = await connect()
     writer.write(framed(b"a0"))
     assert await receive(reader) == b"a0"
@@ -362,7 +361,7 @@ async def test_listeners_share_the_limit(
     assert await receive(first[0]) == b"a1"
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(framed(b"a2"))
-    for number in range(50):  # the loop goes round often enough to accept
+    for number in range(50):  # enough loop iterations to accept
         first[1].write(framed(b"a%d" % number))
         assert await receive(first[0]) == b"a%d" % number
     assert len(listeners.connections) == 1
@@ -388,7 +387,7 @@ async def test_one_address_has_so_many_connections(connect: Callable, quota: Cal
 
 @pytest.fixture
 def few_files() -> Iterator[int]:
-    """So many more files may be open than there are."""
+    """Allow only the given number of additional open files."""
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     more = open_files.count() // 2 + 60
     resource.setrlimit(resource.RLIMIT_NOFILE, (open_files.count() + more, before[1]))
@@ -399,7 +398,7 @@ def few_files() -> Iterator[int]:
 async def test_clients_leave_files_to_logs(
     connect: Callable, listeners: Listeners, answers: Answers, few_files: int
 ) -> None:
-    """Those that are too many wait until another one leaves."""
+    """Excess clients wait until another client disconnects."""
     clients = [await connect() for _ in range(few_files // 2)]
     for _, writer in clients:
         writer.write(framed(b"a"))

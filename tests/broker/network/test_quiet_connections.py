@@ -1,5 +1,4 @@
-"""Connections that bring nothing but heartbeats are read together, and nobody notices. Over real sockets, on
-both event loops."""
+"""Heartbeat-only connections are read in batches, transparently. Real sockets, both event loops."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ def framed(payload: bytes) -> bytes:
 
 
 class Broker:
-    """Answers each request with itself: heartbeats and others at once, what begins with LATER when told."""
+    """Echoes each request at once, or on the test's signal if it starts with LATER."""
 
     def __init__(self) -> None:
         self.quiet = QuietConnections(WORTH_WHILE)
@@ -70,7 +69,7 @@ class Broker:
         return self._clients[-1]
 
     async def quiet_clients(self, count: int = WORTH_WHILE) -> list[Client]:
-        """So many that have shown to be quiet."""
+        """Clients that are already classified as quiet."""
         clients = [await self.client() for _ in range(count)]
         for client in clients:
             for number in range(QUIET_AFTER):
@@ -258,8 +257,10 @@ def test_heartbeats_in_parts_and_in_floods_are_answered(run: Run) -> None:
 
 
 def test_what_has_to_wait_is_not_read(run: Run) -> None:
-    """Behind requests without an answer a quiet connection takes what its buffer holds, no more. The first
-    flood lets the buffer grow, so that one reading of the second fills it."""
+    """Behind unanswered requests, a quiet connection reads only until its buffer is full.
+
+    The first flood grows the buffer, so one read of the second flood fills it.
+    """
 
     async def scenario() -> None:
         async with Broker() as broker:

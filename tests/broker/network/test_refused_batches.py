@@ -1,4 +1,4 @@
-"""An idempotent producer's first batch is refused for now, and the next ones are on their way."""
+"""An idempotent producer's first batch gets a retriable error while later batches are in flight."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def batch(sequence: int, producer: int = 7, epoch: int = 0) -> bytes:
 
 
 class LonelyLeader:
-    """A partition whose other replica is away, and `min.insync.replicas` of which change."""
+    """A partition whose follower is down and whose `min.insync.replicas` changes."""
 
     def __init__(self) -> None:
         self.partition = led_partition("orders", isr=(1,))

@@ -1,5 +1,7 @@
-"""Requests that are being received have one memory together. A client that stops in the middle of one gives
-it up when others wait. Over real sockets."""
+"""Incoming requests share one memory pool.
+
+A client that stalls mid-request loses its share when other clients wait. Uses real sockets.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +83,7 @@ async def test_requests_that_do_not_end_are_bounded(connect: Connect, listeners:
     for size in (10, 10_000):
         small_writer.write(framed(bytes(size)))
         assert await receive(small_reader) == b"%d" % size
-    # Middling ones have a part of the memory that the large ones leave.
+    # Medium requests use a part of the pool that large requests leave free.
     small_writer.write(framed(bytes(100_000)))
     assert await receive(small_reader) == b"100000"
     for _, writer in clients:
@@ -109,7 +111,7 @@ async def test_who_stops_in_the_middle_makes_room_for_those_who_wait(
 
 
 async def test_a_kept_buffer_makes_room_for_others(connect: Connect, listeners: Listeners) -> None:
-    """Buffers stay large while large requests come, as long as there is enough."""
+    """Buffers stay large while large requests arrive and memory suffices."""
     clients = [await connect() for _ in range(20)]
     for reader, writer in clients:
         writer.write(framed(bytes(LARGE)))
@@ -135,10 +137,10 @@ class Slow:
         return Arrival(self.size, self.arrived)
 
     def give_back(self) -> None:
-        """It is in the middle of a request."""
+        """The connection is in the middle of a request."""
 
     def memory_is_there(self) -> None:
-        """It has some."""
+        """Called when memory is granted."""
 
     def abort(self) -> None:
         self.aborted = True
@@ -159,7 +161,7 @@ async def test_progress_is_measured_by_the_size() -> None:
 
 
 async def test_who_waits_is_not_taken_for_one_who_has_stopped(connect: Connect, listeners: Listeners) -> None:
-    """A client whose large request comes right behind small ones has memory already when it has to wait."""
+    """A client whose large request follows small requests already holds memory when it must wait."""
     small = framed(bytes(100)) * 1000
     clients = [await connect() for _ in range(12)]
     for _, writer in clients:
@@ -175,7 +177,7 @@ async def test_who_waits_is_not_taken_for_one_who_has_stopped(connect: Connect, 
 
 
 async def test_who_waits_for_each_other_goes_on() -> None:
-    """All memory is in the hands of connections that need more of it: one of them has to get it."""
+    """Connections that need more memory hold all of it; one of them must be allowed to proceed."""
     memory = RequestMemory(1_000_000)
     receivers = [Slow(900_000) for _ in range(4)]
     for each in receivers:

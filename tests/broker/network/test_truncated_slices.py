@@ -1,5 +1,5 @@
-"""A log may be truncated under an answer that waits to be sent: the client is cut off rather than given other
-bytes in their place. Over real sockets, on every way out."""
+"""If a log is truncated under a pending response, the client is disconnected instead of getting wrong bytes.
+Tests every send path over real sockets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def filled(file: File, size: int) -> File:
 
 
 def slices(way_out: str, directory: Path, missing: int) -> list[LogSlice]:
-    """What follows the header; the last of them lacks some bytes."""
+    """The slices after the header. The last slice is truncated."""
     disk = LocalStorage()
     size = SMALL if way_out == "one write" else LARGE
     last = filled(disk.open(f"{directory}/last", create=True), size - missing)
@@ -46,7 +46,7 @@ def slices(way_out: str, directory: Path, missing: int) -> list[LogSlice]:
 
 @contextlib.asynccontextmanager
 async def asked(answer: Sequence[ResponsePart]) -> AsyncIterator[asyncio.StreamReader]:
-    """What a client reads after its request, which is answered with `answer`."""
+    """The bytes that a client receives when the response is `answer`."""
 
     def dispatch(_connection: ClientConnection, _frame: memoryview) -> Sequence[ResponsePart]:
         return answer
@@ -82,7 +82,7 @@ async def test_a_slice_that_is_cut_short_ends_the_connection(
 
 
 async def test_a_client_that_reads_on_after_the_segment_is_gone_is_cut_off(tmp_path: Path) -> None:
-    """A deleted segment is closed after `file.delete.delay.ms`, whoever has not read it by then."""
+    """A deleted segment is closed after `file.delete.delay.ms`, even if reads are pending."""
     errors: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
     file = LocalStorage().open(f"{tmp_path}/segment", create=True)
@@ -96,7 +96,7 @@ async def test_a_client_that_reads_on_after_the_segment_is_gone_is_cut_off(tmp_p
 
 
 async def test_a_small_slice_of_a_segment_that_is_gone_ends_the_connection(tmp_path: Path) -> None:
-    """Its answer may have waited for the ones before it until then."""
+    """The response may have been queued behind earlier responses until the segment closed."""
     errors: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
     file = filled(LocalStorage().open(f"{tmp_path}/segment", create=True), SMALL)

@@ -1,4 +1,4 @@
-"""Long requests share the event loop with short ones. The clock moves with the steps alone."""
+"""Long requests share the event loop with short requests. Only the steps advance the clock."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def test_short_work_ends_at_once(work: Work) -> None:
 
 
 async def test_all_long_requests_together_take_one_slice_of_a_pass(work: Work) -> None:
-    """However many there are, between two looks at its sockets the loop works on one of them."""
+    """The loop works on only one long request between two socket polls."""
     begun = [work.turns.begin(work.steps(str(each), 40)) for each in range(20)]
     assert all(isinstance(each, asyncio.Future) for each in begun)
     longest, before = 0.0, work.time

@@ -74,7 +74,7 @@ async def connect(listeners: Listeners) -> AsyncIterator[Connect]:
 
 
 async def until_stuck(listeners: Listeners, count: int) -> None:
-    """Until so many connections wait for their clients to read."""
+    """Wait until the given number of connections is blocked on unread responses."""
     async with asyncio.timeout(20):
         while sum(each._outgoing.busy for each in listeners.connections) < count:  # noqa: ASYNC110 - it is the loop that has to go round
             await asyncio.sleep(0)
@@ -116,7 +116,7 @@ async def test_others_are_served_between_the_pieces(connect: Connect, listeners:
 
 
 class Slow:
-    """A client that has so much unread."""
+    """A client with a given amount of unread data."""
 
     def __init__(self, unread: int) -> None:
         self.unread = unread

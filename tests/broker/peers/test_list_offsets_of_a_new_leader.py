@@ -1,4 +1,4 @@
-"""ListOffsets asked of a leader that does not know yet how far its predecessor was."""
+"""ListOffsets on a new leader that does not yet know its predecessor's high watermark."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kraft.broker.network.turns import Turns
 
 
 class NewLeader:
-    """Replicas of which none can say yet where it ends."""
+    """Replicas that cannot report their end offsets yet."""
 
     def find(self, topic: str, index: int) -> Any:
         raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, f"{topic}-{index}")

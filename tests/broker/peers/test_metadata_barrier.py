@@ -1,4 +1,4 @@
-"""A broker finds out that it knows what was committed before."""
+"""A broker confirms that it has all previously committed metadata."""
 
 from __future__ import annotations
 

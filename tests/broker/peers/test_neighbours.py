@@ -1,4 +1,4 @@
-"""A broker's links to the others: there for whoever is registered, and for nobody else."""
+"""A broker keeps links to exactly the registered brokers."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def test_nobody_dials_a_broker_that_was_unregistered() -> None:
 
 
 def test_only_the_registered_process_of_a_broker_is_answered() -> None:
-    """A restored copy looks for its own brokers where the original's are."""
+    """A restored cluster looks for its brokers at the original cluster's addresses."""
     neighbours = Neighbours(
         1, lambda *_: Peer(1, "cluster", b"secret", 2, ("127.0.0.1", 1)), 0.5, lambda: 0.0
     )

@@ -1,4 +1,4 @@
-"""A broker that registers outlives a controller's mistake."""
+"""A registering broker survives a controller error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A broker goes on while thousands of its partitions are opened, change their leader or are deleted."""
+"""A broker stays responsive while thousands of partitions open, change leader or are deleted."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TIMEOUT = 20.0
 
 
 class SteppingClock(SystemClock):
-    """Goes on by a millisecond whenever it is asked."""
+    """A clock that advances 1 ms per read."""
 
     def __init__(self) -> None:
         self._now = 0.0
@@ -37,7 +37,7 @@ class SteppingClock(SystemClock):
 
 
 class SlowStorage(MemoryStorage):
-    """Opens the files below `slow` once it may."""
+    """Blocks opening files under `slow` until released."""
 
     def __init__(self) -> None:
         super().__init__(random.Random(1))
@@ -58,7 +58,7 @@ def topic(name: str, number: int, partitions: int, leader: int = 1, epoch: int =
 
 
 class Place:
-    """The replicas of broker 1, and what clients are told."""
+    """The replicas of broker 1, and the metadata visible to clients."""
 
     def __init__(self, storage: SlowStorage | None = None) -> None:
         self.storage = storage or SlowStorage()

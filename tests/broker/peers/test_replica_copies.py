@@ -1,4 +1,4 @@
-"""Batches for a replica whose disk has damaged its own: what is given, and what is refused."""
+"""Serving and rejecting repair requests from a replica with corrupt batches."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COMMITTED = 8
 
 
 class Fixture:
-    """A replica of ten batches, eight of them committed, and what serves it."""
+    """A replica with ten batches, eight of them committed, and its request handler."""
 
     def __init__(self) -> None:
         self.storage = MemoryStorage(random.Random(1))
@@ -97,8 +97,8 @@ def test_what_is_damaged_here_as_well_is_not_handed_on(serving: Fixture) -> None
 
 
 def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: Fixture) -> None:
-    """The asker would take it for compacted away, and drop it for good."""
-    serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # of its last offset
+    """The requester would treat the batch as compacted and drop it permanently."""
+    serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # a bit of the batch's last offset
     serving.log.integrity.doubt_all()
     with pytest.raises(KafkaError) as refused:
         serving.ask(*KEY, 0, 1)

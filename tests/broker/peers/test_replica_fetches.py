@@ -1,4 +1,4 @@
-"""How a leader answers its followers when its disk does not let it."""
+"""A leader's responses to followers when its disk fails."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Leading:
 
 
 async def test_a_leader_that_can_not_read_its_log_says_so_and_fails() -> None:
-    """Otherwise nobody would replicate anything from it for as long as it leads."""
+    """Otherwise replication from this broker would stall for as long as it leads."""
     leading = Leading()
     leading.storage.fail_reads(RECORDS)
     with pytest.raises(StorageError):

@@ -1,4 +1,4 @@
-"""What clients hear while the successor of a lost leader is being elected, by what they make of it."""
+"""Responses to each kind of client while a lost leader's successor is being elected."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ PATIENCE = 10.0
 
 
 def known_as(software: tuple[str, str]) -> ClientConnection:
-    """A client's connection, which need not be open to be told apart."""
+    """A client connection that serves only as an identity and need not be open."""
     connection = Listeners(lambda _c, _f: None, ConnectionLimits()).connection("PLAINTEXT")
     connection.client_software = software
     return connection
 
 
 class Cluster:
-    """Broker 1, whose metadata say that broker 2 leads, and broker 2, as far as links need one."""
+    """Broker 1, whose metadata names broker 2 as leader, and a stub of broker 2 for the links."""
 
     def __init__(self) -> None:
         self.metadata = MetadataCache()
@@ -125,7 +125,7 @@ async def test_an_answer_waits_for_the_successor(cluster: Cluster, client: tuple
 
 
 async def test_librdkafka_hears_of_the_loss_once_and_then_of_the_successor(cluster: Cluster) -> None:
-    """Told of both at once, it may leave the partition with nobody until its timer comes."""
+    """Notified of both at once, librdkafka may leave the partition leaderless until its timer fires."""
     connection, other = known_as(LIBRDKAFKA), known_as(LIBRDKAFKA)
     await in_time(cluster.asks(connection))
     await cluster.kill()

@@ -1,4 +1,4 @@
-"""Clients are told of new partitions once their logs are open here, and of everything else at once."""
+"""New partitions become visible to clients once their local logs are open; other changes at once."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_what_is_not_open_is_left_out_and_what_was_known_goes_on() -> None:
 
 
 def test_an_image_with_something_left_out_is_as_new_as_the_last_whole_one() -> None:
-    """Whoever waits until everything that was committed is known must not take a new topic for deleted."""
+    """A caller that waits for all committed metadata must not mistake a new topic for a deleted topic."""
     whole = image(WHOLE)
     shown = without_unopened(image(20, topic("new", 1, 1)), [UUID(int=1).bytes], whole, whole)
     assert (shown.offset, shown.next_producer_id) == (WHOLE, WHOLE * 1000)

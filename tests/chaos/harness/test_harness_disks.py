@@ -1,4 +1,4 @@
-"""What nemeses do to files, and what is noticed of it in the end."""
+"""File damage by nemeses, and its detection at the end of a run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Journals of clients: what is written down becomes the same events again, and live counts."""
+"""Client journals: round trips to events, and live counts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command line of a trial: what is understood, and the one line for what is not."""
+"""A trial's command line: valid options, and one-line errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people see of a trial: the live picture, the plain lines, the figures at the end."""
+"""A trial's output: the live view, plain lines and final figures."""
 
 from __future__ import annotations
 

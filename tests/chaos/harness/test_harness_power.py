@@ -1,4 +1,4 @@
-"""Disks that forget: what was synced is there after a power cut, and what was not may be gone."""
+"""Power cuts keep synced data and may lose unsynced data."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def disk() -> tuple[Volume, int]:
 
 
 def content(volume: Volume, *path: str) -> bytes | None:
-    """What a file holds, None if it is not there."""
+    """A file's content; None if it does not exist."""
     number = ROOT
     for name in ("node", *path):
         found = volume.node(number).names.get(name)
@@ -68,7 +68,7 @@ def test_what_is_left_is_a_moment_since_the_last_sync(steps: list[tuple[str, int
     volume.power_cut("node", Random(seed))
     left = content(volume, "log")
     assert left is not None
-    # A moment, and of the change after it perhaps the beginning of what it added.
+    # The file matches some earlier state, possibly with a prefix of the next change.
     assert any(
         left == moment
         or (

@@ -1,4 +1,4 @@
-"""The proxy between processes: what flows, what is held back, what comes late, and who dials."""
+"""The proxy: forwarding, cuts, delays and caller identification."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LARGE = b"x" * 3_000_000 + b"\n"
 
 
 class Repeating(asyncio.Protocol):
-    """Repeats what it is told."""
+    """Echoes its input."""
 
     def __init__(self) -> None:
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -43,7 +43,7 @@ class Repeating(asyncio.Protocol):
 
 @pytest.fixture
 async def echo() -> AsyncIterator[int]:
-    """A server that repeats what it is told; gives its port."""
+    """Run an echo server and provide its port."""
     connections: list[Repeating] = []
 
     def accept() -> Repeating:
@@ -102,7 +102,7 @@ async def test_a_way_that_is_cut_holds_back_until_it_is_healed(
         await network.cut([way])
         writer.write(LINE)
         await nothing_comes(reader)
-        # Whatever way is cut, nobody connects.
+        # A cut in either direction prevents new connections.
         async with connected(network.port) as (late_reader, late):
             late.write(LINE)
             await nothing_comes(late_reader)

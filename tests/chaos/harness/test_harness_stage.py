@@ -1,4 +1,4 @@
-"""What a trial waits for after each fault."""
+"""The recovery that a trial waits for after each fault."""
 
 from __future__ import annotations
 

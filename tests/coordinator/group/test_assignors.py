@@ -1,4 +1,4 @@
-"""The assignors `uniform` and `range`, in examples and against what has to hold of every assignment."""
+"""The `uniform` and `range` assignors: examples and properties."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def members_of(subscriptions: dict[str, frozenset[bytes]], had: dict[str, Partit
 
 
 def moves(before: dict[str, PartitionSet], after: dict[str, PartitionSet]) -> int:
-    """Partitions that a member of both has no more."""
+    """Partitions taken from members that are in both assignments."""
     return sum(len(before[name] - after[name]) for name in before.keys() & after.keys())
 
 

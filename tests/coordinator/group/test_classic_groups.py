@@ -139,7 +139,7 @@ def test_nobody_waits_for_one_whose_place_others_took(make_groups: Any) -> None:
 
 
 def test_a_group_has_room_for_what_it_writes(make_groups: Any) -> None:
-    """Members offer two protocols, and what they say under one of them is written."""
+    """Members offer two protocols, but only one protocol's metadata is written."""
     protocols = dict.fromkeys(("range", "cooperative-sticky"), b"x" * 9000)
     groups = make_groups(initial_rebalance_delay_ms=3000)
     waiting = [groups.enter(protocols=protocols)[1] for _ in range(100)]

@@ -1,4 +1,4 @@
-"""Groups that change their protocol, one way and the other, with and without members."""
+"""Group protocol migration in both directions, with and without members."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ALL = tuple(range(4))
 
 
 def subscription(owned: tuple[int, ...] = (), topics: tuple[str, ...] = ("t",)) -> bytes:
-    """What a cooperative consumer says, in version 1."""
+    """A cooperative consumer's subscription, version 1."""
     named = b"".join(struct.pack(">h", len(each)) + each.encode() for each in topics)
     has = struct.pack(">ih1si", 1, 1, b"t", len(owned)) + b"".join(struct.pack(">i", each) for each in owned)
     return struct.pack(">hi", 1, len(topics)) + named + struct.pack(">i", -1) + has
@@ -47,7 +47,7 @@ def settle_classic(world: Any, **fields: Any) -> tuple[str, int]:
 
 
 def kinds(world: Any) -> tuple[bool, bool]:
-    """Whether there is a classic group, and one of KIP-848, here and for who takes over."""
+    """Whether a classic group and a KIP-848 group exist, now and after a failover."""
     copy = world.replayed()
     for shard in (world.shard, copy):
         found = "g" in shard.classic.groups, shard.consumer.has("g")
@@ -69,7 +69,7 @@ def test_a_classic_group_is_upgraded_and_downgraded_under_its_members(world: Any
     new = world.come("new")
     assert kinds(world) == (False, True)
     assert (new.epoch, new.assignment) == (generation + 1, frozenset())
-    # The classic member is asked to join, gives up half, and joins again without it.
+    # The classic member is asked to rejoin, revokes half its partitions, and rejoins without them.
     assert world.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
     assert rejoin(world, old, ALL) == (generation, (0, 1))
     assert world.heartbeat(old, generation) is ErrorCode.REBALANCE_IN_PROGRESS
@@ -83,7 +83,7 @@ def test_a_classic_group_is_upgraded_and_downgraded_under_its_members(world: Any
     for partition, other in ((3, generation), (0, generation + 2)):
         refused = world.commit(partition=partition, member_id=old, generation=other)
         assert refused is ErrorCode.ILLEGAL_GENERATION
-    # The last one of the new protocol goes: the group is a classic one again, and rebalances.
+    # The last KIP-848 member leaves, so the group becomes classic again and rebalances.
     world.beat("new", -1)
     assert kinds(world) == (True, False)
     group = world.shard.classic.groups["g"]
@@ -249,7 +249,7 @@ def test_offsets_outlive_a_group_that_nobody_came_back_to(world: Any) -> None:
     world.come("new")
     world.commit(member_id="new", generation=1)
     world.beat("new", -1)
-    world.join(protocols=offer())  # is given an id, and never comes again with it
+    world.join(protocols=offer())  # gets a member id but never rejoins
     world.reload()
     assert world.committed() == 1
     assert world.do(world.shard.commit, CommitOffsets("g", ())).reply == ()

@@ -1,7 +1,7 @@
-"""Random histories of one KIP-848 group: members come, stop, miss replies, are lost; topics grow; the
-coordinator moves.
+"""Random histories of one KIP-848 group, checked against invariants.
 
-The clients do what KIP-848 asks of them, at a time of their own. What has to hold is said in the invariants.
+Members join, stop, miss replies and crash; topics grow; the coordinator moves. Clients follow KIP-848 with
+arbitrary delays.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ OTHERS = {ErrorCode.FENCED_INSTANCE_ID, ErrorCode.UNRELEASED_INSTANCE_ID}
 
 @dataclass(eq=False)
 class Client:
-    """A consumer: what it was given, and what it has of that."""
+    """A consumer's assigned partitions and owned partitions."""
 
     member_id: str
     subscription: dict[str, Any]
@@ -81,7 +81,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         return found
 
     def send(self, client: Client, *, full: bool = True, missed: bool = False) -> None:
-        """One heartbeat, and what the client makes of the answer."""
+        """Send one heartbeat and apply the response."""
         fields: dict[str, Any] = {"instance_id": client.instance_id}
         joins = client.epoch == 0
         if joins or full:
@@ -146,8 +146,8 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         if does != "nothing":
             client.owned &= client.given
         if does == "takes" and not missed:
-            # Whoever has just said what it has, and missed the answer, takes nothing by an older one: the
-            # coordinator goes by what it said, here and in Kafka (docs/reliability.md).
+            # A member that reported its partitions and missed the response must not act on an older response.
+            # The coordinator trusts the report, as in Kafka (docs/reliability.md).
             client.owned = client.given
 
     @rule()
@@ -207,7 +207,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @rule()
     def converge(self) -> None:
-        """Everybody lives and does what is asked of it: after a few heartbeats all of it is done."""
+        """With all members alive and cooperating, the group converges within a few heartbeats."""
         for _ in range(8):
             for client in self.alive:
                 client.owned = client.given
@@ -220,7 +220,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         members = {each.member_id: each for each in self.alive if each.member_id in group.members}
         gone = set(group.members) - set(members)
         if gone:
-            return  # whoever left for now has its place until its time is over
+            return  # a member that left temporarily keeps its place until it times out
         assert group.state == "Stable"
         for member_id, client in members.items():
             assert client.owned == group.targets[member_id], member_id

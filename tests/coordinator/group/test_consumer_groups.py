@@ -1,4 +1,4 @@
-"""KIP-848 groups: what members are told, every refusal, times, static members, topics, offsets."""
+"""KIP-848 groups: responses, errors, timeouts, static members, topics and offsets."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def named(world: Any, assignment: Any) -> list[tuple[str, int]]:
 def settle(
     world: Any, *members: str, owned: dict[str, list[tuple[str, int]]] | None = None
 ) -> dict[str, Any]:
-    """Let members do as they are told until nothing changes; returns the epoch and partitions of each."""
+    """Reconcile until the group is stable; return each member's epoch and partitions."""
     owned = {} if owned is None else owned
     group = world.shard.consumer.groups["g"]
     for _ in range(6):
@@ -110,7 +110,7 @@ def test_the_assignor_that_most_ask_for_is_used(world: Any) -> None:
 def test_a_reply_that_was_lost_is_told_again(world: Any) -> None:
     world.come("a")
     world.come("b")
-    world.beat("a", 1, owned=[])  # gave everything up; that it is at epoch 2 now does not reach it
+    world.beat("a", 1, owned=[])  # revoked everything; the response with epoch 2 is lost
     again = world.beat("a", 1, owned=[], topics=("t",), rebalance_timeout_ms=30_000)
     assert (again.epoch, len(again.assignment)) == (2, 2)
 
@@ -148,7 +148,7 @@ def test_an_expression_stands_for_topics_as_they_come(world: Any) -> None:
 
 
 def test_a_consumer_subscribes_with_very_many_expressions(world: Any) -> None:
-    """librdkafka joins them into one."""
+    """librdkafka joins the patterns into one regular expression."""
     world.set_topics(**{f"orders-{number:04d}": 1 for number in range(2000)})
     regex = "|".join(f"(^orders-{number:04d}.*$)" for number in range(0, 1600, 2))
     epoch = world.come("a", topics=None, regex=regex).epoch
@@ -426,7 +426,7 @@ def test_a_transaction_needs_the_members_epoch_too(world: Any) -> None:
 
 
 def test_a_transaction_that_names_no_member_is_not_asked_for_its_epoch(world: Any) -> None:
-    """Producers may know the group alone: `TxnOffsetCommit` names members from version 3 on, if at all."""
+    """Producers may know only the group id: `TxnOffsetCommit` has optional member fields from version 3."""
     world.come("a")
     fields = {"producer": TransactionOwner(7, 0), "tells_missing_group": False}
     assert world.commit(**fields) is ErrorCode.NONE
@@ -574,14 +574,14 @@ def test_topics_come_grow_and_go_with_the_metadata() -> None:
     assert seen == [
         (versions[0], 1, ("t",)),
         (versions[1], 2, ("t",)),
-        (versions[1], 2, ("t",)),  # who leads is nothing to groups
+        (versions[1], 2, ("t",)),  # leader changes do not affect groups
         (versions[3], 0, ()),
     ]
     assert topics.hash_of({"t"}) == 0
 
 
 def test_a_group_gets_topics_that_are_shown_one_by_one(world: Any) -> None:
-    """A broker shows each new topic once its logs are open, under the offset of the metadata before."""
+    """A broker publishes each new topic once its logs are open, under the previous metadata offset."""
 
     def image(*names: str) -> MetadataImage:
         partition = PartitionImage((1,), (1,), 1, 0, 0)

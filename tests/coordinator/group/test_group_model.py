@@ -1,6 +1,7 @@
-"""Random histories of one group: members come, stop, lie about generations, are lost; the coordinator moves.
+"""Random histories of one classic group, checked against invariants.
 
-What has to hold is said in the invariants; the clients are honest where a rule does not say otherwise.
+Members join, stop, send wrong generations and crash; the coordinator moves. Clients behave correctly unless a
+rule says otherwise.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ PROTOCOLS = st.sampled_from(
 
 
 class GroupModel(RuleBasedStateMachine):
-    """`members` are the ids that clients know of themselves."""
+    """`members` holds the member ids known to the clients."""
 
     make_groups: Any
     members: Bundle[str] = Bundle("members")
@@ -53,8 +54,10 @@ class GroupModel(RuleBasedStateMachine):
         return found
 
     def supported_by_all(self) -> set[str] | None:
-        """The assignors that every member has, None without members. After the coordinator has moved it
-        knows of each member the one that was chosen, as that is what is written."""
+        """The assignors that all members support; None without members.
+
+        After a coordinator move only the chosen assignor is known, since only it is persisted.
+        """
         group = self.group()
         members = list(group.members.values()) if group else []
         sets = [{each.name for each in member.protocols} for member in members]

@@ -1,4 +1,4 @@
-"""Committed offsets: who may, how long they stay, and what transactions do to them."""
+"""Committed offsets: validation, retention and transactions."""
 
 from __future__ import annotations
 
@@ -195,13 +195,13 @@ def test_an_open_transaction_keeps_what_it_is_about_to_change(groups: Any) -> No
 
 
 def make_again(groups: Any, name: str, number: int = 2) -> None:
-    """The topic was deleted, and another one has its name."""
+    """Delete the topic and recreate it under the same name."""
     groups.topics.put(KnownTopic(name, bytes([number]) * 16, 1))
     groups.topics.version += 1
 
 
 def test_offsets_of_a_topic_do_not_apply_to_the_next_one_of_its_name(groups: Any) -> None:
-    """Nobody coordinated the group while the topic was deleted."""
+    """The group had no coordinator when the topic was deleted."""
     groups.set_topics(t=1, u=1)
     for topic in ("t", "u"):
         groups.commit(topic, offset=5)

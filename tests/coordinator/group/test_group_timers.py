@@ -1,4 +1,4 @@
-"""Deadlines that move, against a dictionary."""
+"""Movable deadlines, checked against a dictionary model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`__transaction_state`: known bytes, every value back and forth, and bytes that are none."""
+"""`__transaction_state` records: known bytes, round trips and invalid bytes."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The transaction coordinator's core under any history: producers that restart, lag and repeat themselves,
-brokers that take over, markers that get lost, time that passes.
+"""Random histories of the transaction coordinator's core.
 
-The model knows nothing of states. It keeps what was promised: who was given which epoch, what was added, what
-fate was told to whom, and which marker every partition got.
+Producers restart, lag and retry; brokers fail over; markers get lost; time passes. The model has no
+transaction states. It tracks granted epochs, added partitions, reported outcomes and each partition's
+markers.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ some_partitions = st.frozensets(st.sampled_from(PARTITIONS), min_size=1)
 
 @dataclass
 class OpenTransaction:
-    """What a producer was promised is in its transaction; `fate` once it was told one."""
+    """The partitions confirmed for a transaction, and `fate` once its outcome is reported."""
 
     producer: TransactionOwner
     partitions: frozenset[PartitionName]
@@ -55,7 +55,7 @@ class OpenTransaction:
 
 
 class Transactions(RuleBasedStateMachine):
-    """See the module."""
+    """The state machine that checks the coordinator against the model."""
 
     producers = Bundle("producers")
 
@@ -91,10 +91,10 @@ class Transactions(RuleBasedStateMachine):
         return decision.reply
 
     def _sealed(self, decided: Decided) -> None:
-        """A fate was told: the only one of this transaction, and of all that was added to it."""
+        """Check that a reported outcome is the transaction's only outcome and covers all its partitions."""
         transaction = self.open.get(decided.transactional_id)
         if not decided.partitions and (transaction is None or transaction.partitions):
-            # Nothing was added to it, so that the partitions never heard of it.
+            # The transaction was empty, so no partition knows it.
             assert decided.bumped
             assert decided.kind is ControlType.ABORT
             assert transaction is None or self._is_over(transaction)
@@ -205,7 +205,7 @@ class Transactions(RuleBasedStateMachine):
 
     @rule(target=producers, who=producers, kind=kinds)
     def end_and_go_on(self, who: tuple[str, TransactionOwner], kind: ControlType) -> Any:
-        """The end that gives its producer the next epoch; asked again, it gives the same one."""
+        """End a transaction with an epoch bump. A retry returns the same epoch."""
         transactional_id, producer = who
         before = len(self.log)
         self.spare += 1
@@ -300,7 +300,7 @@ class Transactions(RuleBasedStateMachine):
                     self._timed_out(reply)
 
     def _timed_out(self, decided: Decided) -> None:
-        """Its producer is fenced, or, by version 2, told who it is now when it comes to abort."""
+        """The producer is fenced; with version 2 it gets its new identity when it aborts."""
         assert decided.kind is ControlType.ABORT
         producer = self.present.pop(decided.transactional_id)
         if decided.bumped:
@@ -315,14 +315,14 @@ class Transactions(RuleBasedStateMachine):
         self.shard = TransactionShard(TransactionSettings(), self.epoch)
         for record in self.log:
             self.shard.replay(record)
-        # What the deposed one was doing is lost; only the log says what has to be told.
+        # The old coordinator's pending work is lost; only the log determines what to send.
         self.pending.clear()
         self.shard.loaded(self.now, self.now_ms)
         self._advance(0)
 
     @rule(who=consumes(producers))
     def a_producer_is_gone(self, who: tuple[str, TransactionOwner]) -> None:
-        """It never comes back."""
+        """A producer disappears permanently."""
 
     # -- what always holds ------------------------------------------------------------------------
 
@@ -345,7 +345,7 @@ class Transactions(RuleBasedStateMachine):
             assert other.describe(transactional_id) == self.shard.describe(transactional_id)
 
     def teardown(self) -> None:
-        """Everything that began ends, without any producer's help."""
+        """Every open transaction must end without its producer's help."""
         self._advance(TIMEOUT_MS / 1000)
         for decided in self.pending:
             self._tell(decided, list(decided.partitions))

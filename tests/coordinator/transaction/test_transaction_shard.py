@@ -39,7 +39,7 @@ COMMIT, ABORT = ControlType.COMMIT, ControlType.ABORT
 
 
 class Desk:
-    """A shard whose records are kept, so that another one can be loaded from them."""
+    """A shard that keeps its records, so that another shard can load them."""
 
     def __init__(self) -> None:
         self.now, self.now_ms = 100.0, NOW_MS
@@ -51,7 +51,7 @@ class Desk:
         self.restart()
 
     def restart(self) -> list[Any]:
-        """Another broker takes over; returns what it has to see to."""
+        """Fail over to another broker; return its pending work."""
         self.epoch += 1
         self.shard = TransactionShard(TransactionSettings(), self.epoch, lambda: self.room)
         for record in self.log:

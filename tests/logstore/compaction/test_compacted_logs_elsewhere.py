@@ -1,4 +1,4 @@
-"""Logs with gaps: copied by followers, cut, compared by epochs, and opened after every kind of stop."""
+"""Logs with gaps: replication, truncation, epoch comparison, and recovery after every kind of stop."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def elsewhere(memory: MemoryStorage) -> Callable[..., Log]:
 def test_a_new_follower_copies_what_is_left(
     open_log: OpenLog, elsewhere: Callable[..., Log], do_all: DoAll, policy: str
 ) -> None:
-    """Also after the policy was changed: the gaps do not go away with it."""
+    """The gaps remain even after the cleanup policy changes."""
     leader = open_log(config=CONFIG)
     for number in range(30):
         put(leader, b"k%d" % (number % 4), now=NOW_MS + number)
@@ -130,7 +130,7 @@ def test_a_cut_inside_a_gap_ends_before_it(open_log: OpenLog, do_all: DoAll) -> 
 def test_an_epoch_whose_first_records_are_gone_begins_where_the_one_before_ended(
     open_log: OpenLog, elsewhere: Callable[..., Log], memory: MemoryStorage, do_all: DoAll
 ) -> None:
-    """A replica that has parted from this log in between must not be told that it agrees."""
+    """A replica that diverged within the gap must not be told that its log matches."""
     leader = open_log(config=CONFIG)
     for epoch, count in ((4, 3), (5, 12)):
         for number in range(count):
@@ -177,7 +177,7 @@ def test_a_swap_that_was_not_decided_is_undone(
 def test_a_swap_that_was_decided_by_another_broker_is_finished(
     open_log: OpenLog, memory: MemoryStorage
 ) -> None:
-    """Its indexes may be missing: all but that of aborted transactions are made anew."""
+    """Indexes may be missing; all except the aborted transaction index are rebuilt."""
     log = open_log(config=CONFIG)
     for number in range(12):
         put(log, b"%d" % number)

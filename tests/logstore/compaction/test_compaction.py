@@ -1,4 +1,4 @@
-"""What a cleaning keeps, removes, and leaves as it is."""
+"""Records that compaction keeps, removes or leaves untouched."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def test_nothing_goes_for_the_sake_of_what_is_not_synced(open_log: OpenLog, do_a
 def test_a_producer_is_known_after_what_it_wrote_last_was_taken_back(
     open_log: OpenLog, do_all: DoAll, memory: MemoryStorage
 ) -> None:
-    """Its last batch that is committed stays, although a newer one that is not follows."""
+    """The producer's last committed batch stays, although an uncommitted batch follows."""
     log = open_log(config=CONFIG)
     for sequence in range(2):
         put(log, (b"k0", b"%d" % sequence), producer_id=7, producer_epoch=0, base_sequence=sequence)
@@ -343,7 +343,7 @@ def test_aborted_records_go_and_their_marker_follows_them(open_log: OpenLog, do_
 
 
 def test_an_aborted_record_that_stays_is_still_skipped(open_log: OpenLog, do_all: DoAll) -> None:
-    """The producer is known, so that its last batch stays, empty, and its marker and index entry with it."""
+    """The producer is still known, so its last batch stays, emptied, with its marker and index entry."""
     log = open_log(config=CONFIG)
     write_aborted(log)
     fill(log)
@@ -428,7 +428,7 @@ def test_a_transaction_over_several_segments_is_one(open_log: OpenLog, do_all: D
     assert [offset for offset in offsets(log) if offset < 8] == [6]
 
 
-# When a log is due, and what becomes one segment.
+# Compaction triggers and segment grouping.
 
 
 def test_when_a_log_is_due(open_log: OpenLog, do_all: DoAll) -> None:
@@ -520,7 +520,7 @@ def test_segments_whose_offsets_lie_too_far_apart_stay_apart(open_log: OpenLog, 
     assert offsets(open_log(config=CONFIG)) == bases
 
 
-# What is refused.
+# Rejections.
 
 
 def test_a_compacted_topic_takes_no_record_without_a_key(open_log: OpenLog) -> None:
@@ -585,13 +585,13 @@ def test_records_that_do_not_add_up_are_refused(payload: bytes) -> None:
     assert refused.value.code is ErrorCode.INVALID_RECORD
 
 
-# Meanwhile the world goes on.
+# Concurrent changes.
 
 
 def interrupted(
     log: Log, memory: MemoryStorage, after: int, event: Callable[[], object], do_all: DoAll
 ) -> None:
-    """Begin a cleaning, let something happen after so many steps, and see it given up without a trace."""
+    """Interrupt a cleaning after the given steps, and check that it aborts without leftovers."""
     work = cleaning(log, chunk=100)
     for _, step in zip(range(after), work, strict=False):
         if step is not None:

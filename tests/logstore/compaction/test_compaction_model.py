@@ -1,4 +1,4 @@
-"""A compacted log against everything that was ever written to it: what a reader learns does not change."""
+"""A compacted log against a model of all writes: compaction never changes a reader's final state."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ MANY_KEYS = 100 * ENTRY_BYTES
 
 @dataclass(frozen=True)
 class Written:
-    """One batch as it was appended. `ends` says how a transaction ended; then there are no records."""
+    """One appended batch. A marker has no records, and `ends` holds its outcome."""
 
     base: int
     records: tuple[Record, ...]
@@ -63,7 +63,7 @@ class Written:
 
 
 def read_committed(log: Log, offset: int, up_to: int) -> Iterator[tuple[BatchHeader, Record]]:
-    """What a consumer with `isolation.level=read_committed` makes of the log."""
+    """The log as seen by a consumer with `isolation.level=read_committed`."""
     while offset < up_to:
         found = log.read(offset, 500, up_to=up_to)
         if not found.size:
@@ -86,14 +86,14 @@ def read_committed(log: Log, offset: int, up_to: int) -> Iterator[tuple[BatchHea
 
 
 class Reader:
-    """Keeps a table of the newest values, and goes on from where it was."""
+    """Keeps the newest value per key, and resumes from its last position."""
 
     def __init__(self) -> None:
         self.position = 0
         self.table: dict[bytes, bytes] = {}
 
     def poll(self, log: Log, up_to: int, batches: int = 10**9) -> None:
-        """Read so many batches, or to the end."""
+        """Read the given number of batches, or to the end."""
         for header, record in read_committed(log, self.position, up_to):
             if self.position <= header.base_offset:
                 batches -= 1
@@ -116,7 +116,7 @@ class CompactionModel(RuleBasedStateMachine):
         self.written: list[Written] = []
         self.now = START_MS
         self.durable = 0
-        self.touched = 0  # no cleaning has ever looked past it
+        self.touched = 0  # no cleaning has gone past this offset
         self.reader = Reader()
 
     @property
@@ -199,7 +199,7 @@ class CompactionModel(RuleBasedStateMachine):
 
     @rule(step=st.sampled_from([1, RETENTION_MS // 2, RETENTION_MS, 1000]))
     def wait(self, step: int) -> None:
-        # Within delete.retention.ms a reader has to come by, or it may not hear of a tombstone.
+        # A reader must poll within delete.retention.ms, or it may miss a tombstone.
         self.reader.poll(self.log, self.stable)
         self.now += step
         self.log.delete_expired_files(self.now)
@@ -231,7 +231,7 @@ class CompactionModel(RuleBasedStateMachine):
         return self.log.compaction.clean(self.stable, self.now, memory=memory, chunk=chunk)
 
     def replaced_before(self, end: int) -> list[Record]:
-        """Records before `end` that a later committed one before `end` has replaced."""
+        """Records superseded by a later committed record, both before `end`."""
         newest = {record.key: record.offset for record in self.committed() if record.offset < end}
         found = read_committed(self.log, 0, end)
         return [record for _, record in found if record.offset < newest[record.key]]
@@ -285,7 +285,7 @@ class CompactionModel(RuleBasedStateMachine):
                 if step is not None:
                     step()
         with contextlib.suppress(PowerCutError):
-            work.close()  # what it would tidy up is out of its reach
+            work.close()  # its cleanup can no longer reach the files
         if power:
             self.storage.crash()
         else:
@@ -323,7 +323,7 @@ class CompactionModel(RuleBasedStateMachine):
     def transaction_is_open(self, producer_id: int) -> bool:
         return producer_id > 10 and self.open_transaction(producer_id)
 
-    # What has to hold.
+    # Invariants.
 
     def committed(self) -> list[Record]:
         """Every committed record in the order of offsets."""

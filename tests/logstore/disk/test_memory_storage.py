@@ -1,4 +1,4 @@
-"""What `MemoryStorage` does that a disk does only on bad days."""
+"""Disk failures simulated by `MemoryStorage`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What every storage keeps of its contract, whatever it stores on."""
+"""The contract that every storage implementation must meet."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def test_damaged_text_is_still_read(place: Place) -> None:
 
 
 def test_a_directory_can_be_synced_and_may_be_gone_by_then(place: Place) -> None:
-    """A topic may be deleted while the names of its directory wait for their sync in another thread."""
+    """A topic may be deleted while another thread is about to sync its directory."""
     storage, directory = place
     DirectoryNames(storage, directory).sync()
     storage.make_directory(f"{directory}/doomed")

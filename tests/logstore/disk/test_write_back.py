@@ -1,4 +1,4 @@
-"""Large files are written to the disk in pieces, so that it can be seen whether the disk makes progress."""
+"""Large files are written back in pieces, so that disk progress is observable."""
 
 from __future__ import annotations
 

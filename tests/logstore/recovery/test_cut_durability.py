@@ -1,4 +1,4 @@
-"""A cut is durable before anything is written in its place."""
+"""A truncation is durable before new data replaces the truncated data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rot in what was synced: nobody reads it, and another replica's batches take its place."""
+"""Bit rot in synced data is never served, and is repaired from another replica."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
     path = data.draw(st.sampled_from(rotten.segments()))
     size = rotten.storage.open(path).size()
     bit = data.draw(st.integers(0, 8 * size - 1))
-    # Where the newest batch says that it begins nothing can be held against it.
+    # Nothing can cross-check the base offset of the newest batch.
     assume(path != rotten.segments()[-1] or not 0 <= bit // 8 - (size - len(wanted[-1])) < 8)
     rotten.storage.flip_bit(path, bit)
     rotten.reopen()
     log = rotten.log
     if log.recovered is not None:
-        # The end could not be believed, which is noticed at once: it is fetched as what was never there.
+        # A corrupt tail is detected at once and refetched like missing records.
         assert batches_of(log) == wanted[: len(batches_of(log))]
         return
     starts = [position for position, _ in headers(healthy.storage.open(path).read_at(0, size))]
     if any(start + 12 <= bit // 8 < start + 16 for start in starts):
-        # A leader epoch is corrected by those of the batches around it.
+        # A corrupt leader epoch is corrected from the neighbouring batches.
         assert batches_of(log) == wanted
         look_at_all(log, do_all)
         assert not log.integrity.damaged
@@ -191,7 +191,7 @@ def test_who_reads_over_a_gap_does_not_disturb_who_looks(do_all: DoAll) -> None:
 
 
 def test_a_gap_costs_a_look_at_what_lies_around_it() -> None:
-    """Not at a whole segment, for which everybody would have to wait."""
+    """Scanning a whole segment would block all other requests."""
     leader, follower = Replica(), Replica(LogConfig(index_interval_bytes=150))
     for number in range(400):
         append(leader.log, 4 * number, 0)
@@ -207,12 +207,12 @@ def test_a_gap_costs_a_look_at_what_lies_around_it() -> None:
 
 @pytest.mark.parametrize("seen", [False, True])
 def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAll, seen: bool) -> None:
-    """The next segment was verified, and goes on behind it as if compaction had been there."""
-    (replica,) = filled(LogConfig(segment_bytes=600))  # no index knows it
+    """The next segment is verified, and the gap before it looks like compaction."""
+    (replica,) = filled(LogConfig(segment_bytes=600))  # the batch has no index entry
     first, second = (int(path[-24:-4]) for path in replica.segments()[:2])
     last = replica.log.read(second - 1, 400, up_to=second)
     replica.close_cleanly()
-    replica.storage.flip_bit(replica.segments()[0], 8 * (last.position + 7) + 5)  # offset 4 is 0
+    replica.storage.flip_bit(replica.segments()[0], 8 * (last.position + 7) + 5)  # offset 4 becomes 0
     replica.reopen()
     log = replica.log
     if seen:
@@ -227,7 +227,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAl
 
 @pytest.mark.parametrize("taken", range(2, 6))
 def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, taken: int) -> None:
-    """What is closed by then is no disk that has failed."""
+    """A segment closed in the meantime is not a disk failure."""
     (replica,) = filled(COMPACTED)
     replica.close_cleanly()
     replica.reopen()
@@ -284,7 +284,7 @@ def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> No
 
 @pytest.mark.parametrize("number", [0, 1])
 def test_what_was_aborted_is_known_where_it_was_compacted_away(do_all: DoAll, number: int) -> None:
-    """Its records come back with what another replica has."""
+    """The repair brings the aborted records back from another replica."""
     rotten, healthy = filled(COMPACTED, COMPACTED)
     clean_all(rotten, do_all)
     wanted = healthy.log.aborted_transactions(0, healthy.log.end_offset)
@@ -318,7 +318,7 @@ def test_a_compacted_log_keeps_nothing_ahead_of_the_damage(do_all: DoAll) -> Non
 
 
 def test_between_a_segment_that_was_mended_and_the_next_is_no_gap(do_all: DoAll) -> None:
-    """Recovery would take it for what was not written, and drop all that follows."""
+    """Recovery would treat a gap as unwritten data and drop everything after it."""
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
     look_at_all(rotten.log, do_all)

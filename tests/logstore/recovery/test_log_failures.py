@@ -1,4 +1,4 @@
-"""A disk that is full, fails, or does not sync: what is acknowledged stays, what is not leaves no trace."""
+"""Full disks, I/O errors and failed syncs: acknowledged writes stay, and other writes leave no trace."""
 
 from __future__ import annotations
 
@@ -139,12 +139,12 @@ def test_a_follower_keeps_whole_batches_when_the_disk_is_full(
 def test_a_truncation_that_meets_damage_ends_before_it(
     memory: MemoryStorage, open_log: OpenLog, damaged: int
 ) -> None:
-    """The leader has what goes with it."""
+    """The leader has the additionally truncated records."""
     log = open_log()
     for _ in range(3):
         log.append_as_leader(batch(), 1, NOW_MS)
     sync(log)
-    memory.flip_bit(f"{DIRECTORY}/{0:020d}.log", 8 * (damaged * log.size // 3 + 16))  # its magic
+    memory.flip_bit(f"{DIRECTORY}/{0:020d}.log", 8 * (damaged * log.size // 3 + 16))  # the batch's magic byte
     log.truncate_to(2)
     assert log.end_offset == damaged
     log.append_as_follower(build_batch([(NOW_MS, None, b"x")], base_offset=damaged, leader_epoch=2))
@@ -184,7 +184,7 @@ def test_nothing_acknowledged_is_lost_on_a_disk_that_fails_at_random(
                 log.close()
                 log = Log.open(storage, DIRECTORY, config, now_ms=NOW_MS)
                 if log.end_offset > len(acknowledged):
-                    acknowledged.append(bytes(data))  # it had reached the disk whole: it may stay
+                    acknowledged.append(bytes(data))  # the batch reached the disk whole and may stay
         else:
             storage.fail_writes(0)
             assert done.first_offset == len(acknowledged)
@@ -218,7 +218,7 @@ def test_after_a_failed_sync_the_node_recovers_what_was_synced_before(
     assert log.read(0, 9999, up_to=log.end_offset).verify()
 
 
-# What a sync proves.
+# Guarantees of a sync.
 
 
 def test_a_sync_under_way_proves_nothing_of_what_replaced_it(open_log: OpenLog) -> None:

@@ -1,4 +1,4 @@
-"""Opening a log whose files are not as they should be: torn, rotten, missing or left over."""
+"""Opening a log with torn, corrupt, missing or leftover files."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_every_byte_of_the_last_batch_counts(memory: MemoryStorage) -> None:
 
 @pytest.mark.parametrize("seed", range(12))
 def test_what_a_failed_sync_left_in_the_page_cache_is_written_again(seed: int) -> None:
-    """The kernel takes such pages for clean: only writing them anew makes a later sync cover them."""
+    """The kernel marks such pages clean, so a later sync covers them only if they are rewritten."""
     memory = MemoryStorage(random.Random(seed))
     config = LogConfig(flush_messages=1)
     log = Log.open(memory, DIRECTORY, config, now_ms=NOW_MS)
@@ -195,7 +195,7 @@ def zeros_behind(memory: MemoryStorage, path: str) -> None:
 
 
 def plausible_lies(memory: MemoryStorage, path: str) -> None:
-    """Entries in order and in range, but about no batch that there is."""
+    """Ordered, in-range index entries that point to no batch."""
     file = memory.open(path)
     if path.endswith(".index"):
         data = file.read_at(0, file.size())
@@ -207,7 +207,7 @@ def plausible_lies(memory: MemoryStorage, path: str) -> None:
 
 
 def other_batches(memory: MemoryStorage, path: str) -> None:
-    """Entries that are in order and tell of batches, but each of a later one than it says."""
+    """Ordered index entries that each point to a later batch than they claim."""
     file = memory.open(path)
     data = file.read_at(0, file.size())
     if path.endswith(".index") and len(data) > 8:

@@ -1,5 +1,5 @@
-"""A disk on which a name that was made, changed or removed is only durable once its directory was synced, as
-POSIX has it: whatever file is synced meanwhile takes no name along."""
+"""Strict POSIX durability: a create, rename or unlink is durable only after a sync of its directory, not of a
+file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CONFIG = LogConfig(segment_bytes=400)
 
 
 class LateNames(CuttableStorage):
-    """A power cut takes every change of names since the last sync of their directory."""
+    """A power cut undoes all name changes since the last sync of their directory."""
 
     def __init__(self) -> None:
         super().__init__(random.Random(1))
@@ -83,8 +83,10 @@ def offsets(log: Log) -> list[int]:
 
 
 def power_lost_in_a_cut(operations: int) -> tuple[Log, bool]:
-    """Cut a log of several segments back into the first, and lose the power after so many operations: the log
-    as it is found then, and whether the cut was over."""
+    """Truncate a multi-segment log into its first segment, losing power after the given operations.
+
+    Returns the recovered log and whether the truncation finished.
+    """
     storage = LateNames()
     log = open_log(storage)
     append(log, 1, 14)

@@ -1,4 +1,4 @@
-"""A repair that a stop of the process, or a power cut, interrupts anywhere."""
+"""Repairs interrupted at any point by a process stop or power cut."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.rotten_logs import (
 
 
 def table(log: Log) -> dict[bytes | None, int]:
-    """The offset of the last record of each key, of what belongs to no transaction."""
+    """The offset of each key's last non-transactional record."""
     return {
         record.key: record.offset
         for data in batches_of(log)
@@ -41,7 +41,10 @@ def table(log: Log) -> dict[bytes | None, int]:
 def prepared(
     config: LogConfig, cleaned: str, do_all: DoAll, seed: int
 ) -> tuple[CuttableStorage, Replica, Replica]:
-    """A damaged replica on a disk that can be cut off, and a healthy one; those `cleaned` were compacted."""
+    """A corrupt replica whose disk can lose power, and a healthy replica.
+
+    Those in `cleaned` are compacted.
+    """
     storage = CuttableStorage(random.Random(seed))
     rotten, healthy = filled(config, config, storage=storage)
     if "rotten" in cleaned:

@@ -1,4 +1,4 @@
-"""A changed bit on the disk never keeps a log from being opened, and costs nothing that a replica has."""
+"""A flipped bit never prevents opening a log, and loses nothing that another replica has."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ HEADER = 61
 
 
 def batch_at(replica: Replica, path: str, place: str) -> int:
-    """Where the first, a middle or the last batch of a segment starts."""
+    """The position of a segment's first, middle or last batch."""
     file = replica.storage.open(path)
     starts = [position for position, _ in headers(file.read_at(0, file.size()))]
     return {"first": starts[0], "middle": starts[len(starts) // 2], "last": starts[-1]}[place]

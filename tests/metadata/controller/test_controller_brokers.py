@@ -134,7 +134,7 @@ def test_a_new_stream_within_the_grace_saves_the_broker(cluster):
 
 
 def test_a_late_heartbeat_does_not_save_a_broker_whose_stream_broke(cluster):
-    """It may have been under way when the process died."""
+    """The heartbeat may have been in flight when the process died."""
     cluster.ask(BrokerDisconnected(1, cluster.epochs[1]))
     cluster.now += 0.1
     assert not cluster.heartbeat(1).is_fenced
@@ -174,7 +174,7 @@ def test_brokers_that_expire_together_do_not_inherit_from_each_other(cluster):
 
 
 def test_row_8_a_zombie_is_turned_away_whatever_it_asks(cluster):
-    """A process whose place was taken learns so from each of its requests."""
+    """Every request of a replaced process tells it that it was replaced."""
     cluster.create("t", (1, 2, 3))
     stale = cluster.epochs[1]
     cluster.ask(BrokerDisconnected(1, stale))
@@ -248,7 +248,10 @@ def test_a_new_controller_gives_brokers_a_moment_to_find_it(cluster):
 
 
 def test_a_controller_that_was_away_gives_brokers_a_moment_to_be_heard(cluster):
-    """Once: their heartbeats wait to be read. One whose stream broke before had its moment."""
+    """Only once, since their heartbeats are still unread.
+
+    A broker whose stream broke earlier has had its grace.
+    """
     cluster.now += 1.0
     cluster.ask(BrokerDisconnected(3, cluster.epochs[3]))
     cluster.now += 9.0

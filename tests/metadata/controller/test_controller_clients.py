@@ -1,4 +1,4 @@
-"""Quotas and credentials in the metadata: what is stored, and that a snapshot has it."""
+"""Quotas and credentials in the metadata and its snapshots."""
 
 from __future__ import annotations
 

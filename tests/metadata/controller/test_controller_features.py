@@ -1,4 +1,4 @@
-"""Finalizing features: only what every broker supports, and all of a request or nothing."""
+"""Finalizing features is atomic per request and needs support from every broker."""
 
 from __future__ import annotations
 

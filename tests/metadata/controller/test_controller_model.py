@@ -1,5 +1,5 @@
-"""The controller against a model of brokers with logs: whatever happens in whatever order, a leader that was
-elected cleanly has every committed record."""
+"""The controller against a model of brokers with logs: a cleanly elected leader always has every committed
+record."""
 
 from __future__ import annotations
 
@@ -63,8 +63,10 @@ Key = tuple[UUID, int]
 
 @dataclass
 class Process:
-    """A broker as it really is, whatever the controller believes. `clean_epoch` survives a clean stop
-    only."""
+    """A broker's real state, independent of the controller's view.
+
+    `clean_epoch` survives only a clean stop.
+    """
 
     alive: bool = False
     epoch: int = -1
@@ -74,7 +76,7 @@ class Process:
 
 @dataclass
 class Partition:
-    """The logs of a partition's replicas. `committed` is what producers were told to be safe."""
+    """The logs of a partition's replicas. `committed` holds the acknowledged records."""
 
     logs: dict[int, list[int]] = field(default_factory=dict)
     committed: list[int] = field(default_factory=list)
@@ -145,7 +147,7 @@ class Cluster(RuleBasedStateMachine):
         return value
 
     def ask(self, command: Command) -> Reply | None:
-        """None if the command is refused, and then nothing may have changed."""
+        """Run a command. If it is rejected, check that nothing changed and return None."""
         before = self.image
         try:
             return self.controller.ask(command, self.now)
@@ -224,7 +226,7 @@ class Cluster(RuleBasedStateMachine):
 
     @rule(brokers=st.sets(st.sampled_from(BROKERS), min_size=2), loss=st.integers(0, 4))
     def outage(self, brokers: set[int], loss: int) -> None:
-        """Several die one after the other; they stay down."""
+        """Several brokers die in turn and stay down."""
         for broker in sorted(brokers, key=lambda each: (each * 7 + loss) % 5):
             process = self.processes[broker]
             if process.alive:
@@ -310,7 +312,7 @@ class Cluster(RuleBasedStateMachine):
         allow_change=st.booleans(),
     )
     def reassign(self, name: str, number: int, replicas: list[int] | None, allow_change: bool) -> None:
-        """Move a partition, or give that up."""
+        """Start or cancel a reassignment."""
         before = self.image.topics.partition(name, number)
         wanted = Reassignment(name, number, None if replicas is None else tuple(replicas))
         reply = self.ask(AlterPartitionReassignments((wanted,), allow_change))
@@ -370,13 +372,13 @@ class Cluster(RuleBasedStateMachine):
         item = AlterPartitionItem(*key, partition.leader_epoch, partition.partition_epoch - stale, isr)
         reply = self.ask(AlterPartition(partition.leader, self.processes[partition.leader].epoch, (item,)))
         assert isinstance(reply, AlterPartitionReply)
-        # A reassignment that is done may end the leadership of the one who reported it.
+        # Completing a reassignment may depose the leader that sent the request.
         if reply.partitions[0].error_code not in (ErrorCode.NONE, ErrorCode.NEW_LEADER_ELECTED):
             assert self.image is before
 
     @rule(records=st.integers(1, 2), lag=st.integers(0, 1), commits=st.booleans())
     def work(self, records: int, lag: int, commits: bool) -> None:
-        """Every leader writes, its followers copy, those who have everything join the ISR."""
+        """Every leader writes, its followers fetch, and caught-up followers join the ISR."""
         for key, partition in self.leading():
             log = self.partitions[key].logs.setdefault(partition.leader, [])
             for _ in range(records):
@@ -412,7 +414,7 @@ class Cluster(RuleBasedStateMachine):
             item = AlterPartitionItem(*key, now.leader_epoch, now.partition_epoch, isr)
             self.ask(AlterPartition(now.leader, self.processes[now.leader].epoch, (item,)))
 
-    # What always holds
+    # Invariants
 
     @invariant()
     def holds(self) -> None:
@@ -431,8 +433,7 @@ class Cluster(RuleBasedStateMachine):
         assert decode_snapshot(encode_snapshot(replayed)) == replayed
 
     def heals(self) -> None:
-        """Everybody comes back: nobody stays fenced, and only lost eligible replicas keep a partition
-        down."""
+        """All brokers return and are unfenced. Only lost eligible replicas keep a partition offline."""
         self.now += 10
         self.controller.tick(self.now)
         for broker in BROKERS:
@@ -449,7 +450,7 @@ class Cluster(RuleBasedStateMachine):
         self.reassignments_end()
 
     def reassignments_end(self) -> None:
-        """Once all have caught up every reassignment is done: nobody but its replicas holds a partition."""
+        """Once all replicas have caught up, all reassignments finish and only assigned replicas remain."""
         for key, _ in self.leading():
             for _ in range(2):
                 now = self.image.topics.by_id[key[0]].partitions[key[1]]

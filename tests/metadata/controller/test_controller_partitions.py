@@ -1,4 +1,4 @@
-"""ISR changes, elections and eligible leader replicas, in scenes of one partition."""
+"""ISR changes, elections and eligible leader replicas of one partition."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from metadata.records import NO_LEADER, ConfigResourceType, LeaderRecoveryState
 
 @pytest.fixture
 def scene(cluster):
-    """t-0 on brokers 1, 2 and 3, led by 1, with two replicas demanded."""
+    """t-0 on brokers 1, 2 and 3, led by 1, with min.insync.replicas=2."""
     cluster.create("t", (1, 2, 3), min_insync_replicas="2")
     return cluster
 

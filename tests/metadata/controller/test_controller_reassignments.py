@@ -1,4 +1,4 @@
-"""Reassigning partitions: replicas come, are waited for, and only then do others go."""
+"""Reassignments add replicas and wait for them before removing the old replicas."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_replicas_come_before_others_go(wide: Any) -> None:
     assert (began.leader, began.leader_epoch, began.isr) == (1, 0, (1, 2, 3))
     assert wide.alter_isr(wide.proposal((1, 2, 3, 4))).error_code is ErrorCode.NONE
     assert moves(wide.partition()) == ((4, 5, 3, 1, 2), (4, 5), (1, 2))
-    # The leader itself has to go: the last replica that joins ends its leadership.
+    # The leader is being removed, so it loses leadership when the last new replica joins.
     assert wide.alter_isr(wide.proposal((1, 2, 3, 4, 5))).error_code is ErrorCode.NEW_LEADER_ELECTED
     done = wide.partition()
     assert moves(done) == ((4, 5, 3), (), ())
@@ -55,7 +55,7 @@ def test_replicas_come_before_others_go(wide: Any) -> None:
 
 
 def test_a_leader_that_stays_gets_a_new_epoch(wide: Any) -> None:
-    """Otherwise it could go on counting, and proposing, a replica that is none any more."""
+    """Otherwise the leader could keep counting and proposing a removed replica."""
     reassign(wide, 1, 2, 4)
     result = wide.alter_isr(wide.proposal((1, 2, 3, 4)))
     assert (result.error_code, result.isr, result.leader_epoch) == (ErrorCode.NONE, (1, 2, 4), 1)
@@ -189,7 +189,7 @@ def test_no_replicas_at_all(wide: Any) -> None:
 def test_the_number_of_replicas_stays_if_it_must(wide: Any) -> None:
     assert reassign(wide, 4, 5, allow_change=False) is ErrorCode.INVALID_REPLICATION_FACTOR
     assert reassign(wide, 4, 5, 1, allow_change=False) is ErrorCode.NONE
-    # The measure is the target of what is under way, not the replicas that there are meanwhile.
+    # The comparison uses the ongoing reassignment's target, not the interim replica set.
     assert reassign(wide, 1, 2, 4, 5, 3, allow_change=False) is ErrorCode.INVALID_REPLICATION_FACTOR
     assert reassign(wide, 1, 2, 4, allow_change=False) is ErrorCode.NONE
 

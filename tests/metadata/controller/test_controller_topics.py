@@ -78,7 +78,7 @@ def test_many_topics_at_once_are_compared_with_the_others_in_one_pass(cluster):
 
 
 def test_thousands_of_new_topics_fit_into_one_reply(cluster):
-    """What all of them have is told once: it is forty times as long as the rest."""
+    """Data common to all topics is sent once: it is forty times the size of the rest."""
     configs = (ConfigEntry("retention.ms", "1000"),)
     topics = (*(NewTopic(f"t-{number}", 1, 1) for number in range(5000)), NewTopic("own", 1, 1, (), configs))
     reply = cluster.ask(CreateTopics(topics, validate_only=True))

@@ -1,4 +1,4 @@
-"""After the death of all replicas: the one that left the ISR last leads, unless its disk was replaced."""
+"""After all replicas die, the last to leave the ISR leads, unless its disk was replaced."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_a_broker_that_was_forgotten_is_not_waited_for(cluster):
 
 
 def test_an_eligible_replica_that_lost_a_disk_is_eligible_no_more(cluster):
-    """Its process ended cleanly, and the directory with the mark of that is still there."""
+    """The broker stopped cleanly, and the directory with the clean shutdown marker still exists."""
     cluster.disks[2] = (*cluster.disks[2], *cluster.disks[1])
     come_back(cluster, 2)
     everybody_dies(cluster, 2, 1, 2)

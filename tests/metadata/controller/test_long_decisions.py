@@ -43,7 +43,7 @@ WAITING = "there is no leader although a replica is eligible"
 
 @pytest.fixture
 def crowded(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    """Three brokers, all of which have thousands of partitions, and steps that are full after hundreds."""
+    """Three brokers with thousands of partitions each; a step holds only hundreds."""
     monkeypatch.setattr(bulk_changes, "EFFORT_PER_STEP", 500)
     cluster.ask(CreateTopics((NewTopic("t", PARTITIONS, 3), NewTopic("other", 1, 3))))
     return cluster
@@ -61,7 +61,7 @@ def successor(cluster: Cluster) -> Controller:
 
 
 def commit(cluster: Cluster, deciding: Deciding) -> list[MetadataRecord]:
-    """The next step that decides something, carried out. Every image is checked, each time."""
+    """Apply the next non-empty step, checking every image."""
     records: list[MetadataRecord] = []
     while not records and deciding.reply is None:
         records = list(deciding.step(cluster.image))
@@ -147,7 +147,7 @@ def test_a_broker_with_thousands_of_partitions_shuts_down_and_comes_back(crowded
 
 def test_thousands_of_partitions_without_a_leader_get_one_in_steps(crowded: Cluster) -> None:
     def check(old: MetadataImage, new: MetadataImage) -> None:
-        """Between two steps some are without a leader that could have one."""
+        """Between steps, some partitions may be leaderless despite an electable replica."""
         assert step_violations(old, new) == []
         assert {each.split(": ")[1].split(" (")[0] for each in image_violations(new)} <= {WAITING}
 

@@ -1,4 +1,4 @@
-"""Placement: even, apart over racks, by turns."""
+"""Replica placement: balanced, rack-aware and round-robin."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A broker whose disk hangs is fenced where others can take over, and only there."""
+"""A broker with a hung disk is fenced only if other brokers can take over."""
 
 from __future__ import annotations
 

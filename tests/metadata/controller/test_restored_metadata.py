@@ -1,4 +1,4 @@
-"""A metadata log that is new, or older than the brokers' logs, as the controller finds out."""
+"""The controller detects a metadata log that is new or older than the brokers' logs."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_producer_ids_go_on_above_those_that_brokers_know(cluster):
 
 
 def test_a_broker_that_has_applied_more_than_there_is_must_begin_anew(cluster):
-    """Its image has topics that these controllers never heard of, and another history may follow."""
+    """The broker's image has topics unknown to these controllers, and their histories may diverge."""
     ahead = BrokerHeartbeat(1, cluster.epochs[1], cluster.image.offset + 1)
     before = cluster.image.next_offset
     with pytest.raises(KafkaError, match="STALE_BROKER_EPOCH"):

@@ -22,7 +22,7 @@ NODE_SETTINGS = {
 
 @pytest.fixture(scope="session")
 def real_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A node with both roles, as a process; where it is reached."""
+    """The address of a node process with both roles."""
     with asyncio.Runner() as runner:
         cluster = LocalCluster(plan_cluster(1, 1, tmp_path_factory.mktemp("node")), NODE_SETTINGS)
         (process,) = cluster.processes.values()
@@ -47,7 +47,7 @@ _names = itertools.count(1)
 
 @pytest.fixture
 def make_topic(cluster: Cluster) -> Callable[..., Awaitable[str]]:
-    """Creates a topic of a name that no other test has."""
+    """Creates a uniquely named topic."""
 
     async def make(partitions: int = 1) -> str:
         name = f"topic-{next(_names)}"

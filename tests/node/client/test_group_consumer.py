@@ -1,4 +1,4 @@
-"""Members of a group, against a real node: who reads what, from where, and what a lost member leaves."""
+"""Group consumers against a real node: assignments, start positions and member loss."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def read(consumer: GroupConsumer, count: int, max_records: int | None = No
 
 
 async def until_assigned(consumers: Sequence[GroupConsumer], partitions: int) -> None:
-    """Poll all of them until each has something, and together they have everything."""
+    """Poll the members until each has partitions and all partitions are assigned."""
     while True:
         held = [each.assignment for each in consumers]
         if all(held) and sum(map(len, held)) == partitions:
@@ -69,7 +69,8 @@ async def test_a_member_that_is_closed_while_it_joins_leaves_nothing_in_the_grou
     async with member(cluster, topic, "hasty") as first:
         await until_assigned([first], 2)
         async with member(cluster, topic, "hasty") as second:
-            while await members(cluster, "hasty") < 2:  # it waits for the first one now, which does not poll
+            # the rebalance waits for the first member, which does not poll
+            while await members(cluster, "hasty") < 2:
                 await second.poll(0.05)
         assert await members(cluster, "hasty") == 1
 
@@ -162,7 +163,7 @@ async def test_a_static_member_comes_back_to_its_partitions(cluster: Cluster, ma
         second = member(cluster, topic, "static", instance_id="b")
         await until_assigned([first, second], 2)
         assert (second.assignment, second.group_metadata.generation) == (before, generation)
-        # Whoever takes its name over fences it.
+        # A member with the same instance id fences this member.
         async with member(cluster, topic, "static", instance_id="b") as third:
             await until_assigned([first, third], 2)
             with pytest.raises(KafkaError) as fenced:

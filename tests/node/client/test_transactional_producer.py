@@ -1,4 +1,4 @@
-"""Transactions of the SDK against a real node: all or nothing, once, and only by whoever owns the id."""
+"""SDK transactions against a real node: atomicity, exactly-once and fencing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LEVELS = pytest.mark.parametrize("level", [1, 2])
 
 
 async def started(cluster: Cluster, name: str, level: int = 2) -> TransactionalProducer:
-    """One that goes by this `transaction.version`."""
+    """A started producer that uses this `transaction.version`."""
     options = TransactionOptions(step_timeout=10.0, version=level)
     producer = TransactionalProducer(cluster, f"{name}-{level}", SMALL, options)
     await producer.init()
@@ -34,7 +34,7 @@ async def started(cluster: Cluster, name: str, level: int = 2) -> TransactionalP
 
 
 async def values(cluster: Cluster, topic: str, *, committed_only: bool = True) -> list[bytes]:
-    """Everything in partition 0 that such a reader gets to see."""
+    """All values in partition 0 that are visible at this isolation level."""
     partition = TopicPartition(topic, 0)
     found: list[bytes] = []
     options = ConsumerOptions(max_wait=0.05, committed_only=committed_only)
@@ -62,7 +62,7 @@ async def test_what_is_committed_is_seen_and_what_is_aborted_is_not(
             await send(producer, topic, range(base, base + 30))
             await (producer.commit() if commit else producer.abort())
         producer.begin()
-        await producer.commit()  # nothing in it
+        await producer.commit()  # empty transaction
         assert producer.state == Ready()
     wanted = [b"%d" % number for base in (0, 200, 400) for number in range(base, base + 30)]
     assert await values(cluster, topic) == wanted

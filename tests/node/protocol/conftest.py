@@ -1,7 +1,7 @@
-"""One broker as a process of its own, and a client that says exactly the bytes it is told to.
+"""One broker process, and a client that sends exact bytes.
 
-The process is shared by all tests of a worker, since nothing that a client sends may harm it: that is the
-point. Its log must show no traceback at the end.
+All tests of a worker deliberately share the process, since no client input may harm it. Its log must have no
+traceback at the end.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
     "log.cleaner.backoff.ms": "100",
 }
-"""Limits that are small enough to have a far side within reach."""
+"""Limits small enough for tests to exceed."""
 
 
 @dataclass(frozen=True)
 class RunningBroker:
-    """Where a broker is reached, and the process that it is."""
+    """A broker's address and process."""
 
     address: tuple[str, int]
     node: tuple[str, int]
@@ -108,7 +108,7 @@ class Wire:
         return number
 
     def header_only(self, key: int, version: int, body: bytes = b"") -> int:
-        """Send a request of which only the header (version 1) is known to make sense."""
+        """Send a request with a valid header (version 1) and an arbitrary body."""
         number = next(self._ids)
         payload = struct.pack(">hhih", key, version, number, -1) + body
         self.send(struct.pack(">i", len(payload)) + payload)
@@ -132,7 +132,7 @@ class Wire:
             raise EOFError from None
 
     def response(self, key: int, version: int, number: int) -> Any:
-        """The next response, which has to be the one to `number`."""
+        """The next response, which must have correlation id `number`."""
         frame = self.frame()
         assert struct.unpack_from(">i", frame) == (number,)
         return decode_response(key, version, frame)
@@ -142,7 +142,7 @@ class Wire:
         return self.response(key, version, self.request(key, version, **values))
 
     def is_closed(self) -> bool:
-        """Wait for the broker to close; False if it says something instead."""
+        """Wait for the broker to close the connection; False if it sends data instead."""
         try:
             return self.socket.recv(1) == b""
         except ConnectionResetError:
@@ -172,7 +172,7 @@ class Wire:
         return number
 
     def produced(self, number: int, version: int = 9) -> list[ProduceResult]:
-        """The next response, which has to be the one to the Produce request `number`."""
+        """The next response, which must answer Produce request `number`."""
         frame = self.frame()
         assert struct.unpack_from(">i", frame) == (number,)
         return decode_produce_response(version, memoryview(frame)).results
@@ -219,7 +219,7 @@ class Wire:
         return number
 
     def fetched(self, number: int, version: int = 12) -> FetchResponse:
-        """The next response, which has to be the one to the Fetch request `number`."""
+        """The next response, which must answer Fetch request `number`."""
         frame = self.frame()
         assert struct.unpack_from(">i", frame) == (number,)
         return decode_fetch_response(version, memoryview(frame))
@@ -241,14 +241,14 @@ class Wire:
 
     @staticmethod
     def records_of(result: FetchResult) -> list[Record]:
-        """What a result holds, decoded."""
+        """The decoded records of a result."""
         view = result.records.view  # type: ignore[attr-defined]
         return [record for position, _ in headers(view) for record in records(view, position)]
 
 
 @pytest.fixture
 def connect(broker: RunningBroker) -> Iterator[Callable[[], Wire]]:
-    """Opens connections, and closes what is left of them."""
+    """Opens connections and closes them after the test."""
     opened: list[Wire] = []
 
     def open_one() -> Wire:
@@ -271,7 +271,7 @@ _names = itertools.count(1)
 
 @pytest.fixture
 def make_topic(connect: Callable[[], Wire]) -> Callable[..., str]:
-    """Creates a topic of a name that no other test has."""
+    """Creates a uniquely named topic."""
 
     def create(partitions: int = 1, replication_factor: int = 1, **configs: str) -> str:
         name = f"topic-{next(_names)}"
@@ -315,7 +315,7 @@ def batch() -> Callable[..., bytes]:
 
 @pytest.fixture
 def unharmed(connect: Callable[[], Wire], topic: str, batch: Callable[..., bytes]) -> Iterator[str]:
-    """A topic with a record in it, which has to be there after the test, alone, and to be added to."""
+    """A topic with one record. After the test it must be unchanged and writable."""
     before = batch(b"before")
     assert connect().produce(topic, before).base_offset == 0
     yield topic

@@ -1,4 +1,4 @@
-"""A Produce request with acks=all whose batches are appended here, and not yet by every in-sync replica."""
+"""An acks=all Produce request whose batches are appended and wait for replication."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ProduceResponses(Protocol):
 
 
 class AwaitedProduce:
-    """One acks=all request on its way, answered when its last partition is (see `Acknowledgement`)."""
+    """A pending acks=all request, which completes with its last partition (see `Acknowledgement`)."""
 
     __slots__ = (
         "_connection",
@@ -57,15 +57,18 @@ class AwaitedProduce:
         """Positions in the results by partition; built at the first failure."""
 
     def on(self, partition: LocalReplica, next_offset: int, role: ReplicaRole) -> None:
-        """Wait for everything below `next_offset`, unless it is committed already. `role` is that in which
-        the partition took the batch. Since then another leader may have put other records in its place."""
+        """Wait until the records below `next_offset` are committed.
+
+        `role` is the leader role that appended the batch; under a later role, other records may have replaced
+        the batch.
+        """
         if partition.role is not role:
             self._refuse(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         elif not partition.await_commit(next_offset, self._deadline, self):
             self._left += 1
 
     def begin(self, reply: ResponseSlot | None) -> bool:
-        """True if the answer comes later, to `reply` if there is one."""
+        """Return True if the response is deferred; it then goes to `reply`, if given."""
         if not self._left:
             return False
         self._reply = reply or self._connection.defer(hold=False)

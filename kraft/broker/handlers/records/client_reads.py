@@ -1,4 +1,4 @@
-"""Reads one partition for a consumer, and puts what came of it into the form of Fetch."""
+"""Reads one partition for a consumer, and builds its Fetch result."""
 
 from __future__ import annotations
 
@@ -26,9 +26,11 @@ class ClientReads:
         read_committed: bool,
         at_least_one: bool,
     ) -> FetchResult:
-        """What a partition has for a client. `name` is what its topic was called when the client's session
-        first referred to it by id. With `at_least_one` a batch is returned even when it alone is larger than
-        `max_bytes` (KIP-74)."""
+        """Read a partition.
+
+        `name` is the topic's name when the fetch session first used its id. With `at_least_one`, the first
+        batch is returned even if it exceeds `max_bytes` (KIP-74).
+        """
         try:
             partition = self._context.replicas.find(part.topic, part.partition)
             read = partition.read(
@@ -40,7 +42,7 @@ class ClientReads:
             )
         except KafkaError as error:
             if error.code == ErrorCode.CORRUPT_MESSAGE and self._is_replicated(part):
-                # It is about to be repaired: clients ask again, where the other code is an exception to them.
+                # A repair is coming. Clients retry this error, but raise an exception for CORRUPT_MESSAGE.
                 return self._failed(part, ErrorCode.KAFKA_STORAGE_ERROR)
             if error.code == ErrorCode.UNKNOWN_TOPIC_ID and name is not None:
                 return self._failed(part, self._why_missing(name, part.partition))
@@ -67,7 +69,7 @@ class ClientReads:
         return partition is not None and bool(partition.leads().followers)
 
     def _why_missing(self, name: str, partition: int) -> ErrorCode:
-        """What became of a topic that a session knew under this name: another one may have it by now."""
+        """The error for a session's vanished topic, which may have been recreated under its name."""
         try:
             self._context.replicas.find(name, partition)
         except KafkaError as error:

@@ -1,9 +1,8 @@
-"""Fetch (key 1): read records for consumers, waiting for them if there are none yet.
+"""Fetch (key 1): reads records for consumers.
 
-Versions 4-18, by topic id from 13 on, incremental sessions included (KIP-227). The records go from the
-segment file to the socket; they are not looked at. A fetch that finds less than `min_bytes` waits until there
-is more, or `max_wait_ms` have passed. Followers of this cluster do not come this way: they fetch from node to
-node.
+Versions 4-18, by topic id from 13, with incremental sessions (KIP-227). Records go from the segment file to
+the socket without decoding. A fetch waits for `min_bytes`, at most for `max_wait_ms`. Followers do not use
+this API: they fetch over the links between nodes.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ from kraft.broker.network.turns import Steps
 from replication.partition import LocalReplica
 
 MANY = 100
-"""Partitions from which on a request is worked on in steps."""
+"""Number of partitions above which a request is processed in steps."""
 FRESH_FOR = 10.0
-"""Seconds after which what was read is read again before it is sent: its files may be gone."""
+"""Age in seconds after which results are read again before sending, since their files may be gone."""
 BEGINNER_WAITS = 0.01
-"""Seconds that a fetch waits at most while its client has not begun with all partitions that it looked up."""
+"""Longest wait in seconds of a fetch that omits partitions whose offsets the client has just listed."""
 
 _Place = tuple[int, int]
 """Version and correlation id of a request, which its answer needs."""
@@ -48,7 +47,7 @@ def _place(request: Request) -> _Place:
 
 
 class FetchHandler:
-    """See the module."""
+    """Handles Fetch requests."""
 
     def __init__(self, context: BrokerContext, sessions: ClientSessions, max_bytes: int) -> None:
         self._context = context
@@ -78,7 +77,7 @@ class FetchHandler:
         return None
 
     def fetched(self, fetch: FetchRequest, session: ClientSession) -> FetchResults:
-        """What the request asks for, not read yet."""
+        """Create the request's empty results."""
         return FetchResults(self._reads, fetch, session.wanted(), session.names, self._max_bytes)
 
     def partition(self, part: FetchPartition) -> LocalReplica | None:
@@ -112,7 +111,7 @@ class FetchHandler:
 
 
 class _Attempt:
-    """One fetch request. While what is there is not enough, it waits for news of its partitions."""
+    """One fetch request, which watches its partitions until it has enough bytes."""
 
     def __init__(
         self,
@@ -129,7 +128,7 @@ class _Attempt:
         self._session = session
         self.fetched = fetched
         self._watched: dict[LocalReplica, int] = {}
-        """Each with its index among the results."""
+        """The index of each watched partition among the results."""
         self._changed: dict[LocalReplica, None] = {}
         self._reply: ResponseSlot | None = None
         self._loop = asyncio.get_running_loop()
@@ -140,12 +139,12 @@ class _Attempt:
         self._is_over = False
 
     def encode(self) -> list[ResponsePart]:
-        """The answer from what was read last."""
+        """Encode the response from the latest results."""
         results = self._session.answer(self.fetched.results)
         return self._handler.encode(self._connection, self._place, results, 0, self._session.session_id)
 
     def wait(self) -> None:
-        """Answer when there is enough or the time is over."""
+        """Respond when `min_bytes` are available or the wait expires."""
         self._defer()
         for index, part in enumerate(self._session.wanted()):
             self._watch(index, part)
@@ -163,7 +162,7 @@ class _Attempt:
             self._watched[partition] = index
 
     def begin_in_steps(self) -> None:
-        """Do everything in turns with other long requests."""
+        """Process the request in turns with other long requests."""
         self._defer()
         self._read(self._watch_in_steps())
 
@@ -178,7 +177,7 @@ class _Attempt:
             self._timer = self._loop.call_later(self._longest_wait(), self._finish)
 
     def _read(self, before: Steps[None] | None = None) -> None:
-        """Read all partitions in steps, after others if there are any to take before."""
+        """Read all partitions in steps, after any preparatory steps."""
 
         def steps() -> Steps[None]:
             if before is not None:
@@ -203,8 +202,11 @@ class _Attempt:
         self._look_again()
 
     def _longest_wait(self) -> float:
-        """Seconds. A consumer learns the positions of its partitions one by one and fetches the first of them
-        at once; the others have to wait for that answer, and may be those with records."""
+        """The wait in seconds.
+
+        A starting consumer fetches its first partition as soon as it knows that position. Its other
+        partitions wait for that response, and may have records.
+        """
         told = self._connection.positions_told
         wait = min(self._fetch.max_wait_ms / 1000, LONGEST)
         if told:
@@ -221,7 +223,7 @@ class _Attempt:
             self._loop.call_soon(self._look_again)
 
     def _look_again(self) -> None:
-        """Read what has news; answer if that is enough."""
+        """Read the notified partitions, and respond if there are enough bytes."""
         self._scheduled = False
         if self._reply is None or self._is_reading:
             return
@@ -247,7 +249,7 @@ class _Attempt:
         reply.send(self.encode())
 
     def _stop(self) -> ResponseSlot | None:
-        """Wait no longer: an answer is due, or nobody is left to take one."""
+        """Stop waiting, because the response is due or the client has left."""
         reply, self._reply = self._reply, None
         if self._timer is not None:
             self._timer.cancel()

@@ -1,12 +1,13 @@
-"""Incremental fetch sessions of clients (KIP-227): what a consumer asked for last time need not be said
-again.
+"""Incremental fetch sessions of clients (KIP-227): a request lists only the partitions that changed.
 
-A session is identified by its id and counts its requests by epoch: 0 opens one, -1 closes it, anything else
-has to be the next number. A session of no partitions is none. A bounded number is kept; when it is reached
-the one that was idle longest goes, if it was idle for EVICTION_AFTER, or the smallest of those that are older
-than that for a larger one, and its client begins anew (Kafka's `FetchSessionCache`). Otherwise whoever comes
-is answered in full, with session id 0: clients that are all at work would take the sessions from each other
-with every fetch. `max_sessions` of 0 answers every fetch so.
+Epoch 0 opens a session, -1 closes it, and every other epoch must be the next number. A session without
+partitions is dropped. A full cache evicts as Kafka's `FetchSessionCache` does:
+
+1. the least recently used session, if it was idle for EVICTION_AFTER;
+2. else the smallest session older than EVICTION_AFTER, in favour of a larger session.
+
+Without an eviction the client gets full responses with session id 0, so active clients do not evict each
+other. `max_sessions` of 0 disables sessions.
 """
 
 from __future__ import annotations
@@ -32,39 +33,38 @@ _NOT_LISTED = -1
 
 
 class ClientSession:
-    """What one consumer wants and what it was told last. Session id 0, until it is kept, is no session:
-    everything is answered."""
+    """A consumer's partitions and their last reported state. With id 0 the session is not cached."""
 
     def __init__(self, fetch: FetchRequest) -> None:
         self.session_id = SESSIONLESS
         self.epoch = 1
         self.last_used = 0.0
-        """When its client asked last (monotonic seconds)."""
+        """The time of the last request, in monotonic seconds."""
         self.created = 0.0
         self.listed_size = _NOT_LISTED
-        """Under how many partitions `ClientSessions` has it among those that make room for larger ones."""
+        """The size under which `ClientSessions` lists this session as evictable."""
         self.topic_ids = fetch.topic_ids
-        """Whether the client refers to topics by id: it has to go on as it began."""
+        """Whether the client uses topic ids, which must not change within a session."""
         self._wanted = {(part.topic, part.partition): part for part in fetch.partitions}
         self._told: dict[tuple[TopicRef, int], tuple[int, int]] = {}
         self._opening = True
         self.names: dict[TopicRef, str] = {}
-        """What topics were called when the client referred to them by id."""
+        """The names that topics had when the client first used their ids."""
 
     @property
     def size(self) -> int:
-        """How many partitions it has."""
+        """The number of partitions."""
         return len(self._wanted)
 
     def note_names(self, fetch: FetchRequest, topics: TopicsImage) -> None:
-        """Remember what the topics that the request adds are called now."""
+        """Remember the current names of the topics that the request adds."""
         if self.session_id != SESSIONLESS:
             for part in fetch.partitions:
                 if part.topic not in self.names and (topic := topics.find(part.topic)) is not None:
                     self.names[part.topic] = topic.name
 
     def amend(self, fetch: FetchRequest) -> None:
-        """Take over what the next request changes."""
+        """Apply the changes of the next request."""
         for key in fetch.forgotten:
             self._wanted.pop(key, None)
             self._told.pop(key, None)
@@ -81,7 +81,7 @@ class ClientSession:
         return list(self._wanted.values())
 
     def answer(self, results: Sequence[FetchResult]) -> list[FetchResult]:
-        """Of `results`, what has to be told: everything at first, then only what has news."""
+        """Select the results to send: all in the first response, later only changed partitions."""
         news = []
         for result in results:
             key = (result.topic, result.partition)
@@ -91,7 +91,7 @@ class ClientSession:
             if self.session_id != SESSIONLESS:
                 self._told[key] = state
                 if result.records.size:
-                    # What was served goes to the end, so that no partition starves behind a busy one.
+                    # A served partition moves to the end, so that busy partitions starve no others.
                     part = self._wanted.pop(key, None)
                     if part is not None:
                         self._wanted[key] = part
@@ -104,8 +104,7 @@ def _is_cacheable(fetch: FetchRequest) -> bool:
 
 
 class ClientSessions:
-    """All sessions of one broker. Ids count from `first_id` on, which differs from start to start: none may
-    come again soon."""
+    """The sessions of one broker. Ids start at `first_id`, which differs between starts to avoid reuse."""
 
     def __init__(self, max_sessions: int, first_id: int, max_partitions: int = MAX_CACHED_PARTITIONS) -> None:
         self._max = max_sessions
@@ -114,7 +113,7 @@ class ClientSessions:
         self._next_id = max(1, first_id % (2**31 - 1))
         self._sessions: dict[int, ClientSession] = {}
         self._by_size: list[tuple[int, int]] = []
-        """(partitions, id) of the sessions that are old enough to make room for larger ones."""
+        """(partitions, id) of the sessions that are old enough to be evicted by larger sessions."""
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -162,8 +161,7 @@ class ClientSessions:
         return session
 
     def _has_room(self, size: int, now: float) -> bool:
-        """Whether there is a place for one more of so many partitions, if need be that of the one that was
-        idle longest or of one that is smaller."""
+        """Whether a new session of this size fits, after evicting an idle or smaller session if needed."""
         while len(self._sessions) >= self._max or size > self._room:
             if not self._evict_for(size, now):
                 return False
@@ -195,7 +193,7 @@ class ClientSessions:
             session.listed_size = _NOT_LISTED
 
     def _keep(self, session: ClientSession, now: float) -> None:
-        """Give it an id of its own."""
+        """Assign an id to the session, and cache it."""
         session.session_id = self._next_id
         self._next_id = 1 if self._next_id == 2**31 - 1 else self._next_id + 1
         self._room -= session.size

@@ -1,7 +1,7 @@
-"""What a client's fetch has found so far, partition by partition.
+"""The results of a client's fetch, partition by partition.
 
-A fetch that waits for `min_bytes` reads each partition once. Afterwards a partition is read again only when
-something happened in it, so that an append costs each waiting fetch one look at one partition.
+A waiting fetch reads each partition once, and again only after that partition changes. An append therefore
+costs each waiting fetch one read of one partition.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ PARTITIONS_A_STEP: Final = 16
 
 
 class FetchResults:
-    """The results of one fetch, in the order of `wanted`. `most` is the broker's bound in bytes, `names` are
-    those of the client's session."""
+    """The results of one fetch, in the order of `wanted`.
+
+    `most` is the broker's limit in bytes; `names` are the session's topic names.
+    """
 
     __slots__ = (
         "_enough",
@@ -53,17 +55,17 @@ class FetchResults:
         self._enough = min(fetch.min_bytes, self._most)
         self.results: list[FetchResult] = []
         self.failed = False
-        """Whether a partition has an error, which the client is told at once."""
+        """Whether a partition has an error, which ends the wait."""
         self._found: list[int] = []
-        """What each partition counts towards `min_bytes`."""
+        """The bytes that each partition counts towards `min_bytes`."""
         self._found_in_all = 0
         self._size = 0
         """Bytes of all records in `results`."""
 
     @property
     def is_enough(self) -> bool:
-        """Whether there are `min_bytes`, or as many as may be answered, or an error, or nothing to wait
-        for."""
+        """Whether to respond now: `min_bytes` or the limit is reached, or there is an error or no
+        partition."""
         return self._found_in_all >= self._enough or self.failed or not self._wanted
 
     def read(self) -> None:
@@ -72,7 +74,7 @@ class FetchResults:
             self._add(part)
 
     def read_in_steps(self) -> Steps[None]:
-        """As `read`, for many partitions."""
+        """Read every partition, in steps."""
         for number, part in enumerate(self._wanted):
             self._add(part)
             if number % PARTITIONS_A_STEP == 0:
@@ -84,7 +86,7 @@ class FetchResults:
         self._found.append(found)
 
     def read_again(self, index: int) -> None:
-        """Something happened in the partition with this index."""
+        """Read the changed partition with this index again."""
         self._size -= self.results[index].records.size
         self._found_in_all -= self._found[index]
         self.results[index], self._found[index] = self._look(self._wanted[index])
@@ -102,7 +104,7 @@ class FetchResults:
         size = found = records.size
         end = result.last_stable_offset if self._read_committed else result.high_watermark
         if (records.next_offset if size else part.fetch_offset) < end:
-            # Batches are not divided: where more is there than was asked for, what was asked for is found.
+            # Batches are not split, so a partition with more data counts as filled up to its limit.
             found = max(size, min(part.max_bytes, room))
         if result.error_code:
             self.failed = True

@@ -1,5 +1,4 @@
-"""Tells a client that asked the wrong broker who leads (KIP-951), so that it need not ask for metadata
-first."""
+"""Adds the current leader to errors of the wrong broker, which saves a Metadata request (KIP-951)."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ LeaderHint = tuple[int, int]
 
 
 def leader_hint(image: MetadataImage, topic: TopicRef, index: int, code: int) -> LeaderHint | None:
-    """The leader of a partition, where `code` says that the client had the wrong one."""
+    """The partition's leader, if `code` means that the client's leader is outdated."""
     if code not in _HINTED:
         return None
     partition = image.topics.partition(topic, index)
@@ -29,7 +28,7 @@ def leader_hint(image: MetadataImage, topic: TopicRef, index: int, code: int) ->
 def endpoints_of_hints(
     image: MetadataImage, listener: str, hints: Iterable[LeaderHint]
 ) -> list[NodeEndpoint]:
-    """Where the hinted leaders are reached, each once."""
+    """The distinct endpoints of the hinted leaders."""
     endpoints = []
     for broker_id in sorted({broker_id for broker_id, _ in hints}):
         broker = image.brokers.get(broker_id)

@@ -1,17 +1,14 @@
-"""Produce (key 0): append batches to the partitions that this broker leads.
+"""Produce (key 0): appends batches to the partitions that this broker leads. Versions 3-13, by id from 13.
 
-Versions 3-13, by topic id from 13 on. acks=0 gets no answer, yet keeps its place in the order; where its
-append fails the connection is closed, since there is no other way to tell. acks=-1 (all) is answered when
-every in-sync replica has the records, without holding back the requests behind it. Answers keep the order of
-the requests.
+acks=0 gets no response, and a failed append closes the connection. acks=-1 (all) gets its response when every
+in-sync replica has the records; later requests proceed meanwhile. Responses keep the request order.
 
-Where a transaction would begin in a partition, its coordinator is asked first whether the partition is part
-of it, and from version 12 on to make it part of it (KIP-890). That is the first request to a partition in
-each transaction, and no other one.
+A transaction's first batch in a partition is verified with the transaction coordinator. From version 12 the
+coordinator also adds the partition to the transaction (KIP-890).
 
-Most batches are appended as they come, in the same turn of the event loop. A large batch whose records have
-to be looked at, and a request for many partitions, go in steps. The connection's next request waits for them,
-so that a producer's batches stay in order. Leadership and sequence are checked when a batch is appended.
+Most batches are appended in the same pass of the event loop. Large batches that need decoding, and requests
+with many partitions, go in steps. The connection's next request waits for them, so a producer's batches stay
+in order. Leadership and sequence are checked at the append.
 """
 
 from __future__ import annotations
@@ -55,7 +52,7 @@ _NONE_REFUSED: Final[PartitionErrors] = MappingProxyType({})
 
 
 class ProduceHandler:
-    """See the module."""
+    """Handles Produce requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
@@ -95,8 +92,11 @@ class ProduceHandler:
         reply: ResponseSlot | None = None,
         refused: PartitionErrors = _NONE_REFUSED,
     ) -> Sequence[ResponsePart] | None:
-        """Append what is not refused. The answer; None if there is none, or it comes later, to `reply` if
-        that is given. Raises _Unfinished if the rest takes longer."""
+        """Append the accepted batches.
+
+        Returns the response, or None if there is none or it is deferred (to `reply`, if given). Raises
+        _Unfinished if the rest needs steps.
+        """
         if len(produce.partitions) > MOST_AT_ONCE:
             raise _Unfinished([], [])
         monotonic = self._context.clock.monotonic
@@ -129,7 +129,7 @@ class ProduceHandler:
         now: float,
         reply: ResponseSlot | None,
     ) -> Sequence[ResponsePart] | None:
-        """Everything was appended or refused. See `_produce`."""
+        """Respond or wait for replication, once all partitions have a result. See `_produce`."""
         if uncommitted:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
             for partition, next_offset, role in uncommitted:
@@ -145,7 +145,7 @@ class ProduceHandler:
     # -- requests that take longer ----------------------------------------------------------------
 
     def _go_on_later(self, request: Request, produce: ProduceRequest, begun: _Unfinished) -> None:
-        """The connection reads nothing meanwhile, since the batches lie in its buffer."""
+        """Continue in a task. Reading pauses meanwhile, since the batches lie in the connection's buffer."""
         connection = request.connection
         reply = connection.defer(hold=True)
         connection.stop_reading()
@@ -168,7 +168,7 @@ class ProduceHandler:
         reply: ResponseSlot,
         refused: PartitionErrors = _NONE_REFUSED,
     ) -> Sequence[ResponsePart] | None:
-        """Go on behind the partitions that have a result. See `_produce`."""
+        """Continue with the partitions that have no result yet. See `_produce`."""
         clock = self._context.clock
         results = begun.results
         while len(results) < len(produce.partitions) and not request.connection.closed:
@@ -246,7 +246,7 @@ class ProduceHandler:
             try:
                 answer = self._produce(request, produce, reply, refused)
             except _Unfinished as begun:
-                # If the transaction ends meanwhile, its marker takes the leave back.
+                # If the transaction ends meanwhile, its marker revokes the verification.
                 answer = await self._produce_rest(request, produce, begun, reply, refused)
         finally:
             self._verification.settle(questions)
@@ -283,7 +283,7 @@ class ProduceHandler:
 
 
 class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
-    """The rest of a request takes longer. `results` are those of its first partitions."""
+    """The rest of a request needs steps. `results` covers its first partitions."""
 
     def __init__(self, results: list[ProduceResult], uncommitted: Uncommitted) -> None:
         super().__init__()
@@ -292,7 +292,7 @@ class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
 
 
 def _send(answer: Sequence[ResponsePart] | None, reply: ResponseSlot) -> None:
-    """Send an answer, or let the next request begin where the answer comes later still."""
+    """Send the response, or release the connection if the response is deferred further."""
     if answer is None:
         reply.release()
     else:

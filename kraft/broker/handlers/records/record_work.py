@@ -21,14 +21,14 @@ from logstore.steps import Aside, LogSteps
 T = TypeVar("T")
 
 USUAL: Final = 8 * 1024 * 1024
-"""Bytes that the records of most batches unpack to at most."""
+"""The decompressed size in bytes that most batches stay below."""
 _USUAL_AT_ONCE: Final = 2
 
 _THREADS: Final = ThreadPoolExecutor(_USUAL_AT_ONCE + 3, thread_name_prefix="records")
 
 
 class _Lane(NamedTuple):
-    """Batches that unpack to `limit` bytes at most, and their turn."""
+    """The queue of batches that decompress to at most `limit` bytes."""
 
     limit: int
     turn: asyncio.Semaphore
@@ -44,7 +44,7 @@ class RecordWork:
         self._large = _Lane(MOST, asyncio.Semaphore(1))
 
     async def prepare(self, batch: LongPreparation) -> Buffer:
-        """The batch as it is to be appended. Raises KafkaError (see `prepare`)."""
+        """Return the batch ready for appending. Raises KafkaError (see `prepare`)."""
         try:
             return await self._prepare(
                 batch, self._usual if batch.config.looks_into_records else self._sampled
@@ -73,7 +73,7 @@ class RecordWork:
 
 
 def _until_aside(steps: LogSteps[T]) -> Generator[None, None, Aside[object] | T]:
-    """Take the steps up to the next one for a thread, or to the end."""
+    """Take steps until a step needs a thread, or to the end."""
     while True:
         try:
             step = next(steps)

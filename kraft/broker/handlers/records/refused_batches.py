@@ -1,9 +1,9 @@
-"""Keeps a producer's batches in order where one is refused for now and the next ones are on their way.
+"""Keeps a producer's batches in order after a retriable error, while later batches are in flight.
 
-A partition that does not know a producer takes any sequence first, since the producer's state may have
-expired (KIP-360). Where the first batch was refused, and the cause is gone when the second one arrives, the
-second one would take its place. The first one would then be out of order for ever, and some clients take that
-answer for a success. So a later batch is refused like the earlier one until that comes again.
+A partition accepts any first sequence from an unknown producer, whose state may have expired (KIP-360). If
+batch 1 is rejected and the cause then vanishes, batch 2 would be stored first. Batch 1 would stay out of
+order forever, an error that some clients treat as success. Later batches therefore get the same error until
+the rejected batch is retried.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ from logstore.producers.producers import ProducerStates
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 
 ON_THEIR_WAY: Final = 10.0
-"""Seconds after a refusal in which batches may arrive that were sent before the client knew of it. A client
-that gave the refused batch up, and goes on behind it, has to wait for no longer."""
+"""Seconds for which a rejection blocks later batches, enough for batches in flight to arrive.
+
+This also bounds the wait of a client that has dropped the rejected batch.
+"""
 MOST: Final = 10_000
 """Refused batches that are remembered."""
 
@@ -33,24 +35,25 @@ class _Refused(NamedTuple):
     until: float
 
     def precedes(self, header: BatchHeader) -> bool:
-        """Whether the batch comes later in the same epoch. Sequences begin anew after the largest one."""
+        """Whether the batch comes later in the same epoch. Sequence numbers wrap around."""
         ahead = (header.base_sequence - self.sequence) % _SEQUENCES
         return header.producer_epoch == self.epoch and 0 < ahead < _SEQUENCES // 2
 
 
 class RefusedBatches:
-    """The batches that a broker refused a moment ago and that their producers send again. `now` is monotonic
-    seconds."""
+    """Recently rejected batches that their producers will retry. `now` is monotonic seconds."""
 
     def __init__(self) -> None:
         self.by_partition: dict[tuple[TopicRef, int], dict[int, _Refused]] = {}
-        """By producer id. Mostly empty: look before you call `check`."""
+        """Rejections by partition and producer id. Usually empty: test that before calling `check`."""
         self._count = 0
         self._until = 0.0
 
     def check(self, part: ProducePartition, known: ProducerStates, now: float) -> None:
-        """Raise KafkaError, with the code of the earlier batch, if that has to come first. `known` are the
-        producers of the partition, which may have taken the earlier batch from another leader."""
+        """Raise the KafkaError of an earlier batch that must be stored first.
+
+        `known` are the partition's producers; another leader may have stored the earlier batch.
+        """
         if now >= self._until:
             self._clear()
         producers = self.by_partition.get((part.topic, part.partition))
@@ -68,8 +71,7 @@ class RefusedBatches:
             del self.by_partition[part.topic, part.partition]
 
     def note(self, part: ProducePartition, code: ErrorCode, now: float) -> None:
-        """A batch was refused. Nothing is to be remembered if its producer does not send it again, or if an
-        earlier one is waited for."""
+        """Remember a rejected batch, unless the error is fatal or an earlier batch is already awaited."""
         header = _header_of(part) if code.retriable and len(part.topic) <= MAX_NAME_LENGTH else None
         if header is None:
             return
@@ -100,7 +102,7 @@ def _header_of(part: ProducePartition) -> BatchHeader | None:
 
 
 def _follows(header: BatchHeader, known: ProducerStates) -> bool:
-    """Whether the batch comes right behind the last one that is stored."""
+    """Whether the batch directly follows the producer's last stored batch."""
     state = known.get(header.producer_id)
     return (
         state is not None

@@ -1,4 +1,4 @@
-"""Bytes that are no request: what the broker does with the connection, and that nothing else notices."""
+"""Malformed requests affect only their own connection."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_request_in_front_of_garbage_is_answered(connect: Any, unharmed: str) 
 
 
 def test_a_frame_of_exactly_the_limit_is_read(wire: Any, unharmed: str) -> None:
-    """It is a Produce request that is filled up with what a client may leave behind a request."""
+    """The frame is a Produce request padded with trailing bytes."""
     head = struct.pack(">hhih", ApiKey.METADATA, 1, 77, -1) + struct.pack(">i", 0)
     wire.send(struct.pack(">i", MAX_FRAME) + head + bytes(MAX_FRAME - len(head)))
     response = wire.response(ApiKey.METADATA, 1, 77)
@@ -82,7 +82,7 @@ def test_a_request_may_come_byte_by_byte(wire: Any, unharmed: str, batch: Any) -
     [
         (9999, 0),
         (-1, 0),
-        (4, 0),  # LeaderAndIsr, of ZooKeeper's times
+        (4, 0),  # LeaderAndIsr, from ZooKeeper mode
         (ApiKey.METADATA, 99),
         (ApiKey.METADATA, -1),
         (ApiKey.PRODUCE, 2),
@@ -146,7 +146,7 @@ def test_api_versions_says_what_the_table_says(wire: Any) -> None:
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_a_body_of_nonsense_closes_or_is_answered(connect: Any, unharmed: str, api: Any) -> None:
-    """Whatever it is, one client's nonsense ends with its connection at worst."""
+    """At worst, a garbage body closes its own connection."""
     for version in range(api.min_version, api.max_version + 1):
         for body in (b"\xff" * 40, b"\x7f" * 40, struct.pack(">i", 2**31 - 1) * 10):
             wire = connect()
@@ -162,7 +162,7 @@ def test_a_body_of_nonsense_closes_or_is_answered(connect: Any, unharmed: str, a
 
 
 def test_bytes_behind_a_request_are_ignored(wire: Any) -> None:
-    """librdkafka 2.16 leaves three of them on a Metadata request for all topics."""
+    """librdkafka 2.16 appends three extra bytes to a Metadata request for all topics."""
     payload = struct.pack(">hhih", ApiKey.METADATA, 1, 5, -1) + struct.pack(">i", -1) + b"abc"
     wire.send(struct.pack(">i", len(payload)) + payload)
     assert wire.response(ApiKey.METADATA, 1, 5).brokers

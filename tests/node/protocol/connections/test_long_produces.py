@@ -1,4 +1,4 @@
-"""Produce requests that take long: others go on, order stays, and what a batch unpacks to is bounded."""
+"""Long Produce requests: other clients proceed, order is kept, and decompressed size is bounded."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MEBIBYTE = 1 << 20
 
 
 def idempotent(sequence: int, size: int) -> bytes:
-    """A batch of one record of so many zeros, compressed with zstd."""
+    """A zstd batch with one record of the given number of zero bytes."""
     record = (time.time_ns() // 1_000_000, b"key", bytes(size))
     numbers = {"producer_id": 4711, "producer_epoch": 0, "base_sequence": sequence}
     return build_batch([record], compression=Compression.ZSTD, **numbers)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Requests that name thousands of things are answered, and others are answered meanwhile."""
+"""Requests with thousands of items are answered without blocking other requests."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from metadata.configs.keys import BROKER_KEYS
 
 MANY = MAX_REQUEST_ITEMS // 2
 OTHERS = 30
-"""Answers that another client gets while a long request is worked on: one, if that is done in one go."""
+"""Responses that another client gets during a long request. A blocking request would allow only one."""
 
 
 def answered_meanwhile(long: Any, other: Any) -> int:
-    """How often `other` is answered before `long` is."""
+    """Count the responses to `other` before `long` is answered."""
     count = 0
     while not select.select([long.socket], [], [], 0)[0]:
         other.call(ApiKey.API_VERSIONS, 1)

@@ -1,4 +1,4 @@
-"""Many requests at once on one connection: answered in their order, and never more than fits."""
+"""Pipelined requests on one connection: ordered responses and bounded buffering."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_a_reader_that_does_not_read_costs_no_memory(
     large, small = connect(), connect()
     numbers = [large.send_fetch([(topic, 0, 0)], partition_max_bytes=4_000_000) for _ in range(40)]
     many = [small.request(ApiKey.DESCRIBE_CONFIGS, 1, **DESCRIBE_EVERYTHING) for _ in range(400)]
-    for _ in range(300):  # the broker gets round to everybody while these are answered
+    for _ in range(300):  # gives the broker time to serve every connection
         other.call(ApiKey.API_VERSIONS, 1)
     assert resident_bytes(broker.pid) - before < 32_000_000
     for number in numbers:

@@ -1,4 +1,4 @@
-"""What administrators ask of a broker: records deleted, configs replaced, features, brokers forgotten."""
+"""Admin requests: deleting records, replacing configs, features and unregistering brokers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may do everything is told so, where a client asks what it may do."""
+"""Requests for authorized operations report that everything is allowed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_of_topics_and_the_cluster(wire: Any, topic: str, asked: bool) -> None:
 
 @pytest.fixture
 def coordinated(wire: Any) -> None:
-    """There is a coordinator for groups."""
+    """Ensure that a group coordinator exists."""
     found = wire.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["any group"])
     assert found.coordinators[0].error_code == ErrorCode.NONE
 
@@ -33,7 +33,7 @@ def coordinated(wire: Any) -> None:
 @pytest.mark.parametrize("asked", [True, False])
 @pytest.mark.parametrize("version", [3, 6])
 def test_of_groups(wire: Any, version: int, asked: bool) -> None:
-    """Version 6 tells an error of a group that is not there."""
+    """Version 6 returns an error for an unknown group."""
     (found,) = wire.call(
         ApiKey.DESCRIBE_GROUPS, version, groups=["not there"], include_authorized_operations=asked
     ).groups

@@ -1,4 +1,4 @@
-"""A compacted topic on a real broker: what is replaced goes, and what cannot be compacted is refused."""
+"""Compaction on a real broker: superseded records are removed, and uncompactable records are rejected."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ EARLIER_MS = time.time_ns() // 1_000_000 - 1_000_000
 
 
 def put(wire: Any, topic: str, number: int, *pairs: tuple[bytes, bytes | None], **options: Any) -> None:
-    """Each batch is a second younger than the one before, so that it begins a segment."""
+    """Each batch is a second newer than the previous batch, so it rolls a segment."""
     when = EARLIER_MS + 1000 * number
     result = wire.produce(topic, build_batch([(when, key, value) for key, value in pairs], **options))
     assert result.error_code == ErrorCode.NONE, result
 
 
 def read_all(wire: Any, topic: str, end: int) -> list[Record]:
-    """What a consumer that begins at 0 reads: it goes on behind the last batch, gaps or not."""
+    """Read from offset 0 like a consumer, continuing after the last batch despite gaps."""
     found: list[Record] = []
     while not found or found[-1].offset < end - 1:
         found += wire.read(topic, found[-1].offset + 1 if found else 0)

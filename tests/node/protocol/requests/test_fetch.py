@@ -58,7 +58,7 @@ def test_the_claimed_leader_epoch_is_checked(wire: Any, unharmed: str, epoch: in
 def test_who_pretends_to_be_a_replica_is_refused(
     connect: Any, unharmed: str, batch: Batch, replica_id: int
 ) -> None:
-    """It would move the high watermark."""
+    """A replica fetch would move the high watermark."""
     wire = connect()
     wire.send_fetch([(unharmed, 0, 1)], replica_id=replica_id)
     assert wire.is_closed()

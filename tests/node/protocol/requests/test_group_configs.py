@@ -1,4 +1,4 @@
-"""What single groups are given, and what members of KIP-848 groups notice of it."""
+"""Per-group configs and their effect on KIP-848 members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Groups and offsets on the wire: every version, and what a client must not get away with."""
+"""Group and offset requests: every version, and invalid requests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _names = itertools.count(1)
 
 @pytest.fixture
 def group(connect: Callable[[], Any]) -> str:
-    """A group id of its own, whose coordinator is there."""
+    """A unique group id whose coordinator is ready."""
     name = f"group-{next(_names)}"
     found = connect().call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=[name])
     assert found.coordinators[0].error_code == ErrorCode.NONE
@@ -61,7 +61,7 @@ def named(wire: Any, topic: str, version: int) -> dict[str, Any]:
 
 
 def commit(wire: Any, group: str, topic: str, offset: int, *, version: int = 9, **fields: Any) -> int:
-    """Returns the code of the one partition."""
+    """Commit for one partition and return its error code."""
     part = {
         "partition_index": 0,
         "committed_offset": offset,
@@ -151,7 +151,7 @@ def test_nobody_is_a_member_of_a_group_that_is_not_there(wire: Any, group: str, 
 
 
 def test_very_many_offsets_are_committed_in_their_order(wire: Any, group: str, topic: str) -> None:
-    """They go to the coordinator in parts; the next request on the connection waits for them."""
+    """The offsets reach the coordinator in parts; the connection's next request waits for all parts."""
 
     def ask(*offsets: int, partition: int = 0) -> int:
         parts = [
@@ -379,7 +379,7 @@ def test_a_commit_for_a_deleted_topic_is_refused_and_its_offsets_go(
     assert commit(wire, group, other, 6) == ErrorCode.NONE
     delete_topic(topic)
     assert commit(wire, group, topic, 7) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    # Offsets go in the background; each request that is answered gives it its turn.
+    # Offsets are deleted in the background; each request gives the deletion time to run.
     assert any(committed(wire, group, topic) == -1 for _ in range(2000))
     assert committed(wire, group, other) == 6
 

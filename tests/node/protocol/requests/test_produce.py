@@ -1,4 +1,4 @@
-"""Produce: what is appended, what is refused, and that a refusal leaves nothing behind."""
+"""Produce: accepted and rejected batches. A rejection leaves no trace."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import BATCH_OVERHEAD, build_batch
 
 MAGIC_AT, CRC_AT, COVERED_FROM, LAST_DELTA_AT, COUNT_AT = 16, 17, 21, 23, 57
-"""Where the fields of a batch lie."""
+"""Positions of a batch's fields."""
 
 Batch = Callable[..., bytes]
 
@@ -111,7 +111,7 @@ def test_records_come_back_as_they_went(wire: Any, topic: str, compression: Comp
 
 @pytest.mark.parametrize("version", [3, 6])
 def test_zstd_is_refused_from_producers_of_before_it(wire: Any, unharmed: str, version: int) -> None:
-    """They cannot have made it (KIP-110)."""
+    """These producer versions cannot have written zstd (KIP-110)."""
     batch = build_batch([(1_700_000_000_000, None, b"value" * 50)], compression=Compression.ZSTD)
     refused = wire.produce(unharmed, batch, version=version)
     assert refused.error_code == ErrorCode.UNSUPPORTED_COMPRESSION_TYPE
@@ -143,7 +143,7 @@ def test_acks_0_gets_no_answer_and_keeps_its_place(wire: Any, topic: str, batch:
 
 
 def test_acks_0_that_fails_closes_the_connection(connect: Any, unharmed: str, batch: Batch) -> None:
-    """There is no other way to tell the client, and it would go on writing into nothing."""
+    """Closing is the only way to notify the client, which would otherwise keep losing writes."""
     wire = connect()
     wire.send_produce([(unharmed, 0, wrong_checksum(batch(b"x")))], acks=0)
     assert wire.is_closed()
@@ -190,7 +190,7 @@ def init_producer(wire: Any) -> int:
 
 
 def test_producer_ids_are_given_once(connect: Any) -> None:
-    """More than one block of the controller's, over several connections at once."""
+    """Requests more than one block of producer ids, over several connections at once."""
     wires = [connect() for _ in range(3)]
     ids = [init_producer(wires[index % 3]) for index in range(1005)]
     assert len(set(ids)) == 1005

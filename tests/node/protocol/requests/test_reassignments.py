@@ -1,4 +1,4 @@
-"""Elections and reassignments that are asked of one broker, and every reason to refuse them."""
+"""Election and reassignment requests to one broker, with all their errors."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ THROTTLES = (
 
 
 def throttle(wire: Any, op: AlterConfigOp, value: str | None) -> Any:
-    """What kafka-reassign-partitions asks for each broker, before a move and after it."""
+    """The request that kafka-reassign-partitions sends for each broker before and after a move."""
     configs = [{"name": name, "config_operation": op, "value": value} for name in THROTTLES]
     resource = {"resource_type": ConfigResourceType.BROKER, "resource_name": "1", "configs": configs}
     asked = {"resources": [resource], "validate_only": False}

@@ -1,4 +1,4 @@
-"""Quotas and credentials that are kept and told, and what a broker without security says of the rest."""
+"""Storing and describing quotas and credentials; other security APIs on a broker without security."""
 
 from __future__ import annotations
 

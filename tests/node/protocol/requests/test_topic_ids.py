@@ -1,4 +1,4 @@
-"""Topics by id (KIP-516): a topic that was deleted is gone, whatever another one of its name is."""
+"""Topic ids (KIP-516): a deleted topic's id stays unknown even if its name is reused."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_the_old_id_reads_and_writes_nothing_of_the_new_topic(
 def test_a_session_ends_for_a_topic_that_is_replaced(
     wire: Any, topic: str, batch: Batch, delete_topic: Callable[[str], None], recreate: Callable[[str], None]
 ) -> None:
-    """As in Kafka it is the name that is looked for, once the session knows it."""
+    """As in Kafka, a session looks up a topic by name once it has resolved the name."""
     old = wire.topic_id(topic)
     opened = wire.fetch((old, 0, 0), version=17, session=NEW_SESSION)
     assert [(result.topic, result.error_code) for result in opened.results] == [(old, ErrorCode.NONE)]

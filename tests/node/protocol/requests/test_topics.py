@@ -36,7 +36,7 @@ def metadata(wire: Any, *names: str, version: int = 12, auto_create: bool = Fals
 
 @pytest.mark.parametrize("version", [10, 11])
 def test_metadata_by_id_is_refused_by_versions_without_it(wire: Any, topic: str, version: int) -> None:
-    """Their requests have the field, their answers no topic without a name."""
+    """These versions have the request field, but their responses require a topic name."""
     topic_id = metadata(wire, topic).topics[0].topic_id
     for asked in ({"name": None, "topic_id": topic_id}, {"name": topic, "topic_id": topic_id}):
         answer = wire.call(ApiKey.METADATA, version, topics=[asked], allow_auto_topic_creation=False)
@@ -372,8 +372,8 @@ def test_a_bad_configuration_changes_nothing(
 def test_a_key_that_nobody_knows_can_be_removed(
     wire: Any, topic: str, kind: int, name: str | None, known: str
 ) -> None:
-    """As in Kafka: MirrorMaker removes every key of a topic that has its default in the other cluster, which
-    may know more of them."""
+    """As in Kafka. MirrorMaker removes every topic config that is at its default in the other cluster, which
+    may know more keys."""
     of = name or topic
     removed = alter(wire, kind, of, ("remote.storage.enable", DELETE, None), (known, SET, "50000"))
     assert removed.error_code == ErrorCode.NONE
@@ -546,7 +546,7 @@ def test_the_coordinator_of_a_group_is_found(wire: Any, broker: Any, version: in
 
 
 def test_the_topic_of_transactions_has_no_unclean_elections_whatever_the_default_is(wire: Any) -> None:
-    """As in Kafka: a leader that lacks its end would take back what was decided."""
+    """As in Kafka: a leader without the log's tail would undo decided transactions."""
     (found,) = wire.call(ApiKey.METADATA, 9, topics=[{"name": "__transaction_state"}]).topics
     assert found.is_internal
     (config,) = described(wire, TOPIC, "__transaction_state", "unclean.leader.election.enable").configs

@@ -27,7 +27,7 @@ _numbers = itertools.count(1)
 
 
 class Client:
-    """One transactional producer that says exactly what it is told to."""
+    """A transactional producer whose every request the test controls."""
 
     def __init__(self, wire: Any, transactional_id: str) -> None:
         self.wire = wire
@@ -46,7 +46,7 @@ class Client:
         return self.wire.call(ApiKey.INIT_PRODUCER_ID, version, **filled)
 
     def start(self) -> None:
-        """Find the coordinator, which creates the topic of transactions, and become its producer."""
+        """Find the coordinator, which creates `__transaction_state`, and initialise the producer."""
         until(lambda: find(self.wire, self.transactional_id, 1) == ErrorCode.NONE)
         reply = until(lambda: self._ready(self.init()))
         self.producer_id, self.epoch = reply.producer_id, reply.producer_epoch
@@ -128,7 +128,7 @@ class Client:
 
 
 def until(satisfied: Callable[[], Any]) -> Any:
-    """Ask again until the answer is true; every question goes over the wire."""
+    """Poll the broker until the condition is true."""
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         answer = satisfied()
@@ -306,7 +306,7 @@ def add_offsets(client: Client, group: str, *, version: int = 3, **changes: Any)
 
 
 def offset_of(client: Client, group: str, topic: str) -> tuple[int, int]:
-    """(offset, error) of a fetch that waits for no transaction to end but says when there is one."""
+    """Fetch (offset, error). An open transaction gives an error instead of a wait."""
     reply = client.wire.call(
         ApiKey.OFFSET_FETCH,
         8,
@@ -484,7 +484,7 @@ def test_a_topic_that_is_not_there_spoils_the_request(client: Client, topic: str
 
 @pytest.mark.parametrize("internal", ["__transaction_state", "__consumer_offsets"])
 def test_internal_topics_are_in_no_transaction(client: Client, topic: str, internal: str) -> None:
-    """Its marker would come where the coordinator does not expect any offset of others."""
+    """The marker would take an offset where the coordinator expects no foreign writes."""
     assert find(client.wire, "any group", 0) == ErrorCode.NONE
     refused, spoilt = ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.OPERATION_NOT_ATTEMPTED
     assert client.add((topic, 0), (internal, 0)) == [spoilt, refused]
@@ -601,7 +601,7 @@ class NewClient(Client):
             assert result.error_code == ErrorCode.NONE
 
     def _taken(self, topic: str, value: bytes, version: int) -> Any:
-        """None where a producer is to try again."""
+        """None if the producer should retry."""
         result = self.produce(topic, value, version=version)
         return None if result.error_code == ErrorCode.NOT_ENOUGH_REPLICAS else result
 
@@ -609,7 +609,7 @@ class NewClient(Client):
         return self.wire.call(ApiKey.END_TXN, 5, committed=commit, **self.identity(**changes))
 
     def go_on(self, *, commit: bool) -> tuple[int, int]:
-        """End the transaction, and be who the answer says; returns who it was."""
+        """End the transaction and adopt the returned producer id and epoch; return the previous identity."""
         before = (self.producer_id, self.epoch)
         reply = until(lambda: self._ready(self.finish(commit=commit)))
         assert (reply.producer_id, reply.producer_epoch) == (self.producer_id, self.epoch + 1)
@@ -671,7 +671,7 @@ def test_an_end_that_is_asked_for_again_has_the_same_answer(new_client: NewClien
 
 
 def test_a_record_that_comes_after_the_end_opens_nothing(new_client: NewClient, topic: str) -> None:
-    """The hanging transaction: it was sent before the end, and arrives when the partition was told."""
+    """The hanging transaction case: a record sent before EndTxn arrives after the marker."""
     new_client.put(topic, b"x")
     _, epoch = new_client.go_on(commit=True)
     new_client.over()
