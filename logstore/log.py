@@ -165,8 +165,7 @@ class Log:
         content = self._content
         if content.failure is not None:
             content.check_usable()
-        config = content.config
-        from_client = origin in _FROM_CLIENTS
+        config, from_client = content.config, origin in _FROM_CLIENTS
         try:
             header = read_header(records)
         except KafkaError as error:
