@@ -164,6 +164,11 @@ class LeaderRole:
     def _is_caught_up(follower: FollowerProgress, local_end: int, now: float, lag: float) -> bool:
         return follower.end_offset >= local_end or now - follower.caught_up_at <= lag
 
+    def caught_up(self, local_end: int, now: float, lag: float) -> list[int]:
+        """The followers that may join the ISR without another fetch. The others may have stopped fetching."""
+        followers = self.followers.items()
+        return [broker for broker, each in followers if self._is_caught_up(each, local_end, now, lag)]
+
     def proposes_to_add(self, broker: int, high_watermark: int, now: float) -> bool:
         """Move to PendingExpand if `broker` may join the ISR.
 

@@ -332,7 +332,7 @@ class LocalReplica:
         if not isinstance(leader, LeaderRole):
             return
         if isinstance(leader.isr, CommittedIsr) and leader.in_sync < len(leader.replicas):
-            for broker in leader.followers:
+            for broker in leader.caught_up(self.log.end_offset, now, self.settings.replica_lag_time_max):
                 if leader.proposes_to_add(broker, self.high_watermark, now):
                     self.outbox.want_isr_change(self)
                     break

@@ -513,3 +513,23 @@ def test_a_partition_whose_missing_replica_is_away_is_at_rest(bench: Any) -> Non
     bench.unfence(3)
     bench.hear()
     assert sorted(broker for broker, _ in bench.proposals(1)[0][1].members) == [1, 2, 3]
+
+
+def test_a_silent_follower_stays_out_of_an_isr_below_the_minimum(make_bench: Callable[..., Any]) -> None:
+    """The high watermark stands still, so the follower's last fetch offset still reaches it."""
+    bench = make_bench()
+    bench.create((1, 2, 3), min_insync_replicas=2)
+    bench.fetch(2, 1)
+    bench.fetch(3, 1)
+    bench.produce(1)
+    bench.now += LAG
+    for _ in range(4):
+        bench.now += 0.6
+        bench.partition(1).tick(bench.now)
+        bench.alter(1)
+        bench.hear()
+    assert bench.state().isr == (1,)
+    bench.fetch(2, 1, times=2)
+    bench.alter(1)
+    bench.hear()
+    assert bench.partition(1).high_watermark == 1
