@@ -8,6 +8,7 @@ only liveness state, which is discarded when it loses the quorum leadership.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
+from contextlib import contextmanager
 from math import inf
 from typing import assert_never
 from uuid import UUID
@@ -57,6 +58,7 @@ from metadata.controller.partitions.partitions import (
     withdraw,
 )
 from metadata.controller.partitions.reassignments import alter_reassignments
+from metadata.controller.partitions.surviving_logs import keep_surviving_logs
 from metadata.controller.producer_ids import allocate_producer_ids
 from metadata.controller.resting import others_can_take_over
 from metadata.controller.sessions import Sessions
@@ -162,10 +164,7 @@ class Controller:
                 return (yield from self._register(view, command, now))
             case UnregisterBroker():
                 view = yield from self._withdraw(view, frozenset({command.broker_id}), lost=True)
-                decision = brokers.unregister(view, self._sessions, command)
-                # Partitions may have waited for this broker's copy.
-                yield from elect_for_leaderless((yield decision.records))
-                return Decision((), decision.reply)
+                return brokers.unregister(view, self._sessions, command)
             case CreateTopics():
                 return (yield from self._topics.create(view, command))
             case CreatePartitions():
@@ -243,7 +242,10 @@ class Controller:
             view = yield records
         if existing is not None and existing.incarnation != command.incarnation_id:
             lost = not brokers.stopped_cleanly(existing, command)
-            view = yield from self._withdraw(view, frozenset({command.broker_id}), lost=lost)
+            leaving = frozenset({command.broker_id})
+            with self._as_leaving(leaving):
+                view = yield from withdraw(view, leaving, lost=lost)
+                view = yield from keep_surviving_logs(view, existing, command)
         try:
             return brokers.register(view, self._sessions, command, now)
         except KafkaError:
@@ -255,10 +257,16 @@ class Controller:
         self, view: View, leaving: frozenset[int], *, lost: bool = False
     ) -> Generator[Sequence[MetadataRecord], View, View]:
         """Take brokers out of most of their partitions, so that little is left to the last step."""
+        with self._as_leaving(leaving):
+            return (yield from withdraw(view, leaving, lost=lost))
+
+    @contextmanager
+    def _as_leaving(self, leaving: frozenset[int]) -> Generator[None, None, None]:
+        """Keep these brokers from leading and from joining an ISR."""
         new = leaving - self._leaving
         self._leaving |= new
         try:
-            return (yield from withdraw(view, leaving, lost=lost))
+            yield
         finally:
             self._leaving -= new
 

@@ -107,6 +107,10 @@ class LogDirectories:
             self._found[name] = path
             self._counts[path] += 1
 
+    def found_in(self, path: str) -> list[str]:
+        """The names of the logs that were in this log directory at the start, and are not open yet."""
+        return [name for name, parent in self._found.items() if parent == path]
+
     def open(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> tuple[Log, int]:
         """Do all of `open_steps` at once."""
         return run(self.open_steps(topic, topic_id, index, config))

@@ -140,6 +140,8 @@ class RegisterBroker(msgspec.Struct, frozen=True):
     leader_epochs_end: int = 0
     rejoin_epoch: int = -1
     """An unregistered broker must name its last epoch here, or gets BROKER_ID_NOT_REGISTERED."""
+    log_digests: tuple[bytes, ...] = ()
+    """For each of `log_dirs`, the concatenated `log_digest` of every log found there."""
 
 
 class RegisterBrokerReply(msgspec.Struct, frozen=True):

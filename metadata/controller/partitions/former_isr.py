@@ -4,6 +4,9 @@ A replica that left the ISR later has more records, so the last to leave becomes
 while that broker is down. A broker that returns without one of its log directories (a replaced disk) has lost
 its copy. The previous replica in the ranking is then next. A replica may lead with an empty log only if all
 copies are lost.
+
+Logs in the remaining directories of a broker are not lost; see `surviving_logs`. Nor are the logs of an
+unregistered broker, which may rejoin.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ class Brokers(NamedTuple):
     def have_lost(self, member: FormerMember) -> bool:
         """Whether the replica's log is known to be gone."""
         broker = self.registered.get(member.broker_id)
-        return broker is None or not has_directories(member.log_dirs, broker.log_dirs)
+        return broker is not None and not has_directories(member.log_dirs, broker.log_dirs)
 
 
 def brokers_of(view: View) -> Brokers:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode
 from metadata.controller.commands.all_commands import (
@@ -12,6 +13,7 @@ from metadata.controller.commands.all_commands import (
     UnregisterBroker,
 )
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
+from metadata.controller.partitions.surviving_logs import log_digest
 from metadata.records import NO_LEADER, PartitionChangeRecord
 from metadata.snapshot import decode_snapshot, encode_snapshot
 
@@ -99,11 +101,23 @@ def test_the_only_replica_begins_anew_on_its_new_disk(cluster):
     assert cluster.partition().leader == 3
 
 
-def test_a_broker_that_was_forgotten_is_not_waited_for(cluster):
+def test_unregistering_the_last_in_sync_broker_elects_no_stale_replica(cluster):
+    everybody_dies(cluster, 1, 1, 2)
+    come_back(cluster, 1, 2)
+    cluster.ask(UnregisterBroker(3))
+    assert cluster.partition().leader == NO_LEADER
+    rejoined = cluster.ask(replace(cluster.registration(3), rejoin_epoch=cluster.epochs[3]))
+    cluster.epochs[3] = rejoined.broker_epoch
+    cluster.heartbeat(3)
+    assert cluster.partition().leader == 3
+
+
+def test_an_unclean_election_goes_on_without_an_unregistered_broker(cluster):
     everybody_dies(cluster, 1, 1, 2, 3)
     come_back(cluster, 1, 2)
     assert cluster.partition().leader == NO_LEADER
     cluster.ask(UnregisterBroker(3))
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition("t", 0),)))
     assert cluster.partition().leader == 2
 
 
@@ -165,3 +179,21 @@ def test_a_reassignment_is_not_cancelled_while_only_a_new_replica_has_all_record
     assert reply.partitions[0].error_code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
     cluster.heartbeat(2)
     assert cluster.partition().leader == 2
+
+
+@pytest.mark.parametrize("partitions", [2, 450])
+def test_only_the_logs_of_a_lost_directory_are_lost_and_they_stay_lost(cluster, partitions):
+    cluster.replace_disk(3, *cluster.disks[3])
+    cluster.replace_disk(3, *cluster.disks[3])
+    come_back(cluster, 3)
+    cluster.create("t", *[(2, 3)] * partitions, min_insync_replicas="1")
+    cluster.fence(2)
+    for first in (1, 0):  # the second process finds the empty t-0 that the first one created
+        cluster.disks[3] = cluster.disks[3][:-1]
+        found = b"".join(log_digest(f"t-{index}") for index in range(first, partitions))
+        cluster.now += 60
+        cluster.epochs[3] = cluster.ask(replace(cluster.registration(3), log_digests=(found,))).broker_epoch
+    cluster.heartbeat(3)
+    come_back(cluster, 2)
+    leaders = [cluster.partition("t", index).leader for index in range(partitions)]
+    assert leaders == [2] + [3] * (partitions - 1)

@@ -1,0 +1,43 @@
+"""The last in-sync replica's broker loses one of its two log directories."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from chaos.observer import Observer
+from kraft.client.cluster import Cluster
+from kraft.client.producing.producer import IdempotentProducer
+from kraft.local_cluster import plan_cluster
+from tests.own_nodes import OwnNodes
+
+TIMEOUT = 30.0
+
+
+async def append(client: Cluster) -> list[int]:
+    """The offsets of a new record in each of the two partitions."""
+    async with asyncio.timeout(TIMEOUT), IdempotentProducer(client) as producer:
+        return [await (await producer.send("t", b"value", partition=index)) for index in (0, 1)]
+
+
+async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> None:
+    plan = plan_cluster(1, 2, tmp_path)
+    controller, stale, last = plan.nodes
+    kept, lost = tmp_path / "kept", tmp_path / "lost"
+    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+        nodes = OwnNodes(plan, stack, tmp_path)
+        before = OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept},{lost}"})
+        await asyncio.gather(nodes.start([controller, stale]), before.start([last]))
+        await Observer(client, TIMEOUT).admin.create_topic(
+            "t", partitions=2, replication_factor=2, configs={"min.insync.replicas": "1"}
+        )
+        assert await append(client) == [0, 0]
+        await nodes.stop(stale)
+        assert await append(client) == [1, 1]
+        await before.stop(last)
+        expected = [2, 1] if (kept / "t-0").exists() else [1, 2]
+
+        await nodes.start([stale])
+        await OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept}"}).start([last])
+        assert await append(client) == expected
