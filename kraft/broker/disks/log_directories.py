@@ -55,6 +55,8 @@ class LogDirectories:
         self._clock = clock
         self._events = Events("log")
         self._found: dict[str, str] = {}
+        self.unopened = self._found.items()
+        """Name and log directory of each log that was found at the start and is not open yet."""
         self._opening: set[str] = set()
         self._made_anew: set[str] = set()
         self._counts = dict.fromkeys(self.paths, 0)
@@ -106,10 +108,6 @@ class LogDirectories:
         else:
             self._found[name] = path
             self._counts[path] += 1
-
-    def found_in(self, path: str) -> list[str]:
-        """The names of the logs that were in this log directory at the start, and are not open yet."""
-        return [name for name, parent in self._found.items() if parent == path]
 
     def open(self, topic: str, topic_id: UUID, index: int, config: LogConfig) -> tuple[Log, int]:
         """Do all of `open_steps` at once."""

@@ -53,7 +53,8 @@ def registration(
         leader_epochs_end=directories.memory.leader_epochs_end,
         rejoin_epoch=rejoin_epoch,
         log_digests=tuple(
-            b"".join(map(log_digest, directories.found_in(path))) for path in directories.paths
+            b"".join(log_digest(name) for name, parent in directories.unopened if parent == path)
+            for path in directories.paths
         ),
     )
 
