@@ -12,9 +12,10 @@ LOWEST_VENV := .venv-lowest
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
+SELECTED := -m 'not long'
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-lowest pytest lint bench interop bytecode lock clean
+.PHONY: demo test test-long test-lowest pytest lint bench interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -57,11 +58,14 @@ lint: $(TOOLS)
 test: lint pytest
 
 pytest: $(TOOLS) bytecode
-	$(BIN)/python -m pytest -n auto $(SKIPPED) $(ARGS)
+	$(BIN)/python -m pytest -n auto $(SELECTED) $(ARGS)
+
+test-long:
+	$(MAKE) pytest SELECTED="-m long"
 
 # Without the long seeded simulations, which use no library that other tests do not use.
 test-lowest:
-	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SKIPPED="--ignore-glob='*_simulation.py'"
+	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SELECTED="--ignore-glob='*_simulation.py'"
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)

@@ -28,6 +28,7 @@ from chaos.simulation.planting import Mutant
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.controller.endpoints import ControllerEndpoints
 from replication.partition import LocalReplica
+from tests.history_chunks import first_seeds
 
 pytestmark = pytest.mark.cluster
 
@@ -52,7 +53,7 @@ def chaos(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProcess[
     )
 
 
-@pytest.mark.parametrize("first", range(0, HISTORIES, CHUNK))
+@pytest.mark.parametrize("first", first_seeds(HISTORIES, CHUNK))
 def test_no_history_breaks_an_invariant_or_shows_an_anomaly(first: int) -> None:
     failed = [
         outcome for outcome in run_seeds("cluster", first, CHUNK, jobs=1) if outcome.problem is not None

@@ -14,6 +14,7 @@ from chaos.replication.simulation import run_history
 from chaos.simulation.layers import run_seeds
 from chaos.simulation.scenario import Scenario
 from chaos.simulation_command import sim
+from tests.history_chunks import first_seeds
 
 pytestmark = pytest.mark.cluster
 
@@ -25,7 +26,7 @@ def failures(first: int, count: int) -> list[object]:
     return [each for each in run_seeds("replication", first, count, jobs=1) if each.problem is not None]
 
 
-@pytest.mark.parametrize("first", range(0, HISTORIES, CHUNK))
+@pytest.mark.parametrize("first", first_seeds(HISTORIES, CHUNK))
 def test_no_history_breaks_an_invariant(first: int) -> None:
     assert failures(first, CHUNK) == []
 

@@ -12,6 +12,7 @@ import pytest
 
 from chaos.quorum.simulation import run_history
 from chaos.simulation.layers import run_seeds
+from tests.history_chunks import first_seeds
 
 pytestmark = pytest.mark.cluster
 
@@ -19,7 +20,7 @@ HISTORIES = 2000
 CHUNK = 125
 
 
-@pytest.mark.parametrize("first", range(0, HISTORIES, CHUNK))
+@pytest.mark.parametrize("first", first_seeds(HISTORIES, CHUNK))
 def test_histories_keep_every_invariant(first: int) -> None:
     failed = [each for each in run_seeds("quorum", first, CHUNK, jobs=1) if each.problem is not None]
     assert failed == []
