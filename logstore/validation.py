@@ -1,9 +1,8 @@
-"""What a leader checks of a batch before it appends it, judging by the header alone.
+"""Validates a batch by its header before a leader appends it.
 
 The order and the error codes follow Kafka's `ProduceRequest.validateRecords`,
-`UnifiedLog.analyzeAndValidateRecords` and `LogValidator`.
-Records are not decoded here (see `logstore.preparation`). Even skipping from length to length takes 0.22 µs
-a record, more than everything else that a broker does with a record of 100 bytes.
+`UnifiedLog.analyzeAndValidateRecords` and `LogValidator`. Only `logstore.preparation` decodes records. Even
+counting them takes 0.22 µs each, more than all other work on a record of 100 bytes.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ class PartitionDelta(NamedTuple):
         return self.old is None or self.old.leader_epoch != self.new.leader_epoch
 
 
-class LocalReplica(NamedTuple):
+class AssignedReplica(NamedTuple):
     """A replica that one broker holds or held."""
 
     topic: str
@@ -47,9 +47,9 @@ class LocalChanges(msgspec.Struct, frozen=True):
     A recreated topic appears in `delete` with its old id, and in `lead` or `follow` with its new id.
     """
 
-    delete: tuple[LocalReplica, ...] = ()
+    delete: tuple[AssignedReplica, ...] = ()
     """Replicas whose topic is gone: stop them and delete their logs."""
-    stop: tuple[LocalReplica, ...] = ()
+    stop: tuple[AssignedReplica, ...] = ()
     """Replicas that moved to other brokers: stop them and delete their logs."""
     lead: tuple[PartitionDelta, ...] = ()
     """New or changed partitions that this broker leads."""
@@ -157,7 +157,7 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
         elif broker_id in change.new.replicas:
             follow.append(change)
         elif change.old is not None and broker_id in change.old.replicas:
-            stop.append(LocalReplica(change.topic, change.topic_id, change.partition))
+            stop.append(AssignedReplica(change.topic, change.topic_id, change.partition))
     return LocalChanges(
         delete=tuple(_replicas_of(delta.deleted_topics, broker_id)),
         stop=tuple(stop),
@@ -168,16 +168,16 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
     )
 
 
-def assigned_replicas(image: MetadataImage, broker_id: int) -> tuple[LocalReplica, ...]:
+def assigned_replicas(image: MetadataImage, broker_id: int) -> tuple[AssignedReplica, ...]:
     """All replicas assigned to a broker. Any other log on its disk is stray."""
     return tuple(_replicas_of(image.topics, broker_id))
 
 
-def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[LocalReplica]:
+def _replicas_of(topics: Iterable[TopicImage], broker_id: int) -> Iterator[AssignedReplica]:
     for topic in topics:
         for index, partition in enumerate(topic.partitions):
             if broker_id in partition.replicas:
-                yield LocalReplica(topic.name, topic.topic_id, index)
+                yield AssignedReplica(topic.name, topic.topic_id, index)
 
 
 def _topic_configs(delta: MetadataDelta, broker_id: int) -> tuple[str, ...]:

@@ -66,10 +66,8 @@ class LocalReplica:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def check_epoch(self, claimed: int) -> None:
-        """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH for another epoch than ours or -1 (KIP-320).
-
-        Check this before the role: a client with a newer epoch may have come to the right broker.
-        """
+        """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH unless the epoch is ours or -1 (KIP-320); call
+        this before checking the role, since a client with a newer epoch may be at the right broker."""
         if claimed in (-1, self.role.epoch):
             return
         if claimed < self.role.epoch:
@@ -168,11 +166,8 @@ class LocalReplica:
         return appended
 
     def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[LocalReplica]) -> bool:
-        """Return True if all records below `next_offset` are committed.
-
-        Otherwise `waiter` is called on commit, on failure, or by `expire` after `deadline` (monotonic
-        seconds).
-        """
+        """Whether `next_offset` is committed; if not, `waiter` is called on commit, on failure, or by
+        `expire` after `deadline` (monotonic seconds)."""
         if self.high_watermark >= next_offset:
             return True
         self.acknowledgements.add(next_offset, deadline, waiter)

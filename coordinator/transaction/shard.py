@@ -235,10 +235,7 @@ class TransactionShard:
         )
 
     def _abort_fenced(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
-        """Abort under an epoch that no client gets.
-
-        This fences the old producer here and, by the marker, in the partitions.
-        """
+        """Abort under an epoch that no client gets, which fences the producer here and in the partitions."""
         return self._seal(transaction.fenced(), ControlType.ABORT, now_ms)
 
     def _abort_late(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:

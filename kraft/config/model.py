@@ -12,7 +12,7 @@ from metadata.configs.keys import ConfigValue
 
 
 class ClusterConfig(msgspec.Struct, frozen=True):
-    """What all nodes of a cluster share. Without a `cluster_id`, `kraft.formatting` finds one."""
+    """The settings that all nodes of a cluster share. `kraft.formatting` supplies a missing `cluster_id`."""
 
     voters: tuple[VoterAddress, ...]
     secret: Secret
@@ -22,7 +22,7 @@ class ClusterConfig(msgspec.Struct, frozen=True):
 
 
 class NetworkConfig(msgspec.Struct, frozen=True):
-    """Where a node listens, and what it tells others. A controller alone has no `listeners`."""
+    """A node's bound and advertised addresses. A pure controller has no `listeners`."""
 
     listeners: tuple[ListenerAddress, ...]
     advertised_listeners: tuple[ListenerAddress, ...]
@@ -31,7 +31,7 @@ class NetworkConfig(msgspec.Struct, frozen=True):
 
 
 class ProcessConfig(msgspec.Struct, frozen=True):
-    """How the process meets who started it."""
+    """The settings by which the process reports to its supervisor."""
 
     log_format: LogFormat = LogFormat.HUMAN
     ready_fd: int | None = None

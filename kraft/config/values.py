@@ -15,14 +15,14 @@ MIN_SECRET_LENGTH = 16
 
 
 class Role(Enum):
-    """What a node does in its cluster; it can do both."""
+    """A node's role in its cluster. A node may have both roles."""
 
     BROKER = "broker"
     CONTROLLER = "controller"
 
 
 class Secret:
-    """What proves to other nodes that this one belongs to the cluster. It prints as stars."""
+    """The secret by which nodes authenticate each other. It prints as stars."""
 
     __slots__ = ("_value",)
 

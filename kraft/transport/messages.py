@@ -107,7 +107,7 @@ def payload_size(payload: Sequence[Attachment]) -> int:
     return sum(len(part) if isinstance(part, bytes) else part.size for part in payload)
 
 
-class Message(NamedTuple):
+class LinkMessage(NamedTuple):
     """A decoded message; the payload is a view into the received bytes."""
 
     kind: int
@@ -153,7 +153,7 @@ def check_frame_size(name: str, data: bytes, limits: Limits) -> None:
         )
 
 
-def decode(data: Buffer, limits: Limits) -> Message:
+def decode(data: Buffer, limits: Limits) -> LinkMessage:
     """Decode a message without copying its payload. Raises ProtocolError if malformed or too large."""
     size = int.from_bytes(data[:LENGTH_SIZE], "big")
     end = LENGTH_SIZE + size
@@ -167,7 +167,7 @@ def decode(data: Buffer, limits: Limits) -> Message:
     if type(header) is list and len(header) == 4:  # `match` would double the decoding time
         kind, id_, name, value = header
         if isinstance(kind, int) and isinstance(id_, int) and isinstance(name, int | str):
-            return Message(kind, id_, name, value, memoryview(data)[end:] if end < len(data) else b"")
+            return LinkMessage(kind, id_, name, value, memoryview(data)[end:] if end < len(data) else b"")
     raise ProtocolError("a header that is not [kind, id, name or status, value]")
 
 

@@ -19,7 +19,7 @@ from kafkawire.aliases import Buffer
 from kraft.transport import messages
 from kraft.transport.errors import ProtocolError
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Attachment, Kind, Message, payload_size
+from kraft.transport.messages import Attachment, Kind, LinkMessage, payload_size
 from kraft.transport.outbox import SendQueue
 
 
@@ -125,7 +125,7 @@ class Assembly:
         self._limits = limits
         self._growing: dict[int, _Growing] = {}
 
-    def take(self, part: Message) -> Buffer | None:
+    def take(self, part: LinkMessage) -> Buffer | None:
         """The whole message when this was its last part, else None. Raises ProtocolError."""
         size = part.name
         growing = self._growing.get(part.id)

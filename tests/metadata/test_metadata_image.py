@@ -7,7 +7,7 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
-from metadata.delta import LocalReplica, MetadataDelta, assigned_replicas, local_changes
+from metadata.delta import AssignedReplica, MetadataDelta, assigned_replicas, local_changes
 from metadata.image import EMPTY_IMAGE, BrokerState, ConfigResource, MetadataImage
 from metadata.invariants import image_violations, step_violations
 from metadata.loader import MetadataLoader
@@ -239,7 +239,7 @@ def test_what_a_delta_asks_of_a_broker(base):
         ConfigRecord(ConfigResourceType.TOPIC, "t", "retention.ms", "6"),
     )
     changes = local_changes(base, new, 2)
-    assert changes.delete == (LocalReplica("u", U, 0),)
+    assert changes.delete == (AssignedReplica("u", U, 0),)
     assert changes.stop == ()
     assert [(each.topic, each.partition) for each in changes.lead] == [("t", 0), ("t", 1)]
     assert [(each.topic_id, each.partition) for each in changes.follow] == [(V, 0)]
@@ -249,7 +249,7 @@ def test_what_a_delta_asks_of_a_broker(base):
 
 def test_replicas_that_moved_away_are_stopped(base):
     new = after(base, PartitionChangeRecord(1, T, replicas=(3, 1), leader=3))
-    assert local_changes(base, new, 2).stop == (LocalReplica("t", T, 1),)
+    assert local_changes(base, new, 2).stop == (AssignedReplica("t", T, 1),)
     assert [each.partition for each in local_changes(base, new, 1).follow] == [1]
 
 
@@ -321,9 +321,9 @@ def test_a_snapshot_that_says_the_same_asks_for_nothing(base):
 
 def test_replicas_that_belong_on_a_broker(base):
     assert assigned_replicas(base, 2) == (
-        LocalReplica("t", T, 0),
-        LocalReplica("t", T, 1),
-        LocalReplica("u", U, 0),
+        AssignedReplica("t", T, 0),
+        AssignedReplica("t", T, 1),
+        AssignedReplica("u", U, 0),
     )
     assert assigned_replicas(base, 9) == ()
 

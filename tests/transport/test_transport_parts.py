@@ -12,7 +12,7 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport import CallResult, Limits, Link, PeerOptions, ProtocolError
 from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, Identity, Introduction
-from kraft.transport.messages import Kind, Message, decode, encode
+from kraft.transport.messages import Kind, LinkMessage, decode, encode
 from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
 
@@ -166,32 +166,32 @@ def test_parts_have_the_size_that_was_asked_for_and_make_the_message() -> None:
 )
 def test_a_part_that_breaks_the_rules_is_refused(size: Any, payload: bytes) -> None:
     with pytest.raises(ProtocolError):
-        Assembly(SMALL).take(Message(Kind.PART, 1, size, None, payload))
+        Assembly(SMALL).take(LinkMessage(Kind.PART, 1, size, None, payload))
 
 
 def test_a_part_that_changes_its_mind_about_the_size_is_refused() -> None:
     assembly = Assembly(SMALL)
-    assert assembly.take(Message(Kind.PART, 1, 10, None, b"x")) is None
+    assert assembly.take(LinkMessage(Kind.PART, 1, 10, None, b"x")) is None
     with pytest.raises(ProtocolError):
-        assembly.take(Message(Kind.PART, 1, 11, None, b"x"))
+        assembly.take(LinkMessage(Kind.PART, 1, 11, None, b"x"))
 
 
 def test_there_is_a_limit_to_unfinished_messages() -> None:
     limits = Limits(calls_per_link=2)
     assembly = Assembly(limits)
     for id_ in range(2):
-        assert assembly.take(Message(Kind.PART, id_, 10, None, b"x")) is None
+        assert assembly.take(LinkMessage(Kind.PART, id_, 10, None, b"x")) is None
     with pytest.raises(ProtocolError):
-        assembly.take(Message(Kind.PART, 2, 10, None, b"x"))
+        assembly.take(LinkMessage(Kind.PART, 2, 10, None, b"x"))
     assembly.forget(0)
-    assert assembly.take(Message(Kind.PART, 2, 10, None, b"x")) is None
+    assert assembly.take(LinkMessage(Kind.PART, 2, 10, None, b"x")) is None
 
 
 def test_the_first_part_does_not_allocate_the_whole_message() -> None:
     """Clearing the memory of a large record at once would hold the event loop."""
     tracemalloc.start()
     try:
-        Assembly(Limits()).take(Message(Kind.PART, 0, 100_000_000, None, b"x"))
+        Assembly(Limits()).take(LinkMessage(Kind.PART, 0, 100_000_000, None, b"x"))
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

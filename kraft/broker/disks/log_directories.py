@@ -249,10 +249,9 @@ class LogDirectories:
         return f"{topic[:200]}-{index}.{topic_id.hex if topic_id else 'unknown'}"
 
     def take_deleted(self, due_by: float = math.inf) -> list[Deleted]:
-        """What was deleted and not removed; for `remove_deleted`, once no sync is under way that began
-        before. Until then the files stay open, for that sync or an answer to a fetch.
+        """Take the deleted logs for `remove_deleted`; with `due_by` (monotonic seconds), only due logs.
 
-        With `due_by` (monotonic seconds), only logs whose delay has ended by then.
+        Their files stay open for running syncs and fetches. Remove them only after earlier syncs end.
         """
         deleted = [each for each, due in self._doomed.items() if due <= due_by]
         for each in deleted:

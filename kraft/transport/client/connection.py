@@ -18,7 +18,7 @@ from kraft.transport.client.incoming import IncomingStream
 from kraft.transport.errors import PeerError, PeerTimeout, PeerUnavailable, ProtocolError
 from kraft.transport.handshake import Identity, Signer
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Kind, Message, Response
+from kraft.transport.messages import Kind, LinkMessage, Response
 from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
 from kraft.transport.pulse import Pulse
@@ -158,12 +158,12 @@ class PeerConnection:
             case _:
                 raise ProtocolError(f"a server sends no message of kind {message.kind}")
 
-    def _replied(self, message: Message) -> None:
+    def _replied(self, message: LinkMessage) -> None:
         future = self._calls.pop(message.id, None)
         if future is not None and not future.done():
             _resolve(future, message)
 
-    def _part(self, part: Message) -> None:
+    def _part(self, part: LinkMessage) -> None:
         if part.id not in self._calls:
             return  # the caller has given up
         data = self._assembly.take(part)
@@ -276,13 +276,13 @@ class PeerConnection:
         return await bulk.read_exactly(answer.content, size, moved)
 
 
-def _response(message: Message) -> Response:
+def _response(message: LinkMessage) -> Response:
     if message.name != 0:
         raise kafka_error(message.name, message.value)
     return Response(message.value, message.payload)
 
 
-def _resolve(future: asyncio.Future[Response], message: Message) -> None:
+def _resolve(future: asyncio.Future[Response], message: LinkMessage) -> None:
     if message.name == 0:
         future.set_result(Response(message.value, message.payload))
     else:

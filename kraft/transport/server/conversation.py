@@ -9,7 +9,7 @@ from typing import Any
 from kraft.events import Events
 from kraft.transport import messages
 from kraft.transport.errors import ProtocolError
-from kraft.transport.messages import CallResult, Kind, Message
+from kraft.transport.messages import CallResult, Kind, LinkMessage
 from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import Assembly, Parts, PartsSender
 from kraft.transport.server.handlers import CallOutcome, Handlers, StreamHandler, unknown_method
@@ -95,7 +95,7 @@ class Conversation:
             case _:
                 raise ProtocolError(f"a client sends no message of kind {message.kind}")
 
-    def _part(self, part: Message) -> None:
+    def _part(self, part: LinkMessage) -> None:
         data = self._assembly.take(part)
         if data is not None:
             message = messages.decode(data, self._handlers.limits)
@@ -121,7 +121,7 @@ class Conversation:
         if len(self._running) >= self._handlers.limits.calls_per_link:
             raise ProtocolError(f"more than {self._handlers.limits.calls_per_link} calls at once")
 
-    def _call(self, message: Message) -> None:
+    def _call(self, message: LinkMessage) -> None:
         self._admit(message.id)
         outcome = self._handlers.begin(self._link, message.name, message.value)
         if not isinstance(outcome, asyncio.Future):
@@ -141,7 +141,7 @@ class Conversation:
         self._windows.pop(id_, None)
         self._answer(kind, id_, self._handlers.settled(work))
 
-    def _notify(self, message: Message) -> None:
+    def _notify(self, message: LinkMessage) -> None:
         handler = self._handlers.notifications.get(message.name)
         if handler is None:
             return  # from a newer node, which expects no reply
@@ -150,7 +150,7 @@ class Conversation:
         except Exception as error:  # noqa: BLE001 - the root of the handler; nobody waits for an answer
             self._handlers.refusal(error)
 
-    def _stream(self, message: Message) -> None:
+    def _stream(self, message: LinkMessage) -> None:
         self._admit(message.id)
         handler = self._handlers.streams.get(message.name)
         if handler is None:
@@ -163,7 +163,7 @@ class Conversation:
         self._link.own(task)
         task.add_done_callback(functools.partial(self._finished, Kind.END, message.id))
 
-    async def _push(self, message: Message, handler: StreamHandler, window: Window) -> CallResult:
+    async def _push(self, message: LinkMessage, handler: StreamHandler, window: Window) -> CallResult:
         """Send items at the consumer's pace. Fetch the next item only when the window has room."""
         items = handler(self._link, message.value)
         burst = 0

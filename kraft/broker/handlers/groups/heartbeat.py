@@ -25,7 +25,7 @@ _LONGEST_KEPT: Final = 512
 
 
 class HeartbeatHandler:
-    """See the module."""
+    """Handles Heartbeat requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups

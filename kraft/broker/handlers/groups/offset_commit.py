@@ -46,7 +46,7 @@ class _Asked(NamedTuple):
 
 
 class OffsetCommitHandler:
-    """See the module."""
+    """Handles OffsetCommit requests."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
