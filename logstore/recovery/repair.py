@@ -170,7 +170,7 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
     (number,) = found
     if segments.all[number] is segments.active:
         content.roll()
-    compacted = content.config.compacts or content.cleaned_to > 0
+    compacted = content.config.compacts or content.cleaned_to > segments.first_offset
     old = _replaced(content, number) if compacted else [segments.all[number]]
     if old[-1].next_offset > high_watermark:
         raise RepairAborted("not all of it is committed yet")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable
 
 import pytest
 from hypothesis import assume, given
@@ -354,3 +355,16 @@ def test_what_is_too_much_for_one_segment_is_let_alone(do_all: DoAll) -> None:
     assert replica.log.integrity.damaged
     with pytest.raises(RepairAborted, match="too much"):
         repair(replica.log, replica.log, do_all)
+
+
+def test_a_replica_that_began_at_its_leaders_start_offset_repairs_one_segment(
+    open_log: Callable[..., Log],
+) -> None:
+    """Copying all earlier segments too, as for a compacted log, fails above 2 GiB."""
+    log = open_log(segment_bytes=100)
+    log.reset_to(100)
+    for _ in range(4):
+        log.append_as_leader(build_batch([(NOW_MS, None, b"")]), 1, NOW_MS)
+    log.integrity.unreadable(102)
+    with repairing(log.integrity, log.end_offset, 1000) as work:
+        assert (work.next_offset, work.up_to) == (102, 103)
