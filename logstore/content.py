@@ -70,7 +70,7 @@ class LogContent:
         self._directory = directory
         self._snapshots = SnapshotFiles(storage, directory)
         self._noted = 0
-        """Producer batches since the last snapshot."""
+        """Batches since the last producer snapshot."""
         self.config = config
         self.segments = Segments(storage, directory, loaded.segments)
         self.end_offset = self.segments.active.next_offset
@@ -115,11 +115,14 @@ class LogContent:
 
     # Growing.
 
-    def write(self, data: Buffer) -> Segment:
+    def write(self, data: Buffer, batches: int = 1) -> Segment:
         """Write after the last batch, and return the segment. The batch counts after `Segment.note`.
 
         After a StorageError the write is undone, or the log has failed.
         """
+        if self._noted >= BATCHES_PER_SNAPSHOT:
+            self._save_snapshot()
+        self._noted += batches
         segment = self.segments.active
         try:
             segment.file.write_at(segment.size, data)
@@ -150,7 +153,7 @@ class LogContent:
             end = header.next_offset
         if self.must_roll(first.header.size, first.header):
             self.roll()
-        segment = self.write(records[first.position : last.position + last.header.size])
+        segment = self.write(records[first.position : last.position + last.header.size], len(run))
         for _, header, control in run:
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if header.producer_id >= 0:
@@ -172,16 +175,13 @@ class LogContent:
         aborted = note_batch(self.producers, header, control, first_offset, self.now_ms)
         if aborted is not None:
             self.segments.active.aborted.append(aborted)
-        self._noted += 1
-        if self._noted >= BATCHES_PER_SNAPSHOT:
-            self._save_snapshot(first_offset + header.last_offset_delta + 1)
 
-    def _save_snapshot(self, offset: int) -> None:
+    def _save_snapshot(self) -> None:
         """Write a producer snapshot, so that a truncation need not replay the whole segment."""
         if self._noted >= len(self.producers):  # a large snapshot takes longer
             self._noted = 0
             with contextlib.suppress(StorageError):  # then a truncation takes longer
-                self._snapshots.save(offset, self.producers)
+                self._snapshots.save(self.end_offset, self.producers)
                 self._snapshots.remove_strays(each.base_offset for each in self.segments.all)
 
     def roll(self) -> None:

@@ -11,6 +11,7 @@ If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or fr
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import pairwise
 from struct import Struct
 
 from crc32c import crc32c
@@ -27,7 +28,7 @@ from logstore.disk.storage import Storage
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
 
 BATCHES_PER_SNAPSHOT = 2000
-"""Producer batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
+"""Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
 _STRAYS = 3
 """Latest snapshots that are kept though no segment begins there."""
 
@@ -136,9 +137,19 @@ class SnapshotFiles:
             self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
 
     def remove_strays(self, segment_bases: Iterable[int]) -> None:
-        """Remove the snapshots that belong to no segment, except the latest of them."""
+        """Remove the snapshots that belong to no segment, except the latest of them.
+
+        A few older snapshots of the active segment stay, so that a deep truncation replays no more offsets
+        than it removes.
+        """
         bases = set(segment_bases)
-        self._remove([found for found in self.offsets() if found not in bases][:-_STRAYS])
+        strays = [found for found in self.offsets() if found not in bases]
+        kept = max(bases)
+        for offset, following in list(pairwise(strays))[: 1 - _STRAYS]:
+            if offset > kept and following - kept > strays[-1] - following:
+                kept = offset
+            else:
+                self.remove(offset)
 
     def remove(self, offset: int) -> None:
         """Remove a snapshot, if it exists."""

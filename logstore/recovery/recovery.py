@@ -295,7 +295,7 @@ class LogLoader:
             segment.note(header.size, header.next_offset, header.largest_timestamp)
             if aborted is not None:
                 segment.aborted.append(aborted)
-            self._noted += header.has_producer
+            self._noted += 1
             if self._noted >= max(BATCHES_PER_SNAPSHOT, len(producers)):
                 self._noted = 0
                 with contextlib.suppress(StorageError):  # as in `LogContent`

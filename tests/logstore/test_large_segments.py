@@ -112,3 +112,23 @@ def test_a_cut_within_the_last_segment_waits_for_the_disk_once(storage: Counting
     log.truncate_to(COUNT)
     assert log.latest_epoch == 1
     assert storage.syncs == 1
+
+
+@pytest.mark.parametrize("killed", [False, True])
+@pytest.mark.parametrize("depth", [0, 6100])
+def test_a_truncation_replays_few_batches_without_producer_ids(
+    storage: CountingStorage, killed: bool, depth: int
+) -> None:
+    log = Log.open(storage, DIRECTORY, LogConfig(), now_ms=NOW_MS)
+    record = NOW_MS, None, b"x" * 40
+    plain = build_batch([record])
+    for _ in range(2 * COUNT):
+        log.append_as_leader(plain, 1, NOW_MS)
+    log.append_as_leader(build_batch([record], producer_id=1, producer_epoch=0, base_sequence=0), 1, NOW_MS)
+    if killed:
+        storage.kill()
+        log = Log.open(storage, DIRECTORY, LogConfig(), now_ms=NOW_MS)
+    storage.reads = 0
+    log.truncate_to(2 * COUNT - depth)
+    assert storage.reads < FEW + depth // 100, "no more is replayed than removed"
+    assert log.producers.get(1) is None
