@@ -29,7 +29,7 @@ from kafkawire.records import (
 from logstore.config import LogConfig
 from logstore.record_checks import InvalidRecordsError, check_records
 from logstore.steps import Aside, LogSteps, run
-from logstore.validation import check_size, writable
+from logstore.validation import check_client_batch, check_size, writable
 
 AT_ONCE = 16 * 1024
 """Most bytes of a batch, and of its records when they are unpacked, that are worked on at once."""
@@ -58,13 +58,21 @@ class LongPreparation(Exception):  # noqa: N818 - nothing is wrong
     def __init__(self, records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int) -> None:
         super().__init__(f"a batch of {header.size} bytes")
         self.config = config
-        self._records = records
-        self._header = header
+        self.records = records
+        self.header = header
         self._now_ms = now_ms
+
+    @property
+    def is_sample(self) -> bool:
+        """Whether neither the configuration nor the header requires the preparation."""
+        return not (
+            self.config.looks_into_records
+            or check_client_batch(self.records, self.header, self.config, self._now_ms)
+        )
 
     def steps(self, limit: int = MOST) -> LogSteps[Buffer]:
         """See `prepare`."""
-        return prepare(self._records, self._header, self.config, self._now_ms, limit)
+        return prepare(self.records, self.header, self.config, self._now_ms, limit)
 
 
 def prepare_at_once(

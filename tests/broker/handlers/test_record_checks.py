@@ -193,3 +193,14 @@ def test_names_too_long_for_a_topic_are_not_remembered() -> None:
     refused = RefusedBatches()
     refused.note(ProducePartition("t" * 250, 0, memoryview(batch)), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 0.0)
     assert not refused.by_partition
+
+
+@pytest.mark.parametrize(("policy", "count"), [("delete", 5000), ("compact", 50_001)])
+async def test_a_producer_does_not_wait_for_the_long_checks_of_others(policy: str, count: int) -> None:
+    client = OneConnection(cleanup_policy=policy)
+    client.handler.clock.monotonic = lambda: 0.0
+    long = build_batch([(NOW_MS, b"", b"")] * count, compression=Compression.LZ4)
+    others = [client.handler.send(("t", long), connection=Answer()) for _ in range(2)]
+    own = await client.produce(build_batch([(NOW_MS, b"key", bytes(20_000))]))
+    offsets = [(await answer.results())[0].base_offset for answer in others]
+    assert 0 <= own.base_offset < offsets[0]

@@ -7,6 +7,9 @@ broken from its first batch, so batches are sampled, separately for each connect
 2. After these, one batch in SAMPLE_INTERVAL is decoded.
 3. After an invalid record, the next SAMPLE_INTERVAL batches are decoded.
 
+In cases 1 and 2, a large batch is not decoded if it would wait for another batch. After a failover, all
+producers send their first batches at once.
+
 `logstore.preparation` lists the batches that are always decoded.
 """
 
@@ -119,9 +122,10 @@ class BatchAppender:
     ) -> ProduceResult:
         """Prepare a batch in steps, then append it. Starts again if the topic's configuration changes."""
         clock = self._context.clock
+        is_trusted = min(request.connection.accepted_batches) >= 0
         while not request.connection.closed:
             try:
-                records = await self._records.prepare(batch)
+                records = await self._records.prepare(batch, is_trusted=is_trusted)
             except KafkaError as error:
                 return self._refuse(request, produce, part, error)
             partition = self._replicas.get(part.topic, part.partition)

@@ -9,6 +9,7 @@ batches have one more lane, so that ordinary producers do not wait behind recomp
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, TypeVar
@@ -22,6 +23,8 @@ T = TypeVar("T")
 
 USUAL: Final = 8 * 1024 * 1024
 """The decompressed size in bytes that most batches stay below."""
+USUAL_RECORDS: Final = 50_000
+"""A batch with more records counts as large: checking it would block a lane for over 0.1 s."""
 _USUAL_AT_ONCE: Final = 2
 
 _THREADS: Final = ThreadPoolExecutor(_USUAL_AT_ONCE + 3, thread_name_prefix="records")
@@ -43,16 +46,21 @@ class RecordWork:
         self._sampled = _Lane(USUAL, asyncio.Semaphore(1))
         self._large = _Lane(MOST, asyncio.Semaphore(1))
 
-    async def prepare(self, batch: LongPreparation) -> Buffer:
-        """Return the batch ready for appending. Raises KafkaError (see `prepare`)."""
-        try:
-            return await self._prepare(
-                batch, self._usual if batch.config.looks_into_records else self._sampled
-            )
-        except MoreRoomNeededError:
-            return await self._prepare(batch, self._large)
+    async def prepare(self, batch: LongPreparation, *, is_trusted: bool) -> Buffer:
+        """Return the batch ready for appending. Raises KafkaError (see `prepare`).
 
-    async def _prepare(self, batch: LongPreparation, lane: _Lane) -> Buffer:
+        A sample from a trusted connection is returned unchecked if its lane is busy.
+        """
+        optional = is_trusted and batch.is_sample
+        if batch.header.record_count <= USUAL_RECORDS:
+            lane = self._usual if batch.config.looks_into_records else self._sampled
+            with contextlib.suppress(MoreRoomNeededError):
+                return await self._prepare(batch, lane, optional=optional)
+        return await self._prepare(batch, self._large, optional=optional)
+
+    async def _prepare(self, batch: LongPreparation, lane: _Lane, *, optional: bool) -> Buffer:
+        if optional and lane.turn.locked():
+            return batch.records
         async with lane.turn:
             steps = batch.steps(lane.limit)
             return await self._finish(steps, await self._turns.finish(_until_aside(steps)))
