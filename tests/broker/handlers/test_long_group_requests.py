@@ -111,3 +111,15 @@ async def test_a_topic_that_is_fetched_in_parts_is_one_topic_of_the_response(cal
     topics = [FETCHED_GROUP.OffsetFetchRequestTopics(name, None, indexes) for name, indexes in asked]
     (group,) = (await call(ApiKey.OFFSET_FETCH, 8, groups=[FETCHED_GROUP("g", topics=topics)])).groups
     assert [(each.name, [it.partition_index for it in each.partitions]) for each in group.topics] == asked
+
+
+async def test_the_metadata_of_a_repeated_partition_is_fetched_once(call: Any) -> None:
+    topic = request_class(ApiKey.OFFSET_COMMIT).OffsetCommitRequestTopic
+    offset = topic.OffsetCommitRequestPartition(committed_metadata="m" * 4000)
+    for group_id in "ab":
+        await call(ApiKey.OFFSET_COMMIT, 8, group_id=group_id, topics=[topic("t", None, [offset])])
+    topics = [FETCHED_GROUP.OffsetFetchRequestTopics("t", None, [0] * 10)] * 2
+    fetched = await call(
+        ApiKey.OFFSET_FETCH, 8, groups=[FETCHED_GROUP(each, topics=topics) for each in "aba"]
+    )
+    assert [sum(len(each.partitions) for each in group.topics) for group in fetched.groups] == [1, 1, 0]

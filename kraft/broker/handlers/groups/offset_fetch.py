@@ -13,6 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from coordinator.group.commands import FetchedOffset, FetchOffsets
+from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kafkawire.versions.groups import has_group_error, names_topics_by_id
@@ -45,9 +46,10 @@ class OffsetFetchHandler:
     async def __call__(self, request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse:
         stable = bool(message.require_stable)
         asked = await self._turns.finish(_distinct(message.groups), request.connection)
+        sent: dict[str, set[PartitionName]] = {}
         groups = await answer_each(
             asked,
-            lambda group: self._fetch(request, group, stable),
+            lambda group: self._fetch(request, group, stable, sent.setdefault(group.group_id, set())),
             request.connection,
             lambda group: group.group_id,
         )
@@ -57,7 +59,9 @@ class OffsetFetchHandler:
         found = find_topic(self._replicas.topics, topic.name, topic.topic_id, by_id=True)
         return None if found is None else found.name
 
-    async def _fetch(self, request: Request, group: _AskedGroup, require_stable: bool) -> _Group:
+    async def _fetch(
+        self, request: Request, group: _AskedGroup, require_stable: bool, sent: set[PartitionName]
+    ) -> _Group:
         by_id = names_topics_by_id(request.version)
         topics, unknown = None, []
         if group.topics is not None:
@@ -73,7 +77,7 @@ class OffsetFetchHandler:
         except KafkaError as error:
             code = error.code
             found = [] if has_group_error(request.version) else _refused(command, code)
-        answered = await self._turns.finish(self._topics(found, by_id=by_id), request.connection)
+        answered = await self._turns.finish(self._topics(found, sent, by_id=by_id), request.connection)
         if code is ErrorCode.NONE:
             answered += [self._unknown(topic) for topic in unknown]
         return _Group(group_id=command.group_id, error_code=code, topics=answered)
@@ -95,9 +99,13 @@ class OffsetFetchHandler:
         return found
 
     def _topics(
-        self, found: Sequence[tuple[str, tuple[FetchedOffset, ...]]], *, by_id: bool
+        self, found: Sequence[tuple[str, tuple[FetchedOffset, ...]]], sent: set[PartitionName], *, by_id: bool
     ) -> Steps[list[_Topic]]:
-        """Build the response's topics. With `by_id`, deleted topics are omitted."""
+        """Build the response's topics. With `by_id`, deleted topics are omitted.
+
+        `sent` collects the group's partitions that have metadata. Their repetitions are omitted,
+        since each may take kilobytes.
+        """
         answered: list[_Topic] = []
         for name, offsets in found:
             topic = self._replicas.topics.get(name) if by_id else None
@@ -105,6 +113,11 @@ class OffsetFetchHandler:
                 continue
             partitions = []
             for each in offsets:
+                yield
+                if each.metadata:
+                    if (name, each.partition) in sent:
+                        continue
+                    sent.add((name, each.partition))
                 partitions.append(
                     _Topic.OffsetFetchResponsePartitions(
                         partition_index=each.partition,
@@ -114,7 +127,6 @@ class OffsetFetchHandler:
                         error_code=each.error,
                     )
                 )
-                yield
             topic_id = None if topic is None else topic.topic_id
             if answered and answered[-1].name == name:  # the topic was fetched in several parts
                 answered[-1].partitions += partitions
