@@ -6,6 +6,8 @@ gets its id with MEMBER_ID_REQUIRED, and retries with that id.
 
 from __future__ import annotations
 
+import asyncio
+
 from coordinator.group.commands import JoinGroup, JoinReply, Protocol
 from kafkawire.errors import KafkaError
 from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
@@ -19,6 +21,7 @@ class JoinGroupHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
+        self._static_turn = asyncio.Lock()
 
     async def __call__(self, request: Request, message: JoinGroupRequest) -> JoinGroupResponse:
         command = JoinGroup(
@@ -35,6 +38,10 @@ class JoinGroupHandler:
             requires_member_id(request.version),
             skips_assignment(request.version),
         )
+        if command.instance_id is not None and not command.member_id:
+            # Each restart of a static member rewrites its whole group. Take one in a pass of the event loop.
+            async with self._static_turn:
+                await asyncio.sleep(0)
         try:
             reply = await self._groups.submit(command.group_id, lambda shard, *now: shard.join(command, *now))
         except KafkaError as error:
