@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import struct
+import tracemalloc
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any, cast
@@ -19,6 +21,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.groups import offset_commit
 from kraft.broker.handlers.groups.offset_commit import OffsetCommitHandler
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Turns
 from kraft.broker.peers.metadata_cache import MetadataCache
 from metadata.image import MetadataImage, PartitionImage, TopicImage, TopicsImage
 
@@ -46,6 +49,9 @@ class Connection:
     def defer(self, *, hold: bool) -> Connection:
         self.released = not hold
         return self
+
+    def keep_frame(self) -> None:
+        pass
 
     def release(self) -> None:
         self.released = True
@@ -78,13 +84,14 @@ class Replicas:
         return self._metadata.image.topics
 
 
-def begin(metadata: MetadataCache, every_topic: TopicsImage | None = None) -> Connection:
+def begin(metadata: MetadataCache, every_topic: TopicsImage | None = None, body: bytes = BODY) -> Connection:
     connection = Connection()
     replicas = Replicas(metadata) if every_topic is None else SimpleNamespace(topics=every_topic)
-    context = SimpleNamespace(metadata=metadata, replicas=replicas, groups=Groups())
+    turns = Turns(itertools.count(step=0.0001).__next__)
+    context = SimpleNamespace(metadata=metadata, replicas=replicas, groups=Groups(), turns=turns)
     header = RequestHeader(ApiKey.OFFSET_COMMIT, 2, 1, "test", 0)
     handler = OffsetCommitHandler(cast("BrokerContext", context))
-    assert handler(Request(cast(Any, connection), header, memoryview(BODY))) is None
+    assert handler(Request(cast(Any, connection), header, memoryview(body))) is None
     return connection
 
 
@@ -113,3 +120,20 @@ async def test_a_partition_that_nobody_hears_of_does_not_exist(monkeypatch: pyte
     monkeypatch.setattr(offset_commit, "KNOWN_TIMEOUT", 0.01)
     connection = begin(MetadataCache())
     assert code_of(await connection.answer) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+async def test_a_long_commit_is_read_and_answered_in_steps() -> None:
+    await begin(MetadataCache(), TOPICS, BODY + bytes(10_000)).answer  # compiles the codec
+    count = 10_000
+    body = BODY[:-18] + struct.pack(">i", count) + BODY[-14:] * count
+    tracemalloc.start()
+    try:
+        connection, before = begin(MetadataCache(), TOPICS, body), 0
+        while not connection.answer.done():
+            await asyncio.sleep(0)
+            assert tracemalloc.get_traced_memory()[1] - before < 300_000
+            before = tracemalloc.get_traced_memory()[0]
+            tracemalloc.reset_peak()
+    finally:
+        tracemalloc.stop()
+    assert connection.answer.result().endswith(struct.pack(">i", count) + bytes(6) * count)

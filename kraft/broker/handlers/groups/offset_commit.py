@@ -9,26 +9,29 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple
-
-from msgspec.structs import replace
+from itertools import repeat
+from typing import Final
+from uuid import UUID
 
 from coordinator.group.commands import CommitOffsets, NewOffset
+from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import (
     CommittedTopic,
-    OffsetCommitRequest,
     decode_offset_commit_request,
     encode_offset_commit_response,
 )
 from kafkawire.headers import RequestHeader
+from kafkawire.messages import LONG_REQUEST, decode_request_in_steps, encode_response_in_steps
+from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.committed_offsets import existing_offsets, partition_error
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE
-from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
+from kraft.broker.handlers.topic_names import are_same, find_topic
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.outgoing import ResponsePart
+from kraft.broker.network.turns import Steps
 from kraft.events import Events
 from metadata.image import MetadataImage, TopicsImage
 
@@ -37,71 +40,72 @@ KNOWN_TIMEOUT: Final = 0.5
 _EVENTS: Final = Events("listener")
 
 
-class _Asked(NamedTuple):
-    """A requested topic with its name and partition count; "" and 0 if the topic is unknown."""
-
-    topic: CommittedTopic
-    name: str
-    partitions: int
-
-
 class OffsetCommitHandler:
-    """Handles OffsetCommit requests."""
+    """Commits a short request at once if its partitions are known, and any other request in steps."""
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._later: set[asyncio.Task[None]] = set()
 
-    def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
-        asked = decode_offset_commit_request(request.version, request.body)
-        topics = self._find(asked, request.version)
-        count = sum(len(topic.partitions) for topic in asked.topics)
-        if not count:
-            return [_answer(request.header, topics, ())]
-        command = _command(asked, topics, request.version)
-        if count > OFFSETS_AT_ONCE or len(command.offsets) < count:
-            # Later requests on this connection wait, so that commits stay in order.
-            reply = request.connection.defer(hold=True)
-            task = asyncio.ensure_future(self._commit_later(request.header, asked, reply))
-            self._later.add(task)
-            task.add_done_callback(partial(self._ended, request.connection))
-            return None
+    def __call__(self, request: Request) -> None:
+        if len(request.body) < LONG_REQUEST and self._commit_at_once(request):
+            return
+        request.connection.keep_frame()
+        # Later requests on this connection wait, so that commits stay in order.
+        reply = request.connection.defer(hold=True)
+        task = asyncio.ensure_future(self._commit_later(request, reply))
+        self._later.add(task)
+        task.add_done_callback(partial(self._ended, request.connection))
+
+    def _commit_at_once(self, request: Request) -> bool:
+        """Returns False, and commits nothing, unless the request is one decision on known partitions."""
+        version = request.version
+        asked = decode_offset_commit_request(version, request.body)
+        # Include topics whose logs are not open here yet: other brokers may already serve them.
+        known, by_id = self._context.replicas.topics, names_topics_by_id(version)
+        offsets = []
+        for name, topic_id, partitions in asked.topics:
+            found = find_topic(known, name, topic_id, by_id=by_id)
+            for partition, offset, leader_epoch, metadata in partitions:
+                if found is None or not 0 <= partition < len(found.partitions):
+                    return False
+                offsets.append(NewOffset(found.name, partition, offset, leader_epoch, metadata or ""))
+        if not 0 < len(offsets) <= OFFSETS_AT_ONCE:
+            return False
+        command = CommitOffsets(
+            asked.group_id,
+            tuple(offsets),
+            asked.generation,
+            asked.member_id,
+            asked.instance_id,
+            asked.retention_ms,
+            None,
+            tells_missing_group(version),
+        )
         # The commit is decided at once, so later requests need not wait for its replication.
         done = self._submit(command)
         reply = request.connection.defer(hold=False)
-        done.add_done_callback(partial(_send, request.header, topics, count, reply))
-        return None
-
-    def _find(self, asked: OffsetCommitRequest, version: int) -> list[_Asked]:
-        # Include topics whose logs are not open here yet: other brokers may already serve them.
-        known, by_id = self._context.replicas.topics, names_topics_by_id(version)
-        return [_find(known, topic, by_id=by_id) for topic in asked.topics]
+        done.add_done_callback(partial(_send, request.header, asked.topics, reply))
+        return True
 
     def _submit(self, command: CommitOffsets) -> asyncio.Future[tuple[ErrorCode, ...]]:
         return self._context.groups.submit(command.group_id, lambda shard, *now: shard.commit(command, *now))
 
-    async def _commit_later(
-        self, header: RequestHeader, asked: OffsetCommitRequest, reply: ResponseSlot
-    ) -> None:
+    async def _commit_later(self, request: Request, reply: ResponseSlot) -> None:
         """Commit very many offsets, or offsets of partitions that this broker does not know yet.
 
         Each part fits into a batch, and other clients are served between the parts.
         """
-        metadata, replicas, version = self._context.metadata, self._context.replicas, header.api_version
-        count = sum(len(topic.partitions) for topic in asked.topics)
-
-        def knows_all(_: MetadataImage) -> bool:
-            return sum(1 for _ in _offsets(self._find(asked, version))) == count
-
-        # The partition's leader may have newer metadata than this broker. Some clients treat an unknown
-        # partition as fatal.
-        if not knows_all(metadata.image):
-            await metadata.wait_until(knows_all, KNOWN_TIMEOUT)
-        known, topics = replicas.topics, self._find(asked, version)
-        command = _command(asked, topics, version)
+        finish, replicas, version = self._context.turns.finish, self._context.replicas, request.version
+        by_id = names_topics_by_id(version)
+        message = await finish(decode_request_in_steps(ApiKey.OFFSET_COMMIT, version, request.body))
+        assert isinstance(message, OffsetCommitRequest)
+        await self._await_partitions(message, by_id=by_id)
+        known = replicas.topics
+        offsets = await finish(existing_offsets(message, known, by_id=by_id))
         parts = []
-        for start in range(0, len(command.offsets), OFFSETS_AT_ONCE):
-            part = replace(command, offsets=command.offsets[start : start + OFFSETS_AT_ONCE])
+        for start in range(0, len(offsets), OFFSETS_AT_ONCE):
+            part = _command(message, offsets[start : start + OFFSETS_AT_ONCE], version)
             same = are_same((each.topic for each in part.offsets), known, replicas.topics)
             parts.append((len(part.offsets), self._submit(part) if same else None))
             await asyncio.sleep(0)
@@ -112,65 +116,91 @@ class OffsetCommitHandler:
                 codes += [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION] * size if done is None else await done
             except KafkaError as error:
                 codes += [error.code] * size
-        reply.send([_answer(header, topics, codes)])
+        response = await finish(_response(message, known, iter(codes), by_id=by_id))
+        steps = encode_response_in_steps(
+            ApiKey.OFFSET_COMMIT, version, request.header.correlation_id, response
+        )
+        reply.send([await finish(steps)])
+
+    async def _await_partitions(self, message: OffsetCommitRequest, *, by_id: bool) -> None:
+        metadata, replicas = self._context.metadata, self._context.replicas
+        highest = await self._context.turns.finish(_highest_partitions(message))
+
+        def knows_all(_: MetadataImage) -> bool:
+            return not any(
+                partition_error(find_topic(replicas.topics, *topic, by_id=by_id), index, by_id=by_id)
+                for topic, index in highest.items()
+            )
+
+        # The partition's leader may have newer metadata than this broker. Some clients treat an unknown
+        # partition as fatal.
+        if not knows_all(metadata.image):
+            await metadata.wait_until(knows_all, KNOWN_TIMEOUT)
 
     def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
         self._later.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, KafkaError):
+            connection.refuse(error)
+        elif error is not None:
             _EVENTS.error("request.failed", failure=error)
             connection.close()
 
 
-def _command(asked: OffsetCommitRequest, topics: Sequence[_Asked], version: int) -> CommitOffsets:
-    """The command to commit the offsets of those partitions that exist."""
-    return CommitOffsets(
-        asked.group_id,
-        tuple(_offsets(topics)),
-        asked.generation,
-        asked.member_id,
-        asked.instance_id,
-        asked.retention_ms,
-        None,
-        tells_missing_group(version),
-    )
-
-
-def _find(known: TopicsImage, topic: CommittedTopic, *, by_id: bool) -> _Asked:
-    found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
-    return _Asked(topic, "", 0) if found is None else _Asked(topic, found.name, len(found.partitions))
-
-
-def _offsets(topics: Sequence[_Asked]) -> Iterator[NewOffset]:
-    for topic, name, count in topics:
-        for partition, offset, leader_epoch, metadata in topic.partitions:
-            if 0 <= partition < count:
-                yield NewOffset(name, partition, offset, leader_epoch, metadata or "")
-
-
 def _send(
     header: RequestHeader,
-    topics: Sequence[_Asked],
-    count: int,
+    topics: Sequence[CommittedTopic],
     reply: ResponseSlot,
     done: asyncio.Future[tuple[ErrorCode, ...]],
 ) -> None:
     try:
-        codes = done.result()
+        codes = iter(done.result())
     except KafkaError as error:
-        codes = (error.code,) * count
-    reply.send([_answer(header, topics, codes)])
+        codes = repeat(error.code)
+    answered = [
+        (name, topic_id, [(each.partition, next(codes)) for each in partitions])
+        for name, topic_id, partitions in topics
+    ]
+    reply.send([encode_offset_commit_response(header.api_version, header.correlation_id, answered)])
 
 
-def _answer(header: RequestHeader, topics: Sequence[_Asked], codes: Sequence[ErrorCode]) -> bytes:
-    """Encode the response. `codes` belong to the existing partitions, in request order."""
-    unknown = why_unknown(by_id=names_topics_by_id(header.api_version))
-    remaining = iter(codes)
-    answered = []
-    for topic, _, count in topics:
-        missing = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if count else unknown
-        partitions = [
-            (each.partition, next(remaining) if 0 <= each.partition < count else missing)
-            for each in topic.partitions
-        ]
-        answered.append((topic.name, topic.topic_id, partitions))
-    return encode_offset_commit_response(header.api_version, header.correlation_id, answered)
+def _highest_partitions(message: OffsetCommitRequest) -> Steps[dict[tuple[str, UUID | None], int]]:
+    """The highest requested partition index of each topic, by the topic's name and id."""
+    highest: dict[tuple[str, UUID | None], int] = {}
+    for topic in message.topics:
+        key = topic.name, topic.topic_id
+        for part in topic.partitions:
+            highest[key] = max(highest.get(key, 0), part.partition_index)
+            yield
+        yield
+    return highest
+
+
+def _command(message: OffsetCommitRequest, offsets: Sequence[NewOffset], version: int) -> CommitOffsets:
+    return CommitOffsets(
+        message.group_id,
+        tuple(offsets),
+        message.generation_id_or_member_epoch,
+        message.member_id,
+        message.group_instance_id,
+        message.retention_time_ms,
+        tells_missing_group=tells_missing_group(version),
+    )
+
+
+def _response(
+    message: OffsetCommitRequest, known: TopicsImage, codes: Iterator[ErrorCode], *, by_id: bool
+) -> Steps[OffsetCommitResponse]:
+    """Build the response. `codes` belong to the existing partitions, in request order."""
+    make = OffsetCommitResponse.OffsetCommitResponseTopic
+    topics = []
+    for topic in message.topics:
+        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
+        partitions = []
+        for part in topic.partitions:
+            code = partition_error(found, part.partition_index, by_id=by_id) or next(codes)
+            partitions.append(make.OffsetCommitResponsePartition(part.partition_index, code))
+            yield
+        topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
+        yield
+    return OffsetCommitResponse(topics=topics)

@@ -22,8 +22,9 @@ from kafkawire.versions.transactions import (
     offset_commit_has_topic_ids,
 )
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.committed_offsets import existing_offsets, partition_error
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
-from kraft.broker.handlers.topic_names import are_same, find_topic, why_unknown
+from kraft.broker.handlers.topic_names import are_same, find_topic
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
@@ -46,7 +47,7 @@ class TxnOffsetCommitHandler:
     async def __call__(self, request: Request, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse:
         known = self._context.replicas.topics
         by_id = offset_commit_has_topic_ids(request.version)
-        offsets = await self._context.turns.finish(_offsets(message, known, by_id=by_id))
+        offsets = await self._context.turns.finish(existing_offsets(message, known, by_id=by_id))
         commit = partial(self._commit, request, message, known)
         try:
             codes = await answer_in_parts(offsets, OFFSETS_AT_ONCE, commit) if offsets else []
@@ -109,27 +110,6 @@ class TxnOffsetCommitHandler:
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if code in _UNREACHED else code)
 
 
-def _offsets(message: TxnOffsetCommitRequest, known: TopicsImage, *, by_id: bool) -> Steps[list[NewOffset]]:
-    """The offsets of the partitions that exist."""
-    offsets = []
-    for topic in message.topics:
-        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
-        for part in topic.partitions:
-            if found is not None and found.partition(part.partition_index) is not None:
-                offsets.append(
-                    NewOffset(
-                        found.name,
-                        part.partition_index,
-                        part.committed_offset,
-                        part.committed_leader_epoch,
-                        part.committed_metadata or "",
-                    )
-                )
-            yield
-        yield
-    return offsets
-
-
 def _response(
     message: TxnOffsetCommitRequest, known: TopicsImage, codes: Iterator[ErrorCode], *, by_id: bool
 ) -> Steps[TxnOffsetCommitResponse]:
@@ -140,8 +120,7 @@ def _response(
         found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
         partitions = []
         for part in topic.partitions:
-            exists = found is not None and found.partition(part.partition_index) is not None
-            code = next(codes) if exists else why_unknown(by_id=by_id and found is None)
+            code = partition_error(found, part.partition_index, by_id=by_id) or next(codes)
             partitions.append(make.TxnOffsetCommitResponsePartition(part.partition_index, code))
             yield
         topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
