@@ -196,6 +196,11 @@ class ClassicGroup(msgspec.Struct):
         """The longest rebalance timeout of all members, in seconds."""
         return max((each.rebalance_timeout_ms for each in self.members.values()), default=0) / 1000
 
+    @property
+    def least_size(self) -> int:
+        """Bytes of the members in the group's record, without their assignments."""
+        return self.size + self.said[self.protocol or ""]
+
     def is_full(self, member_id: str, max_size: int) -> bool:
         """Whether the group has no room for the member.
 
@@ -361,10 +366,11 @@ class ClassicGroup(msgspec.Struct):
         self.leader = next((each for each in self.members if each in self.joining), self.leader)
         return self.leader in self.joining
 
-    def begin_generation(self, now_ms: int) -> None:
+    def begin_generation(self, now_ms: int, room: int) -> None:
         """Start the next generation with the members that have joined."""
         self.generation += 1
         self.unsynced = set(self.members)
         self.protocol = self.elected_protocol() if self.members else None
         self.become(COMPLETING if self.members else EMPTY, now_ms)
-        self.topics = self.subscribed()
+        # Parsing subscriptions that are too large to be stored could take seconds.
+        self.topics = self.subscribed() if self.least_size <= room else None

@@ -57,7 +57,7 @@ class ClassicGroups:
         self.room = room
         self.groups: dict[str, ClassicGroup] = {}
         self._new_id = new_id
-        self.rebalancing = Rebalancing(config)
+        self.rebalancing = Rebalancing(config, room)
 
     # -- what the log says ------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ meanwhile, which makes no difference to the coordinator. Source: Kafka's `GroupM
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, assert_never
 
 from msgspec.structs import replace
@@ -42,8 +42,9 @@ TimerKey = tuple[str, str | None]
 class Rebalancing:
     """Drives rebalances. Its only state is `timers`."""
 
-    def __init__(self, config: GroupConfig) -> None:
+    def __init__(self, config: GroupConfig, room: Callable[[], int]) -> None:
         self.config = config
+        self._room = room
         self.timers: Timers[TimerKey] = Timers()
 
     # -- sessions ---------------------------------------------------------------------------------
@@ -179,7 +180,7 @@ class Rebalancing:
             group.become(PreparingRebalance(), now_ms)
             self.timers.put((group.group_id, None), now + max(group.rebalance_timeout, SHORTEST_WAIT))
             return
-        group.begin_generation(now_ms)
+        group.begin_generation(now_ms, self._room())
         self.timers.drop((group.group_id, None))
         if not group.members:
             self.write(group, out)

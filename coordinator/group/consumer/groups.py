@@ -7,7 +7,7 @@ from math import inf
 
 import msgspec
 
-from coordinator.decision import LogRecord, ShardDecision
+from coordinator.decision import LogRecord, ShardDecision, size_of
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from coordinator.group.commands import (
     NO_GENERATION,
@@ -44,6 +44,9 @@ TOMBSTONES = 3
 LOST_AT_ONCE = 100
 """Members that one decision removes at most, which takes a few milliseconds."""
 
+REMOVAL_BACKOFF = 5.0
+"""Seconds before a removal that did not fit into a batch is retried."""
+
 
 class ConsumerGroupWorld(msgspec.Struct, frozen=True):
     """The dependencies of KIP-848 groups: settings, unique ids, the known topics, and per-group timing."""
@@ -61,7 +64,10 @@ class ConsumerGroups:
     """
 
     def __init__(
-        self, world: ConsumerGroupWorld, on_lost: Callable[[Draft, Collection[str], float, int], None]
+        self,
+        world: ConsumerGroupWorld,
+        on_lost: Callable[[Draft, Collection[str], float, int], None],
+        room: Callable[[], int],
     ) -> None:
         self.config = world.config
         self.topics = world.topics
@@ -71,6 +77,7 @@ class ConsumerGroups:
         self._new_id = world.new_id
         self._timing = world.timing
         self._on_lost = on_lost
+        self._room = room
         self._late: dict[str, list[Due]] = {}
         """Expired members that are not removed yet."""
 
@@ -151,7 +158,9 @@ class ConsumerGroups:
             else:
                 del self._late[group_id]
             # A member may have several expired timers, or may have returned meanwhile.
-            lost = dict.fromkeys(each.member_id for each in part if self._is_late(each))
+            lost = {each.member_id: each for each in part if self._is_late(each)}
+            for due in lost.values():
+                self.timeouts.expect(*due, now + REMOVAL_BACKOFF)
             if lost:
                 out = Effects()
                 self.lose(self.draft(group_id, out), tuple(lost), now, now_ms)
@@ -176,6 +185,8 @@ class ConsumerGroups:
     def lose(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
         """Remove members."""
         self._on_lost(draft, member_ids, now, now_ms)
+        if size_of(draft.out.records) > self._room():
+            return  # the records will be refused, so the members stay and need their timers
         for member_id in member_ids:
             self.timeouts.forget(draft.group_id, member_id)
 

@@ -51,7 +51,7 @@ class Migration:
     """Holds a shard's KIP-848 groups, and converts between them and its classic groups."""
 
     def __init__(self, classic: ClassicGroups, world: ConsumerGroupWorld) -> None:
-        self.consumer = ConsumerGroups(world, self._lost)
+        self.consumer = ConsumerGroups(world, self._lost, classic.room)
         self.members = ClassicMembers(self.consumer, world.new_id, self._replaced)
         self._classic = classic
         self._policy = world.config.migration_policy
@@ -100,6 +100,7 @@ class Migration:
         """Handle JoinGroup for a KIP-848 group. An empty group becomes classic. Raises KafkaError."""
         self._classic.check_join(command)
         if not self.consumer.is_empty(command.group_id):
+            self._check_room(sum(len(each.metadata) for each in command.protocols))
             return self.members.join(command, now, now_ms)
         decision = self._classic.join(command, now, now_ms)
         out = Effects()
@@ -121,6 +122,7 @@ class Migration:
             raise _not_found(group_id, "is a classic group, and does not use the consumer protocol")
         if len(group.members) > self.consumer.config.max_size:
             raise _not_found(group_id, "is a classic group with too many members")
+        self._check_room(group.said.total())
         try:
             members, assignments = _embedded(group, self.consumer.topics)
         except MalformedProtocolError as error:
@@ -153,6 +155,14 @@ class Migration:
         """Whether the records fit into a batch. This must be known before any state changes."""
         return size_of(records) <= self._classic.room()
 
+    def _check_room(self, size: int) -> None:
+        """Raise KafkaError(GROUP_MAX_SIZE_REACHED) if `size` bytes of subscriptions cannot be stored.
+
+        Call this before parsing the subscriptions, which could take seconds.
+        """
+        if size > self._classic.room():
+            raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
+
     def _send_on(self, group: ClassicGroup, out: Effects) -> None:
         """Make the members that wait for the classic rebalance rejoin."""
         for member_id in tuple(group.members):
@@ -181,7 +191,7 @@ class Migration:
             return False
         try:
             group = self._as_classic(draft.group, members, now_ms)
-        except KafkaError:  # only a member's first protocol was validated
+        except KafkaError:  # too large, or a member's metadata under the elected protocol is malformed
             return False
         rebalancing, out = self._classic.rebalancing, Effects()
         draft.delete(out)
@@ -221,6 +231,7 @@ class Migration:
                 )
             )
         classic.protocol = classic.elected_protocol()
+        self._check_room(classic.least_size)
         classic.topics = classic.subscribed()
         for joined in classic.members.values():
             target = group.target_of(joined.member_id).assignment

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from coordinator.decision import size_of
-from coordinator.group.commands import CommitOffsets, DeleteOffsets, NewOffset
+from coordinator.group.commands import CommitOffsets, DeleteOffsets, LeaveGroup, MemberIdentity, NewOffset
 from coordinator.group.consumer.commands import ConsumerHeartbeat
+from kafkawire.consumer_protocol import Subscription, write_subscription
 from kafkawire.errors import ErrorCode
 
 
@@ -103,3 +104,51 @@ def test_deleting_costs_the_same_in_a_group_with_more_offsets(groups: Any) -> No
         one = allocated_by(lambda: groups.shard.delete_offsets(DeleteOffsets("g", (("t", 0),)), 0, 0))
         costs.append(one + allocated_by(lambda: groups.shard.delete("g", 0, 0)))
     assert costs[1] < 1.5 * costs[0]
+
+
+LONG_SUBSCRIPTION = write_subscription(Subscription(1, tuple(f"t{number}" for number in range(10_000))))
+"""Parsing takes several times its bytes."""
+
+
+def join_with_long_subscription(world: Any) -> Any:
+    return world.join(protocols={"long": LONG_SUBSCRIPTION, "short": b""}, requires_member_id=False).reply
+
+
+@pytest.mark.parametrize("kind", ["classic", "consumer"])
+def test_a_join_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any, kind: str) -> None:
+    world = make_groups(room=10_000)
+    if kind == "consumer":
+        world.come("new")
+    assert allocated_by(lambda: join_with_long_subscription(world)) < len(LONG_SUBSCRIPTION)
+
+
+def test_an_upgrade_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any) -> None:
+    world = make_groups(room=10_000)
+    join_with_long_subscription(world)
+    assert allocated_by(lambda: world.come("new")) < len(LONG_SUBSCRIPTION)
+    assert world.come("new") is ErrorCode.GROUP_MAX_SIZE_REACHED
+
+
+def test_a_downgrade_does_not_parse_subscriptions_that_cannot_be_stored(make_groups: Any) -> None:
+    world = make_groups(room=100_000)
+    world.come("new")
+    subscription = write_subscription(Subscription(1, ("t",), (("t", tuple(range(15_000))),)))
+    for _ in range(2):
+        world.join(protocols={"range": subscription}, requires_member_id=False)
+    assert allocated_by(lambda: world.beat("new", -1)) < len(subscription)
+    assert len(world.shard.consumer.groups["g"].members) == 2
+
+
+@pytest.mark.parametrize("cause", ["leave", "timeout"])
+def test_a_member_expires_after_its_removal_was_too_large(groups: Any, cause: str) -> None:
+    groups.come("a")
+    room, groups.room = groups.room, 100
+    if cause == "leave":
+        refused = groups.shard.leave(LeaveGroup("g", (MemberIdentity("a", None),)), groups.clock.now, 0)
+    else:
+        groups.clock.advance(60)
+        (refused,) = filter(None, groups.shard.tick(groups.clock.now, 0))
+    assert size_of(refused.records) > groups.room
+    groups.room = room
+    groups.pass_time(60)
+    assert groups.shard.consumer.is_empty("g")
