@@ -31,6 +31,9 @@ from kraft.client.connections import (
 FIRST_BACKOFF = 0.02
 LAST_BACKOFF = 0.05
 
+_LOOKUPS = frozenset({ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID})
+"""Requests of `call_any` that share the producers' connections. Admin requests may block for seconds."""
+
 
 class Broker(NamedTuple):
     """A broker as clients reach it."""
@@ -171,7 +174,7 @@ class Cluster:
         failure: BaseException = DisconnectedError("no broker is known")
         for host, port in self._addresses():
             try:
-                connection = await self._connect(host, port, "")
+                connection = await self._connect(host, port, "" if key in _LOOKUPS else "admin")
                 response = await connection.call(key, request, patience)
             except CONNECTION_FAILURES as error:
                 self._unreachable.add((host, port))

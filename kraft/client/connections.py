@@ -127,8 +127,17 @@ class Connection(asyncio.BufferedProtocol):
         return reply
 
     async def call(self, key: ApiKey, request: Any, timeout: float, newest: int | None = None) -> Any:
-        """Send and wait for the reply; TimeoutError after `timeout` seconds, else as `send`."""
-        return await in_time(self.send(key, request, newest), timeout)
+        """Send and wait for the reply; TimeoutError after `timeout` seconds, else as `send`.
+
+        A timeout closes the connection, unless the request was queued behind another that is still awaited.
+        """
+        earlier = [each.reply for each in self._unanswered.values()]
+        try:
+            return await in_time(self.send(key, request, newest), timeout)
+        except TimeoutError:
+            if all(reply.done() for reply in earlier):
+                self.close()
+            raise
 
     async def negotiate(self) -> None:
         """Ask for the broker's API versions, and select the newest common version of each API."""

@@ -87,8 +87,10 @@ class Coordinator:
         (found,) = response.coordinators
         code = ErrorCode(found.error_code)
         if code is ErrorCode.NONE:
-            # The broker may have started after the last metadata refresh.
-            self._cluster.brokers.setdefault(found.node_id, Broker(found.node_id, found.host, found.port))
+            # The broker may have started or moved after the last metadata refresh.
+            known = self._cluster.brokers.get(found.node_id)
+            rack = None if known is None else known.rack
+            self._cluster.brokers[found.node_id] = Broker(found.node_id, found.host, found.port, rack)
             return int(found.node_id)
         if code.retriable:
             return None

@@ -78,3 +78,10 @@ def test_a_flipped_bit_is_noticed() -> None:
     with pytest.raises(KafkaError) as refused:
         decode(memoryview(data), 0, None, committed_only=False)
     assert refused.value.code is ErrorCode.CORRUPT_MESSAGE
+
+
+def test_records_before_a_corrupt_batch_come_first() -> None:
+    data = memoryview(batch(0, b"good") + batch(1, b"bad")[:-1] + b"x")
+    assert [each.value for each in decode(data, 0, None, committed_only=False).records] == [b"good"]
+    with pytest.raises(KafkaError, match="offset 1"):
+        decode(data, 1, None, committed_only=False)

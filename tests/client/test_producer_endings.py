@@ -18,9 +18,11 @@ IMPATIENT = ClusterOptions(connect_timeout=0.5, metadata_timeout=0.1)
 AT_ONCE = ProducerOptions(linger=0.0)
 
 
-async def test_whoever_waits_hears_that_the_producer_is_closed(fake: Any) -> None:
+async def test_whoever_waits_hears_that_the_producer_is_closed(
+    fake: Any, caplog: pytest.LogCaptureFixture
+) -> None:
     asked = asyncio.Event()
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with Cluster(fake.bootstrap, ClusterOptions(request_timeout=0.1)) as cluster, asyncio.timeout(10):
         producer = IdempotentProducer(cluster, ProducerOptions(linger=0.0, buffer_size=10))
         await (await producer.send(TOPIC, b"0", partition=0))
         fake.before = lambda node_id, key: asked.set()
@@ -30,6 +32,7 @@ async def test_whoever_waits_hears_that_the_producer_is_closed(fake: Any) -> Non
         late = asyncio.create_task(producer.send(TOPIC, b"2", partition=0))
         flushing = asyncio.create_task(producer.flush())
         await producer.__aexit__(ZeroDivisionError, ZeroDivisionError(), None)
+        assert "unacknowledged records: 1" in caplog.text
         with pytest.raises(OutcomeUnknownError, match="closed"):
             await sent
         for waiting in (late, flushing):

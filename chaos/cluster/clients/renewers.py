@@ -96,8 +96,10 @@ class Renewer(Client):
                     await self._commit(cluster)
                     self.before_deletion()
                 await self._delete(cluster, incarnation)
-                for task in tasks:
-                    task.cancel()
+                for _ in range(2):  # the second cancellation ends a producer's last flush
+                    for task in tasks:
+                        task.cancel()
+                    await asyncio.sleep(0.001)
             for outcome in await asyncio.gather(*tasks, return_exceptions=True):
                 if isinstance(outcome, Exception):
                     raise outcome

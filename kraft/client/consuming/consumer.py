@@ -58,6 +58,7 @@ class Consumer:
         next call. Fatal errors raise KafkaError. Without `reset`, OFFSET_OUT_OF_RANGE (including
         TruncatedError) is fatal: call `seek` to continue.
         """
+        await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
         until = asyncio.get_running_loop().time() + (self.options.max_wait if max_wait is None else max_wait)
         fetcher = self._fetcher
         while True:

@@ -11,7 +11,15 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import ControlType, Record, check_crc, headers, parse_control_record, records
+from kafkawire.records import (
+    BatchHeader,
+    ControlType,
+    Record,
+    check_crc,
+    headers,
+    parse_control_record,
+    records,
+)
 from kraft.client.consuming.offset_lookup import NO_EPOCH, Found
 
 
@@ -48,7 +56,7 @@ def decode(
 ) -> Decoded:
     """The records from offset `position` on. `aborted` are (producer id, first offset).
 
-    Raises KafkaError: CORRUPT_MESSAGE for a wrong checksum, and what reading batches raises.
+    Stops before a corrupt batch. If that batch is the first, raises KafkaError with its offset.
     """
     begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
     dropped: set[int] = set()
@@ -63,18 +71,28 @@ def decode(
         elif header.next_offset > position and not (
             header.is_transactional and header.producer_id in dropped
         ):
-            if not check_crc(data, start, header):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {header.base_offset}")
-            if header.base_offset >= position:
-                taken += records(data, start, header=header)
-            else:
-                held = records(data, start, header=header)
-                taken += [record for record in held if record.offset >= position]
+            try:
+                taken += _records_from(position, data, start, header)
+            except KafkaError as error:
+                if epochs:
+                    break
+                raise KafkaError(
+                    error.code, f"the batch at offset {header.base_offset}: {error.message}"
+                ) from error
         if header.next_offset > position:
             position = header.next_offset
             if not epochs or epochs[-1][1] != header.partition_leader_epoch:
                 epochs.append((header.base_offset, header.partition_leader_epoch))
     return Decoded(taken, position, epochs)
+
+
+def _records_from(position: int, data: memoryview, start: int, header: BatchHeader) -> list[Record]:
+    if not check_crc(data, start, header):
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "wrong checksum")
+    held = records(data, start, header=header)
+    if header.base_offset >= position:
+        return list(held)
+    return [record for record in held if record.offset >= position]
 
 
 def _is_abort(data: memoryview, start: int) -> bool:

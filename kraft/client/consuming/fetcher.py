@@ -8,6 +8,7 @@ against the new leader's log. This detects truncation by an unclean election (KI
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from enum import Enum, auto
@@ -25,11 +26,16 @@ from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode
-from kraft.client.consuming.offset_lookup import NO_EPOCH, Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.errors import TruncatedError
+
+_log = logging.getLogger(__name__)
 
 MAX_CHUNKS = 2
 """Buffered responses per partition at which fetching pauses."""
+
+_QUICK_MISSES = 5
+"""Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
 
 
 class FetchOptions(msgspec.Struct, frozen=True):
@@ -101,17 +107,18 @@ class Fetcher:
         self._refreshing: set[str] = set()
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, to keep simulations deterministic
         self._backoff = Backoff()
+        self._misses = 0
         self._failure: BaseException | None = None
 
     @property
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset of each assigned partition."""
-        return {partition: each.position.offset for partition, each in self._tracked.items()}
+        return {partition: each.offset for partition, each in self.exact_positions.items()}
 
     @property
     def exact_positions(self) -> dict[TopicPartition, Found]:
         """The next offset of each assigned partition, with the leader epoch of the preceding record."""
-        return {partition: each.position for partition, each in self._tracked.items()}
+        return {key: each.position for key, each in self._tracked.items() if each.position is not UNRESOLVED}
 
     def assign(self, positions: Mapping[TopicPartition, Found]) -> None:
         """Read these partitions, from these offsets, and no others."""
@@ -144,15 +151,19 @@ class Fetcher:
             if tracked.stage is not _Stage.READABLE or len(tracked.chunks) >= MAX_CHUNKS or tracked.error:
                 continue
             leader = self._cluster.known_leader(*partition)
+            if tracked.chunks and leader is not None and leader.epoch != tracked.checked_epoch:
+                tracked.go_to(tracked.position)  # the new leader may lack the buffered records
             if leader is None or leader == tracked.failed:
                 stale.add(partition.topic)
+            elif tracked.ahead is UNRESOLVED:
+                self._ask(tracked, partial(self._reset, partition))
             elif leader.epoch != tracked.checked_epoch and tracked.ahead.epoch >= 0:
                 self._ask(tracked, partial(self._check_epoch, partition, tracked, leader.epoch))
             elif leader.node_id not in self._on_its_way:
                 wanted.setdefault(leader.node_id, {})[partition] = (tracked, leader)
         for node_id, led in wanted.items():
             self._fetch(node_id, led)
-        if not stale <= self._refreshing:
+        if stale := stale - self._refreshing:
             self._refreshing |= stale
             self._spawn(self._refresh(stale))
 
@@ -296,7 +307,7 @@ class Fetcher:
                 committed_only=self._options.committed_only,
             )
         except KafkaError as error:
-            tracked.error = error
+            tracked.error = KafkaError(error.code, f"{result.topic!s}-{result.partition}: {error.message}")
             return
         if decoded.next_offset > tracked.ahead.offset:
             tracked.ahead = decoded.end
@@ -340,6 +351,7 @@ class Fetcher:
         try:
             await self._backoff.pause()
             await self._cluster.refresh(topics)
+            await self._back_off_if_unknown(topics)
         except CONNECTION_FAILURES:
             pass
         finally:
@@ -347,6 +359,13 @@ class Fetcher:
         for partition, tracked in self._tracked.items():
             if partition.topic in topics:
                 tracked.failed = None
+
+    async def _back_off_if_unknown(self, topics: set[str]) -> None:
+        self._misses = self._misses + 1 if topics.isdisjoint(self._cluster.topics) else 0
+        if self._misses == _QUICK_MISSES:
+            _log.warning("assigned topics do not exist: %s", ", ".join(sorted(topics)))
+        if self._misses >= _QUICK_MISSES:
+            await asyncio.sleep(self._cluster.options.metadata_timeout)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Self
@@ -28,7 +29,7 @@ from kraft.client.consuming.membership import (
     Outside,
     Summoned,
 )
-from kraft.client.consuming.offset_lookup import Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.offset_lookup import UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.errors import OutcomeUnknownError
 
 Partitions = tuple[TopicPartition, ...]
@@ -70,6 +71,9 @@ class GroupConsumer:
         self._assignment: Partitions = ()
         self._joining: asyncio.Task[Positions] | None = None
         self._refreshing: asyncio.Task[None] | None = None
+        self._callback: asyncio.Future[None] | None = None
+        self._awaited_topics: set[str] = set()
+        """Topics that did not exist yet. Their first assignment starts at offset 0, whatever `reset` is."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -89,7 +93,7 @@ class GroupConsumer:
 
     @property
     def positions(self) -> dict[TopicPartition, int]:
-        """The next offset of each assigned partition."""
+        """The next offset of each assigned partition, as soon as the offset is known."""
         return self._fetcher.positions
 
     @property
@@ -105,14 +109,15 @@ class GroupConsumer:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
 
         `max_wait` also holds during a rebalance. Fatal errors such as FENCED_INSTANCE_ID raise KafkaError.
-        Exceptions of rebalance callbacks propagate.
+        Exceptions of rebalance callbacks propagate. A callback continues if the poll is cancelled.
         """
         loop = asyncio.get_running_loop()
         membership, fetcher = self._membership, self._fetcher
         membership.polled_at = loop.time()
         until = membership.polled_at + max_wait
+        await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
         while True:
-            if self._refreshing is None and loop.time() - self.cluster.refreshed_at > self._metadata_age:
+            if self._refreshing is None and self._needs_metadata(loop.time()):
                 self._refreshing = asyncio.create_task(self._refresh())
             membership.look_at_topics()
             if await self._is_settled():
@@ -121,16 +126,25 @@ class GroupConsumer:
                 if fetched:
                     fetcher.start()
                     return fetched
-            if not await self._bell.wait(until):
-                return []
+            membership.polled_at = math.inf
+            try:
+                if not await self._bell.wait(until):
+                    return []
+            finally:
+                membership.polled_at = loop.time()
 
-    @property
-    def _metadata_age(self) -> float:
-        return self.options.metadata_max_age
+    def _needs_metadata(self, now: float) -> bool:
+        return now - self.cluster.refreshed_at > self.options.metadata_max_age or bool(self._unknown_topics())
+
+    def _unknown_topics(self) -> list[str]:
+        return [topic for topic in self._topics if topic not in self.cluster.topics]
 
     async def _refresh(self) -> None:
         try:
             await self.cluster.refresh(self._topics)
+            if unknown := self._unknown_topics():
+                self._awaited_topics.update(unknown)
+                await asyncio.sleep(self.cluster.options.metadata_timeout)
         except CONNECTION_FAILURES:
             await asyncio.sleep(self.cluster.options.metadata_timeout)
         finally:
@@ -141,6 +155,7 @@ class GroupConsumer:
 
     async def _is_settled(self) -> bool:
         """Whether the member has a valid assignment. If not, start or continue joining."""
+        await self._finish_callback()
         match self._membership.standing:
             case Fenced(error):
                 await self._give_up_partitions()
@@ -164,7 +179,8 @@ class GroupConsumer:
             raise
         self._fetcher.assign(positions)
         self._assignment = tuple(sorted(positions))
-        await _tell(self._on_assigned, self._assignment)
+        self._awaited_topics -= {partition.topic for partition in positions}
+        await self._notify(self._on_assigned, self._assignment)
         return True
 
     def _start_joining(self) -> None:
@@ -180,12 +196,28 @@ class GroupConsumer:
 
     async def _give_up_partitions(self) -> None:
         """Revoke all partitions. The callback runs once, even if it raises."""
+        await self._finish_callback()
         revoked, self._assignment = self._assignment, ()
         try:
             if revoked:
-                await _tell(self._on_revoked, revoked)
+                await self._notify(self._on_revoked, revoked)
         finally:
-            self._fetcher.assign({})
+            if self._callback is None:  # a running callback may still commit the positions
+                self._fetcher.assign({})
+
+    async def _notify(self, listener: Listener | None, partitions: Partitions) -> None:
+        running = None if listener is None else listener(partitions)
+        if running is not None:
+            self._callback = asyncio.ensure_future(running)
+            await self._finish_callback()
+
+    async def _finish_callback(self) -> None:
+        """Wait for the running rebalance callback. Cancelling the wait leaves the callback running."""
+        callback = self._callback
+        if callback is not None and callback is not asyncio.current_task():
+            await asyncio.wait([callback])
+            self._callback = None
+            callback.result()
 
     async def _join(self) -> Positions:
         """Join the group, and look up the starting position of each assigned partition."""
@@ -198,9 +230,14 @@ class GroupConsumer:
                     raise
             else:
                 break
+        positions = {each: Found(0) for each in assigned if each.topic in self._awaited_topics} | positions
         missing = [partition for partition in assigned if partition not in positions]
         if missing:
-            found = await self._lookup.by_time(missing, self.options.reset)
+            try:
+                async with asyncio.timeout(self._fetch_options.stall):
+                    found = await self._lookup.by_time(missing, self.options.reset)
+            except TimeoutError:  # the fetcher looks them up one by one, so that healthy partitions are read
+                return positions | dict.fromkeys(missing, UNRESOLVED)
             positions |= {partition: Found(each.offset) for partition, each in found.items()}
         return positions
 
@@ -288,15 +325,10 @@ class GroupConsumer:
         try:
             await self._give_up_partitions()
         finally:
+            if self._callback is not None and self._callback is not asyncio.current_task():
+                self._callback.cancel()
             await self._membership.close(leave=self.options.instance_id is None if leave is None else leave)
             await self._fetcher.close()
-
-
-async def _tell(listener: Listener | None, partitions: Partitions) -> None:
-    if listener is not None:
-        told = listener(partitions)
-        if told is not None:
-            await told
 
 
 def _by_topic(positions: Mapping[TopicPartition, Found]) -> list[CommittedTopic]:

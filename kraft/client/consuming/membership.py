@@ -113,7 +113,7 @@ class Membership:
         self.standing: Standing = Outside()
         self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self.polled_at = 0.0
-        """The loop's time of the last poll."""
+        """The loop's time of the last poll; infinite while a poll waits for records."""
         self._cluster = cluster
         self._options = options
         self._topics = tuple(sorted(set(topics)))

@@ -42,6 +42,10 @@ class Found(NamedTuple):
     epoch: int = NO_EPOCH
 
 
+UNRESOLVED = Found(-1, -2)
+"""The position of a partition whose starting offset still has to be looked up."""
+
+
 class OffsetLookup:
     """Queries leaders, and retries across leader changes. Each request may take `timeout` seconds."""
 

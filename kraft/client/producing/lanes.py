@@ -26,6 +26,7 @@ from kraft.client.errors import OutcomeUnknownError
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
 
 MAX_IN_FLIGHT = 5
+_MAX_EPOCH = 0x7FFF
 
 
 class Acknowledged(msgspec.Struct, frozen=True):
@@ -60,7 +61,7 @@ class LaneContext(msgspec.Struct, frozen=True):
 
     - `identity` returns the producer id and epoch. Sequence numbers restart when either changes.
     - `released` is called for every batch that leaves a lane, stored or not.
-    - `failed` is called with the error that ended a lane.
+    - `failed` is called with the error that failed the batches of a lane.
     - With a `transactional_id`, batches are transactional. `newest` is the highest Produce version to use.
     """
 
@@ -98,6 +99,7 @@ class Lane:
         self._unacknowledged: deque[PendingBatch] = deque()
         self._identity: Producer | None = None
         self._next_sequence = 0
+        self._epoch_bumps = 0
         self._failure: KafkaError | None = None
         self._due = asyncio.Event()
         self._empty = asyncio.Event()
@@ -112,6 +114,16 @@ class Lane:
         return len(self._waiting) > 1
 
     @property
+    def is_filling(self) -> bool:
+        """True if the only waiting batch still takes records."""
+        return bool(self._waiting) and not self.batch_is_full
+
+    @property
+    def pending_records(self) -> int:
+        """The number of records that are waiting or in flight."""
+        return sum(len(batch.records) for batch in (*self._waiting, *self._unacknowledged))
+
+    @property
     def is_empty(self) -> bool:
         """True if every added record is acknowledged or has failed."""
         return not self._waiting and not self._unacknowledged
@@ -122,7 +134,7 @@ class Lane:
         A failed lane raises its error.
         """
         if self._failure is not None:
-            raise self._failure
+            raise self._report(self._failure)
         options = self._context.options
         waiting = self._waiting
         if not waiting or not waiting[-1].fits(size, options.batch_size):
@@ -149,7 +161,13 @@ class Lane:
             self._empty.clear()
             await self._empty.wait()
         if self._failure is not None:
-            raise self._failure
+            raise self._report(self._failure)
+
+    def _report(self, failure: KafkaError) -> KafkaError:
+        """Return the failure for raising. Outside transactions, a running lane then takes records again."""
+        if self._context.transactional_id is None and not self.task.done() and not self.task.cancelling():
+            self._failure = None
+        return failure
 
     async def abandon(self, error: KafkaError, patience: float) -> None:
         """End the lane. Unsent batches fail with `error`; batches in flight get `patience` seconds."""
@@ -166,13 +184,17 @@ class Lane:
         self._fail(error)
 
     async def _run(self) -> None:
-        try:
-            while True:
-                await self._work()
+        while True:
+            await self._work()
+            try:
                 await self._send_all()
-        except KafkaError as error:
-            self._fail(error)
-            self._context.failed(error)
+            except KafkaError as error:
+                self._fail(error)
+                self._context.failed(error)
+                if self._context.transactional_id is not None or self._epoch_bumps == _MAX_EPOCH:
+                    return
+                # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).
+                self._epoch_bumps += 1
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         """Fail all pending batches when the lane's task ends, so that no caller waits forever."""
@@ -189,6 +211,8 @@ class Lane:
         """Send all batches, across leader changes; raises KafkaError after `delivery_timeout`."""
         cluster = self._context.cluster
         identity = await self._context.identity()
+        if self._epoch_bumps:
+            identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
         if identity != self._identity:
             self._identity, self._next_sequence = identity, 0
         self._last_progress = asyncio.get_running_loop().time()
@@ -249,7 +273,7 @@ class Lane:
                 replies.append(self._send(connection, batch))
             if not replies:
                 return
-            response = await self._reply(replies.popleft(), leader)
+            response = await self._reply(connection, replies.popleft(), leader)
             self._take(response)
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
@@ -263,16 +287,21 @@ class Lane:
         )
         return connection.send(ApiKey.PRODUCE, request, context.newest)
 
-    async def _reply(self, reply: asyncio.Future[Any], leader: Leader) -> ProduceResponse:
-        """Await a response; raises _RetryError after a leader change or the request timeout."""
+    async def _reply(
+        self, connection: Connection, reply: asyncio.Future[Any], leader: Leader
+    ) -> ProduceResponse:
+        """Await a response. A leader change raises _RetryError; a timeout closes the connection."""
         cluster = self._context.cluster
         loop = asyncio.get_running_loop()
         deadline = loop.time() + cluster.options.request_timeout
 
         async def look() -> _RetryError | None:
-            await _refresh_if_possible(cluster, self.topic)
+            if loop.time() > deadline:
+                connection.close()
+                return _RetryError()
+            await refresh_if_possible(cluster, self.topic)
             is_moved = cluster.known_leader(self.topic, self.partition) != leader
-            return _RetryError() if is_moved or loop.time() > deadline else None
+            return _RetryError() if is_moved else None
 
         response: ProduceResponse = await watched(reply, self._context.options.stall_check, look)
         return response
@@ -316,7 +345,8 @@ class Lane:
         self._waiting.clear()
 
 
-async def _refresh_if_possible(cluster: Cluster, topic: str) -> None:
+async def refresh_if_possible(cluster: Cluster, topic: str) -> None:
+    """Refresh the metadata, or keep the cached metadata if no broker responds."""
     try:
         await cluster.refresh([topic])
     except CONNECTION_FAILURES:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import Self
 
@@ -16,12 +18,17 @@ from kraft.client.producing.batches import Delivery, Producer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.outbox import ClockMs, Headers, Outbox, ignore, wall_clock_ms
 
+_log = logging.getLogger(__name__)
+
 
 class IdempotentProducer:
     """Sends records; an async context manager that flushes on exit.
 
-    A record fails after a fatal error code or after `delivery_timeout`. All later records of its partition
-    fail too, to preserve the order.
+    A record fails after a fatal error code or after `delivery_timeout`. Records queued behind it in its
+    partition fail too. The partition takes records again once `send` or `flush` has raised the error.
+
+    After an exception or a cancellation, the exit waits up to the cluster's `request_timeout`, and logs a
+    warning if records were not acknowledged.
     """
 
     def __init__(
@@ -35,9 +42,11 @@ class IdempotentProducer:
         self.cluster = cluster
         self.options = options or ProducerOptions()
         self._outbox = Outbox(
-            cluster, self.options, self.identity, on_acknowledged or ignore, ignore, clock_ms
+            cluster, self.options, self.identity, on_acknowledged or ignore, self._failed, clock_ms
         )
         self._identity: asyncio.Task[Producer] | None = None
+        self._last_failure: KafkaError | None = None
+        self._flushed_failure: KafkaError | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -52,10 +61,26 @@ class IdempotentProducer:
             if error is None:
                 await self.flush()
         finally:
+            await self._close(wait=not isinstance(error, GeneratorExit))
+
+    async def _close(self, *, wait: bool) -> None:
+        try:
+            if wait and not self._outbox.is_empty:
+                with suppress(KafkaError, TimeoutError):
+                    async with asyncio.timeout(self.cluster.options.request_timeout):
+                        await self._outbox.flush()
+        finally:
+            if self._last_failure is not self._flushed_failure:
+                _log.warning("closing the producer after records have failed: %s", self._last_failure)
+            if pending := self._outbox.pending_records:
+                _log.warning("closing the producer with unacknowledged records: %d", pending)
             await self._outbox.close()
             if self._identity is not None:
                 self._identity.cancel()
                 await asyncio.gather(self._identity, return_exceptions=True)
+
+    def _failed(self, error: KafkaError) -> None:
+        self._last_failure = error
 
     async def send(
         self,
@@ -70,15 +95,23 @@ class IdempotentProducer:
         """Queue a record, waiting while the buffer is full.
 
         Without `partition`, the key selects the partition as in Kafka's clients. Records without a key rotate
-        batch by batch. Raises KafkaError if an earlier record of the partition has failed.
+        batch by batch. Raises KafkaError, once, if an earlier record of the partition has failed.
         """
         if partition is None:
             partition = await self._outbox.partition_for(topic, key)
         return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers)
 
     async def flush(self) -> None:
-        """Wait until all queued records are acknowledged; raises the KafkaError of the first failure."""
-        await self._outbox.flush()
+        """Wait for all queued records; raises KafkaError if any record has failed since the last flush."""
+        known = self._flushed_failure
+        try:
+            await self._outbox.flush()
+        except KafkaError:
+            self._flushed_failure = self._last_failure
+            raise
+        self._flushed_failure = self._last_failure
+        if self._last_failure is not None and self._last_failure is not known:
+            raise self._last_failure
 
     async def identity(self) -> Producer:
         """The producer id and epoch, requested once; raises KafkaError after `delivery_timeout`."""

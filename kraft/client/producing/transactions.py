@@ -265,7 +265,8 @@ class TransactionalProducer:
         patience = 0.0 if self._implicit else self.cluster.options.request_timeout
         aborted = KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction is aborted")
         sequences_lost = was_broken or not self._outbox.is_empty
-        await self._outbox.abandon(aborted, patience)
+        if sequences_lost or self._implicit:  # sequence numbers may restart only with a new epoch
+            await self._outbox.abandon(aborted, patience)
         if self._begun:
             await self._end(commit=False)
         if sequences_lost and not self._implicit:
