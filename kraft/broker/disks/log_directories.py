@@ -93,7 +93,8 @@ class LogDirectories:
                         self._add_found(path, name)
         # Controllers take a clean shutdown as proof that the broker has all its records (KIP-966).
         synced = self._checkpoints.at_start[RECOVERY_POINTS]
-        has_all = all(f"{topic}-{index}" in self._found for (topic, index), end in synced.items() if end)
+        known = {name for name, path in self.unopened if read_topic_id(self._storage, f"{path}/{name}")}
+        has_all = all(f"{topic}-{index}" in known for (topic, index), end in synced.items() if end)
         self.clean_epoch = epochs[0] if len(set(epochs)) == 1 and has_all else -1
 
     def _add_found(self, path: str, name: str) -> None:

@@ -236,3 +236,14 @@ def test_a_broker_that_lost_a_log_claims_no_clean_shutdown(storage: Storage, roo
     assert LogDirectories(storage, [root], SystemClock()).clean_epoch == 1
     storage.remove_directory(f"{root}/orders-0")
     assert LogDirectories(storage, [root], SystemClock()).clean_epoch == -1
+
+
+def test_a_log_with_an_unreadable_topic_id_is_no_proof_of_a_clean_shutdown(
+    storage: Storage, root: str
+) -> None:
+    """The log is set aside as a stray, so the broker must not stay eligible to lead."""
+    process = Process(storage, root, orders=ORDERS)
+    process.write("orders", 5)
+    process.end()
+    storage.write_text_atomically(f"{root}/orders-0/partition.metadata", "")
+    assert LogDirectories(storage, [root], SystemClock()).clean_epoch == -1
