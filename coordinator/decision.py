@@ -26,11 +26,9 @@ FOREVER: Final = float("inf")
 
 
 class LogRecord(msgspec.Struct, frozen=True):
-    """One record of the coordinator's partition, both as a core writes it and as it is replayed.
-
-    A core sets `key` and `value` (None is a tombstone); `timestamp_ms` (wall clock) is the time of the
-    decision unless it says otherwise. On replay all fields are set: `offset`, and, for records of a
-    transaction, the producer that `transactional` records belong to.
+    """One record of the coordinator's partition, as written by a core or as replayed.
+    A core sets `key` and `value` (None is a tombstone). `timestamp_ms` (wall clock) defaults to the time of
+    the decision. Replay sets all fields, including `offset` and the producer of `transactional` records.
     """
 
     key: bytes
@@ -57,7 +55,7 @@ class TransactionMarker(msgspec.Struct, frozen=True):
     producer_id: int
     producer_epoch: int
     coordinator_epoch: int
-    """The leader epoch of the transaction coordinator's partition: an older one is refused."""
+    """The leader epoch of the transaction coordinator's partition. Older epochs are rejected."""
 
 
 class TransactionOwner(msgspec.Struct, frozen=True):

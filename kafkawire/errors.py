@@ -1,7 +1,5 @@
-"""Kafka's error codes, and the one exception that carries one.
-
-Names, numbers and the `retriable` property are those of `org.apache.kafka.common.protocol.Errors`.
-"""
+"""Kafka's error codes, and the exception that carries them.
+Names, numbers and the `retriable` property follow `org.apache.kafka.common.protocol.Errors`."""
 
 from __future__ import annotations
 
@@ -9,7 +7,7 @@ from enum import IntEnum
 
 
 class ErrorCode(IntEnum):
-    """An error code as it stands in a response (int16)."""
+    """The error code of a response (int16)."""
 
     UNKNOWN_SERVER_ERROR = -1
     NONE = 0

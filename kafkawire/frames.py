@@ -11,8 +11,8 @@ from struct import Struct
 _SIZE = Struct(">i")
 _SIZE_BYTES = 4
 
-# From this size on, a read ends where the frame ends: the next frame then starts at the front of the
-# buffer, and no part of it has to be moved there.
+# From this size on, reads stop at the frame's end. The next frame then starts at the front of the buffer and
+# need not be moved there.
 _READ_EXACTLY = 65_536
 
 # Less room than this is not worth a read.

@@ -36,12 +36,10 @@ class RequestHeader(NamedTuple):
 
 
 def parse_request_header(frame: memoryview) -> RequestHeader:
-    """The header of the request in `frame` (the payload, without its size).
-
-    For an unknown API or a version beyond the table only the fields that every version has are read, and
-    `body` is where they end. Raises KafkaError(INVALID_REQUEST) if the frame is too short or a length in it
-    is wrong. As in Kafka, a client id that is not UTF-8 is no reason to refuse the request: its bad bytes
-    are replaced.
+    """Parse the request header in `frame` (the payload, without its size).
+    For an unknown API or version, only the fields common to all versions are read, and `body` points to their
+    end. Raises KafkaError(INVALID_REQUEST) if the frame is too short or has an invalid length. As in Kafka, a
+    client id with invalid UTF-8 is accepted, and its bad bytes are replaced.
     """
     size = len(frame)
     if size < 10:

@@ -11,10 +11,8 @@ from types import ModuleType
 
 
 def keep_importable(moved: Mapping[str, str]) -> None:
-    """Let each old name in `moved` import the module that has the new name now.
-
-    Both names give the same module object.
-    """
+    """Keep each module in `moved` importable under its old name.
+    Both names give the same module object."""
     sys.meta_path.append(_MovedModules(moved))
 
 

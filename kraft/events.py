@@ -46,7 +46,7 @@ class Events:
         self._bound = bound
 
     def bind(self, **values: object) -> Events:
-        """The same source with more values bound."""
+        """Return this event source with additional bound values."""
         return Events(self._source, **{**self._bound, **values})
 
     def debug(self, event: str, /, **values: object) -> None:

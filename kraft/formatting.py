@@ -33,7 +33,7 @@ LOCK_FILE = ".lock"
 
 
 class FormatError(Exception):
-    """A data directory cannot be used. One line that names the directory and says why."""
+    """A data directory is unusable. The one-line message gives the directory and the reason."""
 
 
 class DirectoryIds(msgspec.Struct, frozen=True):
@@ -94,7 +94,7 @@ def derived_cluster_id(secret: Secret) -> str:
 
 
 def _text(id_bytes: bytes) -> str:
-    """An id of 16 bytes as Kafka writes it."""
+    """Format a 16-byte id as Kafka does."""
     return base64.urlsafe_b64encode(id_bytes).decode().rstrip("=")
 
 

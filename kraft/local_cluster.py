@@ -72,10 +72,9 @@ class ClusterPlan(msgspec.Struct, frozen=True):
 
 
 def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | None = None) -> ClusterPlan:
-    """Nodes with free ports; brokers are 1, 2, …, controllers 101, 102, …
-
-    One controller and one broker are one node with both roles. `port` is the first broker's, the others'
-    follow it; without it all are picked from the free ones. Raises ValueError for a count out of range.
+    """Plan nodes: brokers are 1, 2, …, controllers 101, 102, …
+    A single controller and a single broker share one combined node. Broker ports count up from `port`;
+    without `port`, free ports are picked. Raises ValueError for a count out of range.
     """
     if not 1 <= controllers <= MAX_NODES or not 1 <= brokers <= MAX_NODES:
         raise ValueError(

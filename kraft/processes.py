@@ -51,11 +51,10 @@ def reserve_port(host: str = "127.0.0.1") -> int:
 
 
 class ManagedProcess:
-    """One program, its log file, and the process that runs it now, if one does.
-
-    The command line stays the same over restarts, so that a node comes back with its ports and its data.
-    `environment` replaces this process's own if it is given.
-    Use it on the main thread only: the kernel ties `die_with_parent` to the thread that starts the child.
+    """A program, its log file, and its running process, if any.
+    Restarts reuse the command line, so a node keeps its ports and data. `environment`, if given, replaces the
+    inherited environment.
+    Use on the main thread only: the kernel ties `die_with_parent` to the thread that starts the child.
     """
 
     def __init__(

@@ -54,7 +54,7 @@ def decode_entries(text: str, fields: int) -> list[list[str]]:
 
 
 def _number(word: str) -> int:
-    # Not int(): it takes "1_0", " 1" and other digits than Kafka's.
+    # int() alone would accept "1_0", " 1" and non-ASCII digits.
     if not (word.isascii() and word.isdigit()):
         raise CorruptCheckpointError(f"{word!r} is not a valid offset")
     return int(word)

@@ -10,7 +10,7 @@ UNLIMITED = -1
 """`retention_ms` and `retention_bytes` of a log that is never shortened."""
 
 AS_PRODUCED = "producer"
-"""`compression_type` where each batch stays as its producer has compressed it."""
+"""The `compression_type` that keeps the producer's compression."""
 
 LOG_APPEND_TIME = "LogAppendTime"
 CREATE_TIME = "CreateTime"

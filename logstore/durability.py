@@ -11,7 +11,7 @@ from logstore.segments.segments import Segments
 
 
 class _Sync(NamedTuple):
-    """A sync under way: it was asked for when the log ended at `end`."""
+    """A sync in progress, requested when the log ended at `end`."""
 
     end: int
     opened: list[File]
@@ -38,7 +38,7 @@ class LogSyncState:
         self.names_changed = True
         """Files were created, renamed or removed since the directory was last synced."""
         self.epochs_changed = True
-        """The epochs' checkpoint was written since it was last synced."""
+        """Whether the leader epoch checkpoint was written since its last sync."""
         self.unsynced: list[str] = []
         """Paths of further files that were written and not synced: indexes, snapshots."""
         self._syncs: list[_Sync] = []

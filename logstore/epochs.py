@@ -48,10 +48,9 @@ class EpochCache:
         return list(map(EpochStart, self._epochs, self._starts))
 
     def assign(self, epoch: int, start_offset: int) -> bool:
-        """Note that `epoch` began at `start_offset`; True if that changed anything.
-
-        Entries that it contradicts, of later epochs or offsets, are dropped: a leader that wrote nothing
-        leaves no trace once its successor begins at the same offset.
+        """Record that `epoch` began at `start_offset`; True if the cache changed.
+        Drops conflicting entries with later epochs or offsets. An epoch without records thus disappears once
+        the next epoch begins at the same offset.
         """
         if epoch < 0 or start_offset < 0:
             raise ValueError(f"epoch {epoch} at offset {start_offset}")

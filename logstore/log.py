@@ -112,7 +112,7 @@ class Log:
 
     @property
     def size(self) -> int:
-        """Bytes of all batches, those before the start in the first segment included."""
+        """Bytes of all batches, including the first segment's batches below the log start offset."""
         return self._content.segments.size
 
     @property
@@ -154,13 +154,12 @@ class Log:
         self, records: Buffer, leader_epoch: int, now_ms: int, *, origin: Origin = Origin.CLIENT
     ) -> LogAppendInfo:
         """Stamp a batch with the next offset and `leader_epoch` and write it.
-
-        `records` is one whole batch; if it is writable it is stamped in place, else copied. A batch that its
-        producer has sent before is not written: the answer is that of the first time. Raises LongPreparation:
-        append its outcome as `Origin.PREPARED`, unless the configuration has changed. Raises StorageError,
-        KafkaError: CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE,
-        INVALID_TIMESTAMP, INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER,
-        INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED.
+        `records` is one whole batch, stamped in place if writable, else copied. A duplicate batch is not
+        written: it gets the result of the original append. Raises LongPreparation: append its outcome as
+        `Origin.PREPARED`, unless the configuration has changed. Raises StorageError, KafkaError:
+        CORRUPT_MESSAGE, INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP,
+        INVALID_PRODUCER_EPOCH, UNSUPPORTED_COMPRESSION_TYPE, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE,
+        TRANSACTION_COORDINATOR_FENCED.
         """
         content = self._content
         if content.failure is not None:
@@ -217,12 +216,10 @@ class Log:
     def append_as_follower(
         self, records: Buffer, *, gaps: bool = True, newest_epoch: int = 2**31 - 1
     ) -> LogAppendInfo:
-        """Write whole batches as the leader stamped them; a partial one at the end is ignored.
-
-        They have to continue the log. With `gaps` offsets may be missing, for the topic may have been
-        compacted at any time in the past. Raises OffsetsOutOfOrder, KafkaError(CORRUPT_MESSAGE,
-        INVALID_RECORD) — both before anything is written — and StorageError, after which the batches before
-        the one that failed may be there.
+        """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
+        The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
+        compacted. Raises OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write.
+        After a StorageError, the batches before the failed batch may be in the log.
         """
         content = self._content
         content.check_usable()
@@ -258,11 +255,10 @@ class Log:
     # Reading.
 
     def read(self, offset: int, max_bytes: int, *, up_to: int, at_least_one: bool = True) -> LogSlice:
-        """Whole batches from the one that contains `offset` on, of one segment file.
-
-        Nothing at or past `up_to` is in it, and at most `max_bytes`, but for a first batch that is larger and
-        wanted by `at_least_one`. Raises KafkaError: OFFSET_OUT_OF_RANGE before the start and past the end,
-        CORRUPT_MESSAGE where an earlier process's batch is damaged (see `integrity`); StorageError.
+        """Read whole batches from one segment, starting with the batch that contains `offset`.
+        Stops before `up_to` and within `max_bytes`; `at_least_one` allows a larger first batch. Raises
+        StorageError, or KafkaError: OFFSET_OUT_OF_RANGE outside the log, CORRUPT_MESSAGE for a corrupt batch
+        written by an earlier process (see `integrity`).
         """
         content = self._content
         if not content.start_offset <= offset <= content.end_offset:
@@ -324,10 +320,8 @@ class Log:
     # Truncation and retention.
 
     def truncate_to(self, offset: int) -> None:
-        """Remove everything from `offset` on; `end_offset` is then the start of the batch it was in, or less.
-
-        Epochs and producers follow. Raises StorageError, KafkaError.
-        """
+        """Truncate the log, epochs and producer state from `offset` on.
+        `end_offset` is then at most the start of that offset's batch. Raises StorageError, KafkaError."""
         if offset < self._content.segments.first_offset:
             self._content.reset(offset)
         elif offset <= self._content.end_offset:
@@ -355,7 +349,7 @@ class Log:
         return self._content.segments.deleted.take_expired(now_ms, self.config.file_delete_delay_ms)
 
     def delete_expired_files(self, now_ms: int) -> int:
-        """Remove what `take_expired_files` returns; returns how many files. Raises StorageError."""
+        """Delete the files from `take_expired_files`; returns their count. Raises StorageError."""
         return sum(file.remove() for file in self.take_expired_files(now_ms))
 
     # Syncing and closing.
@@ -379,8 +373,6 @@ class Log:
         self._content.durability.synced_to(offset)
 
     def close(self, *, clean: bool = True) -> None:
-        """Save what makes the next start fast, unless the log has failed, and close every file.
-
-        A clean close does not sync: do that before. Raises StorageError.
-        """
+        """Save state for a fast restart, unless the log has failed, and close every file.
+        A clean close does not sync, so sync first. Raises StorageError."""
         self._content.close(clean=clean)

@@ -52,8 +52,10 @@ class MoreRoomNeededError(Exception):
 
 
 class LongPreparation(Exception):  # noqa: N818 - nothing is wrong
-    """A batch is too large to be prepared at once for `config`. Take the `steps`, then append their result.
-    The buffer of the batch has to stay as it is until then."""
+    """A batch is too large to prepare at once for `config`.
+
+    Run the `steps`, then append their result. The batch's buffer must not change until then.
+    """
 
     def __init__(self, records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int) -> None:
         super().__init__(f"a batch of {header.size} bytes")
@@ -78,10 +80,8 @@ class LongPreparation(Exception):  # noqa: N818 - nothing is wrong
 def prepare_at_once(
     records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int
 ) -> tuple[Buffer, BatchHeader]:
-    """The one batch of `records` as it is to be stored, and its header.
-
-    Raises LongPreparation if that takes long, KafkaError (see `prepare`).
-    """
+    """Return the batch in `records`, ready to store, and its header.
+    Raises LongPreparation for lengthy work, or KafkaError (see `prepare`)."""
     if header.size <= AT_ONCE and (config.compression_level or 0) <= _HIGHEST_QUICK_LEVEL:
         with contextlib.suppress(MoreRoomNeededError):
             prepared = run(prepare(records, header, config, now_ms, AT_ONCE))

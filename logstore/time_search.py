@@ -115,8 +115,10 @@ def _timestamp_of(header: BatchHeader, record: RawRecord) -> int:
 
 
 def _place_before(segment: Segment, timestamp: int, start: int) -> int:
-    """The position of a batch from `start` on, with none before it that has the timestamp. The next one that
-    has is near, where times grow: both indexes get their entries at the same batches."""
+    """A batch position from `start` on that skips no batch with the timestamp.
+
+    If timestamps increase, the match is near: both indexes have entries for the same batches.
+    """
     position = 0
     if segment.largest_timestamp[0] != NO_TIMESTAMP:
         reached = segment.indexes.times.reached(timestamp)
@@ -145,7 +147,7 @@ def _largest_between(segment: Segment, start: int, up_to: int) -> LogSteps[int]:
     if timestamp == NO_TIMESTAMP:
         return (yield from _largest_from(segment, segment.locate(start), start, up_to))
     if offset >= up_to:
-        # Only what came since the last entry is not in the index.
+        # The index covers all but the batches after its last entry.
         position = segment.position_before(up_to)
         known = segment.indexes.times.largest_before(up_to)
         timestamp = max(known, (yield from _largest_from(segment, position, segment.base_offset, up_to)))
@@ -155,7 +157,7 @@ def _largest_between(segment: Segment, start: int, up_to: int) -> LogSteps[int]:
 
 
 def _is_reached_from(segment: Segment, timestamp: int, start: int) -> bool:
-    """Whether the first batch with the timestamp lies behind `start`: what was deleted does not count."""
+    """Whether the first batch with the timestamp is at or after `start`, and so not deleted."""
     for _, header in segment.scan(_place_before(segment, timestamp, segment.base_offset)):
         if header.largest_timestamp >= timestamp:
             return header.base_offset >= start

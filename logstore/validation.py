@@ -157,7 +157,7 @@ def check_leader_batches(
 
 
 def writable(records: Buffer) -> bytearray | memoryview:
-    """The same bytes, copied if they cannot be stamped where they are."""
+    """Return the bytes, copied if they cannot be stamped in place."""
     if isinstance(records, memoryview):
         return bytearray(records) if records.readonly else records
     return bytearray(records) if isinstance(records, bytes) else records

@@ -48,7 +48,7 @@ class LocalChanges(msgspec.Struct, frozen=True):
     """
 
     delete: tuple[AssignedReplica, ...] = ()
-    """Replicas whose topic is gone: stop them and delete their logs."""
+    """Replicas of deleted topics: stop them and delete their logs."""
     stop: tuple[AssignedReplica, ...] = ()
     """Replicas that moved to other brokers: stop them and delete their logs."""
     lead: tuple[PartitionDelta, ...] = ()

@@ -44,7 +44,7 @@ class BrokerState(Enum):
     """The state of a registered broker."""
 
     FENCED = "fenced"
-    """Takes no leadership, is in no ISR, and clients do not see it."""
+    """The broker cannot become leader, is in no ISR, and is hidden from clients."""
     ACTIVE = "active"
     SHUTTING_DOWN = "shutting down"
     """Still serves, but leaves every ISR and takes no leadership (controlled shutdown)."""

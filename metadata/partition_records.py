@@ -33,8 +33,10 @@ class AddedPartitions(NamedTuple):
 
 
 def partitions_record(added: Sequence[AddedPartitions]) -> PartitionsRecord:
-    """The record that adds these partitions. The same partitions give the same record, whether they share
-    their images or not."""
+    """The record that adds these partitions.
+
+    The record does not depend on whether they share their images.
+    """
     places: dict[PartitionImage, int] = {}
     by_identity: dict[int, int] = {}
     numbers = []

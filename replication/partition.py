@@ -1,7 +1,6 @@
-"""One replica of one partition: its role, its high watermark, and who may read and write when.
-
-Synchronous and without a clock: events come in with `now` (monotonic seconds), effects are visible at once
-in the log, in `PendingWork` (work for the shell) and through `Acknowledgement` and `Watcher` (who waits).
+"""One replica of a partition: its role, high watermark, and rules for reads and writes.
+Synchronous and without a clock: events carry `now` (monotonic seconds). Effects show at once in the log, in
+`PendingWork` (work for the shell) and through the waiters, `Acknowledgement` and `Watcher`.
 """
 
 from __future__ import annotations
@@ -285,12 +284,11 @@ class LocalReplica:
             self._advance(leader, now)
 
     def isr_change_refused(self, change: IsrChange, error: ErrorCode, now: float) -> None:
-        """The controller refused `change`.
-
-        INELIGIBLE_REPLICA alone says that it was not made, since the controller hears one broker's requests
-        in their order: fall back to what is committed, and ask again later. After any other error an earlier
-        request, whose answer was lost, may have made it, so the change stays pending until the metadata
-        tells (Kafka's `Partition.handleAlterPartitionError`).
+        """The controller rejected `change`.
+        Only INELIGIBLE_REPLICA proves that the change was not applied, since the controller handles a
+        broker's requests in order: revert to the committed ISR and retry later. After other errors, an
+        earlier request with a lost response may have applied it. The change stays pending until the metadata
+        settles it (Kafka's `Partition.handleAlterPartitionError`).
         """
         leader = self.role
         if error is not ErrorCode.INELIGIBLE_REPLICA:
@@ -305,7 +303,7 @@ class LocalReplica:
             self._advance(leader, now)
 
     def tick(self, now: float) -> None:
-        """Find followers that fell behind and producers that waited too long (see `PendingWork.awake`)."""
+        """Find lagging followers and timed-out produce requests (see `PendingWork.awake`)."""
         self.acknowledgements.expire(self, now)
         if self._syncs.is_due(now):
             self.outbox.want_sync(self)

@@ -90,7 +90,7 @@ class Replicas:
 
     @property
     def topics(self) -> TopicsImage:
-        """Every topic of the cluster, also those whose logs are not open here yet."""
+        """All topics of the cluster, including topics whose logs are not open here yet."""
         return self._image.topics
 
     def by_key(self, key: TopicIdPartition) -> LocalReplica | None:

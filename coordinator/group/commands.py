@@ -94,7 +94,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
 
 
 class MemberIdentity(NamedTuple):
-    """A member by id, or a static one by its instance alone."""
+    """Identifies a member by member id, or a static member by instance id alone."""
 
     member_id: str
     instance_id: str | None = None
@@ -179,7 +179,7 @@ class DeleteOffsets(msgspec.Struct, frozen=True):
 
 
 class DescribedMember(msgspec.Struct, frozen=True):
-    """A member as an administrator sees it; metadata and assignment of a stable group only."""
+    """A member's description. Metadata and assignment are set only if the group is stable."""
 
     member_id: str
     instance_id: str | None
@@ -190,7 +190,7 @@ class DescribedMember(msgspec.Struct, frozen=True):
 
 
 class DescribedGroup(msgspec.Struct, frozen=True):
-    """A group as an administrator sees it. `state` is Kafka's name of it, "Dead" if there is no group."""
+    """A group's description. `state` is Kafka's state name; "Dead" if the group does not exist."""
 
     group_id: str
     state: str

@@ -135,7 +135,7 @@ class Offsets:
     # -- topics that are gone ---------------------------------------------------------------------
 
     def _is_gone(self, topic: str, committed: CommittedOffset, deleted: Mapping[str, int] | None) -> bool:
-        """Whether the offset is of a topic that was deleted; see `gone`."""
+        """Whether the offset belongs to a deleted topic; see `gone`."""
         if committed.topic_id != NO_TOPIC_ID:
             return not self._topics.has(topic, committed.topic_id)
         if deleted is None:

@@ -106,7 +106,7 @@ class GroupShard:
         elif self._loading or group_id not in self.classic.groups:
             self.classic.restore(group_id, decode_group(value))
         else:
-            # The decision that wrote it has changed the group already; only members' soft state is newer.
+            # The record's decision has already updated the group; only members' soft state is newer.
             self.classic.written(group_id)
 
     def _ensure(self, group_id: str) -> None:
@@ -256,7 +256,7 @@ class GroupShard:
     # -- administration ---------------------------------------------------------------------------
 
     def describe(self, group_id: str, now: float, now_ms: int) -> DescribedGroup:
-        """A classic group; it is "Dead", with GROUP_ID_NOT_FOUND, if there is none."""
+        """Describe a classic group. An unknown group is "Dead", with GROUP_ID_NOT_FOUND."""
         del now, now_ms
         group = self.classic.groups.get(group_id)
         if group is None:

@@ -1,4 +1,4 @@
-"""The topics that there are, as far as groups look at them: names, ids, and numbers of partitions."""
+"""The topic metadata that groups need: names, ids and partition counts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from metadata.image import TopicsImage
 
 _KEPT_EXPRESSIONS: Final = 256
 _FEW: Final = 1000
-"""So many names of topics that are gone are not worth an effort."""
+"""Number of deleted topic names that is too small to be worth a cleanup."""
 
 
 class KnownTopic(NamedTuple):
@@ -38,10 +38,9 @@ _NOTHING_RESOLVED: Final = _Resolved(None, 0, ())
 
 
 class KnownTopics:
-    """Kept by the broker with `changed`, and read by every shard. `version` moves when a topic comes, goes or
-    gets more partitions, and not when a leader does.
-
-    The broker leaves out new topics while it opens their logs. `every` returns those as well.
+    """Topics that every shard reads; the broker calls `changed`. `version` rises on topic creation, deletion
+    and added partitions, not on leader changes.
+    The broker hides new topics while it opens their logs. `every` includes hidden topics.
     """
 
     def __init__(self, every: Callable[[], TopicsImage] = TopicsImage) -> None:
@@ -67,7 +66,7 @@ class KnownTopics:
             image = delta.new.topics.get(name)
             assert image is not None
             self.put(KnownTopic(name, image.topic_id.bytes, len(image.partitions)))
-        # While logs are being opened, several images come under the same offset.
+        # While logs are being opened, several metadata images share one offset.
         self.version = max(delta.new.offset, self.version + 1)
 
     def put(self, topic: KnownTopic) -> None:
@@ -81,12 +80,12 @@ class KnownTopics:
         return self._by_name.get(name)
 
     def has(self, name: str, topic_id: bytes | None = None) -> bool:
-        """Whether a topic has this name, and this id if one is given, even if the broker leaves it out."""
+        """Whether a topic has this name and, if given, this id. Hidden topics count too."""
         present = self.id_of(name)
         return present is not None and topic_id in (None, present)
 
     def id_of(self, name: str) -> bytes | None:
-        """The id of the topic with this name, even if the broker leaves it out; None if there is none."""
+        """The topic's id, even if the broker still hides the topic; None if it does not exist."""
         known = self._by_name.get(name)
         if known is not None:
             return known.topic_id
@@ -98,7 +97,7 @@ class KnownTopics:
         return self._names.get(topic_id)
 
     def existing(self, names: Iterable[str]) -> list[KnownTopic]:
-        """Those that there are, in the order of their names."""
+        """The named topics that exist, sorted by name."""
         return [self._by_name[name] for name in sorted(names) if name in self._by_name]
 
     def matches(self, regexes: Iterable[str]) -> Work[dict[str, tuple[str, ...]]]:
@@ -128,8 +127,10 @@ class KnownTopics:
         return known.names
 
     def hash_of(self, names: Iterable[str]) -> int:
-        """Stands for what these topics are now, as a signed 64-bit number; 0 for none that exist. It is
-        compared with one of an earlier time only, so that it need not be the hash that Kafka takes."""
+        """A signed 64-bit hash of these topics' current state; 0 if none exists.
+
+        It is only compared with earlier hashes, so it need not match Kafka's.
+        """
         topics = self.existing(names)
         if not topics:
             return 0

@@ -10,7 +10,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 class EpochBump(NamedTuple):
-    """A producer that asked for its next epoch, and what it was given: it may ask again."""
+    """A producer's epoch bump request and its result, kept in case the producer retries."""
 
     asked: TransactionOwner
     given: TransactionOwner
@@ -29,13 +29,13 @@ def may_bump(transaction: Transaction, producer: TransactionOwner, last: EpochBu
 
 
 def next_epoch(transaction: Transaction, spare_producer_id: int) -> TransactionOwner | None:
-    """The next epoch, or another producer id when there is none left; None without a spare one."""
+    """The next epoch, or a new producer id if epochs are exhausted; None without a spare id."""
     if not transaction.epochs_used_up:
         return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
     return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
 
 
 def check_not_becoming(transaction: Transaction, producer: TransactionOwner | None) -> None:
-    """The client knows already who it is going to be: it has to wait until the others do."""
+    """Reject the successor producer id and epoch until the prepared transaction completes."""
     if isinstance(transaction.state, Prepared) and producer == transaction.successor:
         raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)

@@ -18,7 +18,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.records import ControlType
 
 MAX_PARTITIONS: Final = 2000
-"""Partitions that one call names at most."""
+"""Maximum number of partitions in one call."""
 
 NO_LEADER: Final = -1
 

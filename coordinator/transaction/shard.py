@@ -165,7 +165,7 @@ class TransactionShard:
             yield self._expire(self._aging.pop(), now_ms)
 
     def resumed(self, now: float) -> None:
-        """See `Shard`. A transaction that took too long is aborted all the same, as in Kafka."""
+        """See `Shard`. A timed-out transaction is still aborted, as in Kafka."""
 
     def _expire(self, transactional_id: str, now_ms: int) -> ShardDecision[None] | None:
         transaction = self._transactions.get(transactional_id)

@@ -165,7 +165,7 @@ class Transaction(msgspec.Struct, frozen=True):
 
     @property
     def started_ms(self) -> int:
-        """When the transaction began, the last one if it is over; NEVER (-1) before the first."""
+        """Start time of the current or last transaction; NEVER (-1) before the first."""
         return NEVER if isinstance(self.state, NotBegun) else self.state.started_ms
 
     @property
@@ -218,7 +218,7 @@ class Transaction(msgspec.Struct, frozen=True):
         )
 
     def unbumped(self) -> Transaction:
-        """The transaction ends under the epoch in which it was written."""
+        """Whether the transaction ends without an epoch bump."""
         return replace(self, client_version=0)
 
     def ended(self, kind: ControlType, now_ms: int) -> Transaction:

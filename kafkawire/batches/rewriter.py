@@ -102,7 +102,7 @@ def _int64(value: int) -> int:
 
 
 def with_base_timestamp(record: RawRecord, base_timestamp: int) -> bytes:
-    """The record as it is encoded in a batch with another base timestamp (ms)."""
+    """Re-encode the record for a batch with a different base timestamp (ms)."""
     body = b"\x00" + zigzag(_int64(record.timestamp - base_timestamp)) + record.encoded[record.rest :]
     return zigzag(len(body)) + body
 

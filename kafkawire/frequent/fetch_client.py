@@ -115,10 +115,8 @@ def _count(compact: bool, count: int) -> bytes:
 
 
 def decode_fetch_response(version: int, payload: memoryview) -> FetchResponse:
-    """The response in a frame's payload: correlation id (its first int32, not looked at), header, body.
-
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
-    """
+    """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     try:
         return _read_response(version, Reader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):

@@ -90,10 +90,8 @@ def encode_metadata_request(
 
 
 def decode_metadata_response(version: int, payload: memoryview) -> MetadataResponse:
-    """The response in a frame's payload: correlation id (its first int32, not looked at), header, body.
-
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
-    """
+    """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     try:
         return _read(version, Reader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):

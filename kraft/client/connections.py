@@ -71,10 +71,9 @@ class _Unanswered(NamedTuple):
 
 
 class Connection(asyncio.BufferedProtocol):
-    """A connection after `open_connection`. All methods belong to one event loop.
-
-    `features` are those that the cluster has finalized, with their levels (KIP-584). What requests and
-    responses are for each API: `kafkawire.frequent.client_messages`.
+    """A connection from `open_connection`, for use on one event loop.
+    `features` has the cluster's finalized feature levels (KIP-584). See `kafkawire.frequent.client_messages`
+    for each API's request and response types.
     """
 
     def __init__(self, client_id: str) -> None:
@@ -88,7 +87,7 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def is_open(self) -> bool:
-        """False once either side has closed it."""
+        """False once either side has closed the connection."""
         return self._transport is not None and not self._transport.is_closing()
 
     @property

@@ -63,7 +63,7 @@ def parse_properties(text: str, name: str) -> dict[str, Setting]:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Lines with what a trailing backslash continues, without comments and blank lines, and their numbers."""
+    """Numbered lines, with backslash continuations joined and comments and blank lines dropped."""
     joined, start = "", 0
     for number, raw in enumerate(re.split(r"\r\n?|\n", text), 1):
         line = raw.lstrip()

@@ -38,10 +38,9 @@ class ProcessConfig(msgspec.Struct, frozen=True):
 
 
 class NodeConfig(msgspec.Struct, frozen=True):
-    """One node, whole.
-
-    `settings` has every key of the table, typed; `static` has the text of those that were given and are no
-    secret, for `metadata.configs.keys.ConfigLayers`; `ignored` names Kafka's keys that mean nothing here.
+    """A node's configuration.
+    `settings` has every key of the table, typed. `static` has the text of explicitly set, non-secret keys,
+    for `metadata.configs.keys.ConfigLayers`. `ignored` lists Kafka's keys with no effect here.
     """
 
     node_id: int

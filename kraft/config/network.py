@@ -129,7 +129,7 @@ def _node_listener(
 def _default_node_port(place: NodePlace, listeners: _Named) -> int:
     if Role.CONTROLLER in place.roles:
         return place.voter_address.port if place.voter_address else DEFAULT_NODE_PORT
-    # Kafka's brokers have no such port, so their files leave no room for it. A broker registers its port.
+    # Kafka's brokers have no such port, so their configs reserve none. A broker registers its port.
     if place.written_for_kafka and place.has_local_quorum:
         return 0
     taken = (*listeners.values(), *(each for each in place.controllers if each.is_loopback))

@@ -1,7 +1,5 @@
-"""The values that place a node: roles, addresses, listeners, voters, the secret; and how they are written.
-
-Every `parse_…` takes the text of a value and raises ValueError with what is wrong with it.
-"""
+"""Types and syntax of a node's roles, addresses, listeners, voters and secret.
+Every `parse_…` takes a value's text, and raises ValueError with the reason if the text is invalid."""
 
 from __future__ import annotations
 
@@ -93,7 +91,7 @@ def parse_text(value: str) -> str:
 
 
 def parse_node_id(value: str) -> int:
-    """A node id: what Kafka allows, 0 to 2^31-1."""
+    """Parse a node id in Kafka's range, 0 to 2^31-1."""
     if not value.isascii() or not value.isdigit() or int(value) >= 1 << 31:
         raise ValueError("not a node id. Use a number from 0 to 2147483647")
     return int(value)

@@ -27,7 +27,7 @@ class DecidedCommand(msgspec.Struct, frozen=True):
     deciding: Deciding
     future: asyncio.Future[Reply]
     urgent: bool = False
-    """Its steps do not queue behind the commands of clients, since a failover may wait for them."""
+    """Whether the steps bypass queued client commands, because a failover may be waiting."""
 
 
 class EncodedStep(msgspec.Struct, frozen=True):

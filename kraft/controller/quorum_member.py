@@ -41,7 +41,7 @@ class QuorumPlace(msgspec.Struct, frozen=True):
 
 
 class QuorumMember:
-    """One voter. Create it on the event loop that it lives on."""
+    """One voter. Create it on the event loop that will run it."""
 
     def __init__(
         self,

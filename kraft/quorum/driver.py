@@ -168,7 +168,7 @@ class QuorumDriver:
         return self._raft.commit_index
 
     def counted_entries(self) -> list[tuple[int, int]]:
-        """For a leader: each peer, and the last entry that it is known to have."""
+        """The last entry that the leader knows each peer to have."""
         return [(peer, self._raft.match_index(peer)) for peer in self._peers]
 
     @property

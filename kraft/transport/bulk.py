@@ -20,8 +20,9 @@ READ_BUFFER: Final = 1 << 20
 async def write_payload(
     request: web.Request, response: web.StreamResponse, payload: tuple[Attachment, ...]
 ) -> None:
-    """Send the parts in order; ShortFileError, StorageError, OSError when the peer has gone or sendfile
-    failed.
+    """Send the parts in order.
+
+    Raises ShortFileError, StorageError, or OSError (disconnect, failed sendfile).
     """
     for part in payload:
         if isinstance(part, bytes):

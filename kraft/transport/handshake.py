@@ -56,7 +56,7 @@ SESSION_ID_SIZE: Final = 16
 MAX_ROLE: Final = 64
 MAX_CLUSTER_ID: Final = 128
 ANY_NODE: Final = -1
-"""Stands for the id of a bootstrap server. The server names its id, and proves it as usual."""
+"""Placeholder for a bootstrap server's id. The server states its id and proves it as usual."""
 
 HELLO_PATH: Final = "/kraft/hello"
 PROOF_PATH: Final = "/kraft/proof"
@@ -92,7 +92,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def mac(key: bytes, label: str, *parts: Buffer) -> bytes:
-    """HMAC-SHA256 over label and parts, each preceded by its length, so that no two lists look alike."""
+    """HMAC-SHA256 over label and parts, each length-prefixed to keep the encoding unambiguous."""
     digest = hmac.new(key, digestmod=hashlib.sha256)
     for part in (label.encode(), *parts):
         digest.update(len(part).to_bytes(8, "big"))

@@ -40,7 +40,7 @@ class Limits(msgspec.Struct, frozen=True):
     """Limit of a stream's unconsumed bytes; one item may exceed it. Each item counts 512 extra."""
 
     calls_per_link: int = 4096
-    """Calls and streams that one peer may have unanswered on one link; one more closes the link."""
+    """Maximum pending calls and streams of a peer on one link. Exceeding it closes the link."""
 
     bulk_connections: int = 4
     """HTTP connections that one peer opens to another for bulk calls, beside the link."""
@@ -55,8 +55,10 @@ class Limits(msgspec.Struct, frozen=True):
     """Limit of challenges and sessions that await their next step. The oldest is evicted."""
 
     anonymous_connections: int = 1024
-    """Connections that have not authenticated, such as health checks; at most a sixteenth of the open-file
-    limit. The oldest is closed for a new one."""
+    """Limit on unauthenticated connections, such as health checks; at most 1/16 of the open-file limit.
+
+    A new connection evicts the oldest.
+    """
 
     dead_after: float = 3.0
     """Silence after which a link is closed. Bytes that arrive are a sign of life, whole messages or not."""

@@ -34,7 +34,7 @@ class BatchReader:
         return self.position >= self._segment.size
 
     def next(self) -> LogSteps[tuple[BatchHeader, bytes]]:
-        """The next batch. Raises KafkaError(CORRUPT_MESSAGE) for one that is damaged, StorageError."""
+        """The next batch. Raises KafkaError(CORRUPT_MESSAGE) if it is corrupt, or StorageError."""
         if self.position + BATCH_OVERHEAD > self._start + len(self._data):
             yield from self._fill(self._chunk)
         header = read_header(self._data, self.position - self._start)

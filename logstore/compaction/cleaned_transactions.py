@@ -44,7 +44,7 @@ class CleanedTransactions:
             self._passed += 1
 
     def pass_data(self, header: BatchHeader) -> bool:
-        """Pass a batch of records; True if it belongs to an aborted transaction."""
+        """Track a data batch; True if it belongs to an aborted transaction."""
         self._advance(header.last_offset)
         if not header.is_transactional:
             return False

@@ -123,7 +123,7 @@ class _Cleaning:
         self._replacements = content.replacements
 
     def check(self) -> None:
-        """Raise CleaningAborted if anything but retention has changed what was written before."""
+        """Raise CleaningAborted if anything but retention has changed the log's existing data."""
         content = self._content
         if (
             content.failure is not None

@@ -9,7 +9,7 @@ from __future__ import annotations
 from hashlib import blake2b
 
 ENTRY_BYTES = 200
-"""Memory that one key takes: the hash and the offset as objects, and their place in the table."""
+"""Memory per key: the hash and offset objects, and their table slot."""
 _HASH_BYTES = 16
 
 

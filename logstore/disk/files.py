@@ -39,7 +39,7 @@ def path_of(directory: str, offset: int, suffix: str) -> str:
 
 
 def offset_in_name(name: str, suffix: str) -> int | None:
-    """The offset that a file is named after, None if it is no file of that kind."""
+    """The offset in a file's name; None for a different kind of file."""
     stem = name[:_DIGITS]
     if name[_DIGITS:] == suffix and len(stem) == _DIGITS and stem.isascii() and stem.isdigit():
         return int(stem)

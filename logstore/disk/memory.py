@@ -29,7 +29,7 @@ class _Fate(Enum):
     """The effect of a crash on one change of a file."""
 
     PENDING = auto()
-    """Not synced: it may survive in any part."""
+    """Not synced: any part of the change may survive a crash."""
     ABANDONED = auto()
     """The change's sync failed, and no later sync covers it (Rebello et al., ATC'20)."""
     DURABLE = auto()
@@ -189,11 +189,9 @@ class MemoryFile:
 
 
 class MemoryStorage:
-    """See `logstore.disk.storage.Storage`; `rng` decides what a crash leaves of the changes that were not
-    synced.
-
-    `capacity` bounds the bytes of all files together: a write beyond it writes what fits and then raises
-    StorageFullError, as a full disk does. `lifetime` counts crashes; handles of an earlier one only fail.
+    """See `logstore.disk.storage.Storage`. `rng` decides which unsynced changes survive a crash.
+    `capacity` limits the total bytes of all files. A write beyond it is partial and raises StorageFullError,
+    as on a full disk. `lifetime` counts crashes; handles opened before a crash always fail.
     """
 
     def __init__(self, rng: CrashRandomness, *, capacity: int | None = None) -> None:
@@ -226,7 +224,7 @@ class MemoryStorage:
         self._failing_writes, self._failing_path = count, path
 
     def fail_syncs(self, count: int = 1, *, path: str = "") -> None:
-        """The next `count` syncs fail; what they should have covered is never durable again."""
+        """Fail the next `count` syncs. The changes that they cover never become durable."""
         self._failing_syncs, self._failing_path = count, path
 
     def fail_reads(self, count: int = 1, *, path: str = "") -> None:

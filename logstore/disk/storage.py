@@ -31,7 +31,7 @@ class StorageFullError(StorageError):
 
 
 class CrossDeviceError(StorageError):
-    """A directory cannot be renamed where it lies: it belongs to a lower layer of an overlayfs."""
+    """A directory cannot be renamed in place, because it is in a lower layer of an overlayfs."""
 
 
 class Syncable(Protocol):
@@ -93,10 +93,9 @@ class Storage(Protocol):
         """The whole of a small file, or None if it is not there; bytes that are not UTF-8 are replaced."""
 
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
-        """Write beside it, sync, rename, sync the directory: a reader sees the old text or the new one.
-
-        Without `durable` nothing is synced, so that a power cut may leave a damaged text; a killed process
-        still leaves the old text or the new one.
+        """Write a temporary file, sync, rename, sync the directory: readers see the old or the new text.
+        Without `durable` nothing is synced, so a power cut may corrupt the file. A killed process still
+        leaves the old or the new text.
         """
 
     def sync_directory(self, directory: str) -> None:

@@ -1,6 +1,5 @@
-"""Writes a part of a file's dirty pages to the disk, where the system can do that (Linux).
-
-One sync of a large file takes as long as the disk takes for all of it. In pieces it shows whether the disk
+"""Flushes a range of a file's dirty pages to disk, where supported (Linux).
+A single sync of a large file blocks until all of it is written. Flushing in ranges shows whether the disk
 makes progress. Source: sync_file_range(2).
 """
 

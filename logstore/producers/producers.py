@@ -79,7 +79,7 @@ class ProducerState:
             self.batches.clear()
 
     def find(self, header: BatchHeader) -> RememberedBatch | None:
-        """The remembered batch that `header` repeats, if it repeats one."""
+        """The cached batch that `header` duplicates, if any."""
         if header.producer_epoch == self.epoch:
             for batch in self.batches:
                 if (
@@ -124,7 +124,7 @@ class ProducerStates:
         return iter(self._states.values())
 
     def get(self, producer_id: int) -> ProducerState | None:
-        """The state of one producer, None if nothing is known of it."""
+        """A producer's state; None for an unknown producer."""
         return self._states.get(producer_id)
 
     def check(self, header: BatchHeader) -> RememberedBatch | None:

@@ -19,9 +19,7 @@ _EARLIER_BYTES = 256 * 1024
 
 def control_of(buffer: Buffer, position: int, header: BatchHeader) -> ControlRecord | None:
     """The marker in a producer's control batch, None for any other batch; raises KafkaError.
-
-    A control batch that compaction has emptied says nothing any more.
-    """
+    A control batch emptied by compaction has no marker."""
     if not (header.is_control and header.has_producer and header.record_count):
         return None
     return parse_control_record(next(records(buffer, position)))
@@ -57,8 +55,10 @@ def note_stored_batch(
 def restore_producers(
     snapshots: SnapshotFiles, segments: Sequence[Segment], end: int, now_ms: int
 ) -> ProducerStates:
-    """The producers of a log that ends at `end`: the latest snapshot, and the batches behind it. They are
-    `incomplete` where a batch is damaged. Raises StorageError."""
+    """Restore producer state up to `end` from the latest snapshot and the batches after it.
+
+    A corrupt batch makes the state `incomplete`. Raises StorageError.
+    """
     start, states = snapshots.load(at_most=end)
     first = segments[0].base_offset if segments else end
     if start is None or start < first:

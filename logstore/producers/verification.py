@@ -26,7 +26,7 @@ class Verification:
 
 
 class _First:
-    """The lowest sequence that a producer epoch asked for. `seen_ms` is when `expire` first met it."""
+    """The lowest sequence requested in a producer epoch. `seen_ms` is when `expire` first saw it."""
 
     __slots__ = ("epoch", "seen_ms", "sequence")
 

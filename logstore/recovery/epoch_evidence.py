@@ -44,7 +44,7 @@ class EpochWitness:
         self._end = 0
 
     def hear(self, header: BatchHeader, base_offset: int = 0) -> None:
-        """Note the next batch. It lies in the segment that begins at `base_offset`."""
+        """Record the next batch, which is in the segment at `base_offset`."""
         contradicts_known = contradicts(self._known, header)
         self.refutes_known = self.refutes_known or (contradicts_known and self._contradicted)
         self._contradicted = contradicts_known
@@ -62,11 +62,11 @@ class EpochWitness:
             self._before = own
 
     def settled(self) -> EpochCache:
-        """The known epochs, or those of the batches if these refute them."""
+        """The known epochs, or the batches' epochs if the batches contradict the known epochs."""
         return self.epochs() if self.refutes_known else self._known
 
     def epochs(self) -> EpochCache:
-        """The epochs of all batches, and the known ones that began behind them; call it once, at the end."""
+        """The epochs of all batches, plus known epochs that start after them. Call once, at the end."""
         self._count_last(_NO_LIMIT)
         for epoch, start_offset in self._known.entries:
             if start_offset >= self._end and epoch > self._epochs.latest:
@@ -75,8 +75,10 @@ class EpochWitness:
 
 
 def headers_of(segments: Iterable[Segment]) -> Iterator[tuple[int, BatchHeader]]:
-    """The base offset of the segment and the header of every batch. A damaged batch hides what is behind it
-    in its segment. Raises StorageError."""
+    """Yield (segment base offset, header) for every batch.
+
+    A corrupt batch hides the rest of its segment. Raises StorageError.
+    """
     for segment in segments:
         try:
             for _, header in segment.scan(0):

@@ -85,7 +85,7 @@ class Integrity:
 
     @property
     def is_doubted(self) -> bool:
-        """Whether `look` would find something to do."""
+        """Whether `look` has suspect segments or leader epochs to check."""
         return self._epochs_refuted or any(
             doubt.segment.base_offset not in self.damaged for doubt in self.doubts.values()
         )
@@ -264,7 +264,7 @@ class Integrity:
         return content.cuts, content.replacements, content.failure
 
     def _find_epochs(self) -> LogSteps[None]:
-        """Replace the leader epochs by those of the batches."""
+        """Rebuild the leader epochs from the batches."""
         content = self.content
 
         def state() -> object:

@@ -166,7 +166,7 @@ class LogLoader:
         last = len(self._segments) - 1
         for number, segment in enumerate(self._segments):
             following = self._segments[number + 1].base_offset if number < last else None
-            # A recovery point at the very end of a segment says nothing of indexes saved after that sync.
+            # A recovery point at a segment's very end does not cover indexes saved after that sync.
             reached = following is None or following >= recovery_point
             if reached and not clean:
                 return number
@@ -316,7 +316,7 @@ class LogLoader:
         return correct_epoch(segment, position, header, self._known_epochs.epoch_at(header.base_offset))
 
     def _is_misplaced(self, segment: Segment, position: int, header: BatchHeader) -> bool:
-        """Whether a batch that was synced says a wrong offset or epoch, which its checksum does not cover."""
+        """Whether a synced batch has a wrong offset or epoch. The checksum covers neither field."""
         if header.base_offset >= self._recovery_point and header.base_offset == segment.next_offset:
             return False
         known = self._known_epochs.epoch_at(header.base_offset)

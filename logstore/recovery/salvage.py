@@ -14,8 +14,8 @@ _MAGIC = bytes((MAGIC,))
 
 
 def find_right_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
-    """The position of the first whole batch behind `position` whose checksum is right, and whose offsets lie
-    from `after` to before `limit`; None if there is none before `end`. Raises StorageError."""
+    """The position of the first whole batch after `position` with a valid checksum and offsets in [`after`,
+    `limit`); None if there is none before `end`. Raises StorageError."""
     start = position + 1
     while end - start >= BATCH_OVERHEAD:
         data = file.read_at(start, min(_CHUNK, end - start))

@@ -46,10 +46,9 @@ class DeletedSegments:
         return len(self._waiting)
 
     def add(self, segment: Segment, *, keep_snapshot: bool = False) -> None:
-        """Take the segment out of the log's directory listing; raises StorageError.
-
-        The log file goes first: without it the other files are leftovers, which the next start removes. The
-        producers' snapshot stays for a segment that takes the same place.
+        """Remove the segment from the log's directory listing; raises StorageError.
+        The log file goes first: the other files are then orphans, which the next start removes. The producer
+        snapshot is kept for a segment that replaces this segment.
         """
         path = segment.path(LOG)
         self._storage.rename(path, path + DELETED)

@@ -25,21 +25,19 @@ _TIME = Struct(">qi")
 
 
 class CorruptIndexError(Exception):
-    """The bytes of an index cannot be right for their segment: it has to be rebuilt."""
+    """An index is inconsistent with its segment and must be rebuilt."""
 
 
 class IndexEntry(NamedTuple):
-    """A batch whose place is known. At position 0 it is the segment's start, whatever batch is there."""
+    """A batch with a known position. Position 0 means the segment's start, whichever batch is there."""
 
     last_offset: int
     position: int
 
 
 class OffsetIndex:
-    """From offsets to positions in the segment file: where to start looking for an offset.
-
-    An entry stands for one batch: its last offset and the position at which it starts.
-    """
+    """Maps an offset to the position in the segment file where its search starts.
+    Each entry holds one batch's last offset and start position."""
 
     __slots__ = ("_base", "_offsets", "_positions")
 
@@ -79,7 +77,7 @@ class OffsetIndex:
         return IndexEntry(self._base + self._offsets[number - 1], self._positions[number - 1])
 
     def truncate(self, position: int) -> None:
-        """Forget the batches that start at or behind `position`."""
+        """Drop the entries of batches that start at or after `position`."""
         number = bisect_left(self._positions, position)
         del self._offsets[number:]
         del self._positions[number:]

@@ -1,4 +1,4 @@
-"""The indexes of one segment together: kept while it is written, saved, loaded and rebuilt."""
+"""Maintains a segment's indexes during appends, and saves, loads and rebuilds them."""
 
 from __future__ import annotations
 
@@ -104,10 +104,8 @@ class Indexes:
 def peek_largest_timestamp(
     storage: Storage, directory: str, base_offset: int, *, size: int, next_offset: int
 ) -> tuple[int, int]:
-    """(timestamp, offset) of the last entry in the time index, after a look at the shape of both files.
-
-    That is all that a closed segment needs until it is read. Raises CorruptIndexError, StorageError.
-    """
+    """(timestamp, offset) of the last time index entry, after a sanity check of both index files.
+    A closed segment needs nothing more until it is read. Raises CorruptIndexError, StorageError."""
     try:
         with_offsets = storage.open(path_of(directory, base_offset, OFFSET_INDEX))
         offsets_size = with_offsets.size()

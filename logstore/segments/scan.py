@@ -20,10 +20,9 @@ MAX_SPAN = 2**31
 def scan_headers(
     file: File, position: int, end: int, *, chunk: int = _NEAR
 ) -> Iterator[tuple[int, BatchHeader]]:
-    """Position and header of each whole batch between a batch's start and `end`; no checksum is looked at.
-
-    Reads `chunk` bytes at a time and skips over batches that are longer. Raises StorageError, and KafkaError
-    (CORRUPT_MESSAGE, UNSUPPORTED_FOR_MESSAGE_FORMAT) where there is no header.
+    """Yield position and header of each whole batch from a batch's start to `end`, ignoring checksums.
+    Reads `chunk` bytes at a time and seeks past longer batches. Raises StorageError, or KafkaError
+    (CORRUPT_MESSAGE, UNSUPPORTED_FOR_MESSAGE_FORMAT) for an invalid header.
     """
     data = b""
     start = position

@@ -1,8 +1,7 @@
 """One segment of a log: a file of record batches, its indexes and its aborted transactions.
-
-The places of the newest batches are also kept in memory, so that a read at the tail looks nothing up in a
-file. The indexes of the last segment live in memory and are saved when it is sealed; those of a closed one
-are loaded when something is looked up, checked against the log, and rebuilt when they disagree with it.
+The positions of the newest batches are cached, so a tail read needs no lookup on disk. The active segment's
+indexes stay in memory and are saved when it is sealed. A closed segment's indexes are loaded on demand,
+checked against the log, and rebuilt on a mismatch.
 """
 
 from __future__ import annotations
@@ -32,11 +31,10 @@ _Found = TypeVar("_Found")
 
 
 class Segment:
-    """The batches from `base_offset` to before `next_offset`: `size` bytes in `file`.
-
-    `next_offset` is the base of the following segment where there is one. `first_timestamp` (ms) is that of
-    the first batch; `opened_ms` and `written_ms` are what the wall clock said when the segment was opened and
-    when it was last known to be written.
+    """The batches in [`base_offset`, `next_offset`): `size` bytes in `file`.
+    `next_offset` is the next segment's base offset, if any. `first_timestamp` (ms) is the first batch's
+    timestamp. `opened_ms` and `written_ms` are the wall-clock times of the segment's opening and last known
+    write.
     """
 
     __slots__ = (
@@ -62,8 +60,9 @@ class Segment:
     def __init__(
         self, storage: Storage, directory: str, base_offset: int, *, interval: int, now_ms: int
     ) -> None:
-        """Open the file, creating it if need be, and know nothing of its batches yet: see `load_tail`,
-        `load_closed` and `clear`. `interval` is `index.interval.bytes`. Raises StorageError.
+        """Open or create the file without reading its batches: see `load_tail`, `load_closed` and `clear`.
+
+        `interval` is `index.interval.bytes`. Raises StorageError.
         """
         self._storage = storage
         self._directory = directory
@@ -119,7 +118,7 @@ class Segment:
         self.file.truncate(self.size)
 
     def save(self, *, durable: bool = False) -> list[str]:
-        """Save indexes and aborted transactions; returns what is to be synced. Raises StorageError."""
+        """Save indexes and aborted transactions; returns the paths to sync. Raises StorageError."""
         paths = self.indexes.save(self._storage, self._directory, self.base_offset, durable=durable)
         self.save_aborted()
         return paths
@@ -133,17 +132,15 @@ class Segment:
             self._storage.remove(self.path(ABORTED_INDEX))
 
     def seal(self) -> list[str]:
-        """Save, and give back the memory that only the last segment needs; returns what is to be synced.
-
-        Raises StorageError.
-        """
+        """Save, and free the memory that only the active segment needs; returns the paths to sync.
+        Raises StorageError."""
         paths = self.save()
         self.release()
         self._start_recent(self.next_offset)
         return paths
 
     def truncate(self, offset: int) -> None:
-        """Remove the batch that contains `offset` and all behind it; raises StorageError, KafkaError."""
+        """Remove the batch containing `offset` and all later batches; raises StorageError, KafkaError."""
         position = self.locate(offset)
         indexes = self.indexes
         self.file.truncate(position)
@@ -206,10 +203,8 @@ class Segment:
         self.aborted = AbortedTransactions.decode(self.base_offset, data or b"")
 
     def load_tail(self) -> bool:
-        """Read the headers from the last index entry on, to know the end and the batches before it.
-
-        False if something follows that is no whole batch. Raises CorruptIndexError, StorageError, KafkaError.
-        """
+        """Scan headers from the last index entry to find the segment's end and newest batches.
+        False if trailing bytes are not a whole batch. Raises CorruptIndexError, StorageError, KafkaError."""
         indexes = self.indexes
         first = next(scan_headers(self.file, 0, self.size), None)
         self.first_timestamp = first[1].largest_timestamp if first else NO_TIMESTAMP
@@ -248,7 +243,7 @@ class Segment:
         return self._indexes
 
     def rebuild_indexes(self) -> Indexes:
-        """Make the indexes anew from the batches in the file; raises StorageError, KafkaError."""
+        """Rebuild the indexes from the batches in the file; raises StorageError, KafkaError."""
         self._indexes = Indexes.rebuild(self.file, self.base_offset, size=self.size, interval=self._interval)
         with contextlib.suppress(StorageError):  # the disk may be full; the indexes also work from memory
             self._indexes.save(self._storage, self._directory, self.base_offset, durable=True)

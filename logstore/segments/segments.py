@@ -111,7 +111,7 @@ class Segments:
     # Reading.
 
     def holding(self, offset: int) -> int:
-        """The number of the segment in which `offset` lies; the first one for anything before it."""
+        """The index of the segment that contains `offset`; lower offsets map to the first segment."""
         return max(0, bisect_right(self._bases, offset) - 1)
 
     def has_deleted(self, segment: Segment) -> bool:
@@ -161,7 +161,7 @@ class Segments:
     # Shrinking.
 
     def remove_first(self, count: int) -> None:
-        """Delete the oldest segments; after a StorageError those before the failing one are gone."""
+        """Delete the oldest segments. On StorageError, segments before the failure stay deleted."""
         for _ in range(count):
             self._delete(self.all[0])
             del self.all[0], self._bases[0]
@@ -174,10 +174,8 @@ class Segments:
         self._warm = [segment for segment in self._warm if segment not in old]
 
     def truncate(self, offset: int) -> None:
-        """Remove the batch that contains `offset` and everything behind it; raises StorageError, KafkaError.
-
-        The first segment starts at or before `offset`.
-        """
+        """Remove the batch that contains `offset` and all later batches; raises StorageError, KafkaError.
+        The first segment starts at or before `offset`."""
         if self._bases[-1] > offset:
             while self._bases[-1] > offset:
                 self._delete(self.all[-1])

@@ -27,13 +27,13 @@ class LogSlice(NamedTuple):
         return self.file.read_at(self.position, self.size)
 
     def verify(self) -> bool:
-        """Whether every batch still fits its checksum; reads all of it. Raises StorageError, KafkaError."""
+        """Read the whole slice; True if every batch's checksum matches. Raises StorageError, KafkaError."""
         data = self.bytes()
         return len(data) == self.size and all(check_crc(data, at, header) for at, header in headers(data))
 
 
 class _NoFile:
-    """The file of the empty slice: nothing is in it and nothing can be done to it."""
+    """Placeholder file of the empty slice. It has no data and supports no operations."""
 
     path = ""
 

@@ -40,7 +40,7 @@ def broker_setting(
     update: Update = Update.READ_ONLY,
     scope: Scope = Scope.BROKER,
 ) -> ConfigKey:
-    """A key of brokers unless `scope` says otherwise."""
+    """Declare a config key, for brokers unless `scope` says otherwise."""
     return ConfigKey(name, kind, default, doc, limits, scope, update)
 
 

@@ -196,7 +196,7 @@ class Unsupported(msgspec.Struct, frozen=True):
 
 
 class KafkaKey(NamedTuple):
-    """A broker key that only Kafka reads. Kafka can change a `dynamic` key while it runs."""
+    """A broker key that only Kafka reads. Kafka can change a `dynamic` key at runtime."""
 
     name: str
     type: ConfigType

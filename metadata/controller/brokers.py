@@ -268,7 +268,7 @@ def check_registration(
 
 
 def _amendment(existing: BrokerImage, command: RegisterBroker) -> list[MetadataRecord]:
-    """The same process registers again, perhaps with other endpoints."""
+    """Handle a repeated registration of the same incarnation, whose endpoints may differ."""
     record = _registration(command, existing.epoch, existing.state)
     same = (
         existing.endpoints == record.end_points

@@ -23,10 +23,8 @@ _NEGATIVE: Final = 0x80
 
 
 def subscribed_topics(members: Iterable[bytes]) -> frozenset[str] | None:
-    """The topics that consumers subscribe to, by their metadata; None if some cannot be read.
-
-    Members of a group mostly subscribe to the same topics in the same order. Those are read once.
-    """
+    """The subscribed topics in the consumers' metadata; None if any metadata is unreadable.
+    Members mostly list the same topics in the same order. Identical lists are parsed once."""
     topics: set[str] = set()
     before = b""
     for metadata in members:

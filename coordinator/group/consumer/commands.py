@@ -54,7 +54,7 @@ class DescribedConsumer(msgspec.Struct, frozen=True):
 
 
 class DescribedConsumerGroup(msgspec.Struct, frozen=True):
-    """A KIP-848 group as an administrator sees it; without a state if there is an error."""
+    """A KIP-848 group's description. It has no state if there is an error."""
 
     group_id: str
     state: str = ""

@@ -321,7 +321,7 @@ class ConsumerGroups:
         _check_member_epoch(group, member, command.member_epoch, knows_epochs=True)
 
     def topics_in_use(self, group_id: str) -> Callable[[str], bool]:
-        """Tells whether a member subscribes to a topic. An expression not matched yet may name any topic."""
+        """Tests whether a member subscribes to a topic. An unresolved regex may match any topic."""
         group = self.groups[group_id]
         if any(regex not in group.regexes for regex in group.regex_users):
             return lambda _: True

@@ -88,7 +88,7 @@ class Progress(msgspec.Struct, frozen=True):
         return Progress(epoch, self.epoch, state, assigned, revoking, since)
 
     def owned_since(self, partition: TopicIdPartition) -> int:
-        """The epoch in which a partition that the member owns was assigned to it."""
+        """The epoch in which the member was assigned a partition that it owns."""
         return self.since.get(partition, max(self.epoch, 0))
 
     @property

@@ -89,8 +89,10 @@ class Migration:
     def heartbeat_unwritten(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
     ) -> ConsumerHeartbeatReply | None:
-        """A heartbeat while nothing can be written; None if it would change anything. Raises KafkaError as
-        `heartbeat`."""
+        """Handle a heartbeat while the log is unwritable; None if it needs a change.
+
+        Raises KafkaError as `heartbeat`.
+        """
         check_heartbeat(command, self.consumer.config)
         if command.epoch == JOINING or leaves(command) or not self.consumer.has(command.group_id):
             return None

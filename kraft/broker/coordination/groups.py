@@ -77,8 +77,10 @@ class GroupCoordinator:
         return self.runtime.glance(self.partition_of(command.group_id), GroupShard.heartbeat, command)
 
     def consumer_heartbeat(self, command: ConsumerHeartbeat) -> asyncio.Future[ConsumerHeartbeatReply]:
-        """A heartbeat of a KIP-848 group. It keeps its member alive also while `__consumer_offsets` lacks
-        in-sync replicas."""
+        """Handle a KIP-848 heartbeat.
+
+        The member stays alive even while `__consumer_offsets` lacks in-sync replicas.
+        """
         return self.runtime.submit(
             self.partition_of(command.group_id),
             lambda shard, *now: shard.consumer_heartbeat(command, *now),

@@ -55,7 +55,7 @@ class InternalTopics:
         return name in self._metadata.image.topics
 
     async def ensure(self, name: str) -> None:
-        """Create the topic unless it is there. Raises KafkaError(COORDINATOR_NOT_AVAILABLE)."""
+        """Create the topic unless it exists. Raises KafkaError(COORDINATOR_NOT_AVAILABLE)."""
         if self.exists(name):
             return
         task = self._creating.get(name)
@@ -80,8 +80,8 @@ class InternalTopics:
     def _topic(self, name: str) -> NewTopic:
         number = self._configuration.number
         prefix, wanted = _PREFIXES[name], wanted_topics(self._configuration)[name]
-        # Kafka waits for as many brokers as it wants replicas; a small cluster would wait for ever. Once
-        # there are more, `internal_topic_growth` adds what is missing.
+        # Kafka waits for one broker per replica, so a small cluster would wait for ever.
+        # `internal_topic_growth` adds the missing replicas when brokers join.
         brokers = max(len(self._metadata.image.brokers), 1)
         replicas = min(wanted.replicas, brokers)
         configs = [

@@ -86,8 +86,10 @@ class RuntimeWorld(msgspec.Struct, frozen=True):
     led: Callable[[], Iterable[LocalReplica]]
     on_failure: Callable[[BaseException], None]
     commit_timeout: float = 5.0
-    """Seconds that a reply waits for its records to be committed (`offsets.commit.timeout.ms`); after that it
-    is COORDINATOR_NOT_AVAILABLE, and the records may still be committed."""
+    """Seconds that a reply waits for its records to commit (`offsets.commit.timeout.ms`).
+
+    A timeout returns COORDINATOR_NOT_AVAILABLE, but the records may still commit.
+    """
 
 
 class Following(Protocol[S_contra]):
@@ -171,10 +173,9 @@ class CoordinatorRuntime(Generic[S]):
         return future
 
     def observe(self, index: int, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
-        """Run `read(shard, now, now_ms)`, which may change soft state and writes nothing, at once; its result
-        comes when everything before it is committed. Works without enough in-sync replicas too.
-
-        Raises as `submit`.
+        """Run `read(shard, now, now_ms)` at once; it may change soft state but writes nothing. The result
+        waits until all earlier records are committed. Works even with too few in-sync replicas.
+        Raises like `submit`.
         """
         host = self._host(index)
         if isinstance(host, KafkaError):
@@ -213,7 +214,7 @@ class CoordinatorRuntime(Generic[S]):
         return sorted(self._places)
 
     def room(self, index: int) -> int:
-        """Bytes of records that one decision of a shard may have; see `size_of`."""
+        """Maximum bytes of records in one decision of a shard; see `size_of`."""
         return room_in(self._places[index].partition)
 
     def _host(self, index: int) -> Host[S] | KafkaError:

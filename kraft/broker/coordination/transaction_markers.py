@@ -31,7 +31,7 @@ from replication.replicas import Replicas
 WRITE_MARKERS: Final = "transactions.write_markers"
 
 COMMIT_TIMEOUT: Final = 5.0
-"""Seconds that a marker may take until every in-sync replica has it; then it is sent again."""
+"""Seconds to wait for a marker to reach all in-sync replicas before it is resent."""
 CALL_TIMEOUT: Final = 2 * COMMIT_TIMEOUT
 MARKERS_AT_ONCE: Final = 50
 """Markers that one call appends in one pass of the event loop."""

@@ -14,7 +14,7 @@ from coordinator.decision import TransactionMarker
 
 
 class TransactionalOffsets(Protocol):
-    """The group coordinator, as transactions see it."""
+    """The group coordinator's interface for transactions."""
 
     def partition_of(self, group_id: str) -> int:
         """The partition of `__consumer_offsets` that holds the group; -1 while there is no such topic."""

@@ -69,7 +69,7 @@ class LogDirectories:
         """Deleted logs, with the monotonic time at which their `file.delete.delay.ms` ends."""
         self._fresh: dict[str, None] = {}
         self.clean_epoch = -1
-        """The broker epoch of the last process if it ended cleanly in every directory, else -1."""
+        """The previous broker epoch if the shutdown was clean in every log directory, else -1."""
         self._clean = True
         self._untouched = True
         self._load()

@@ -49,7 +49,7 @@ class OffsetCheckpoints:
         return self._written[path, name]
 
     def replace(self, path: str, name: str, offsets: dict[PartitionName, int]) -> LogSteps[None]:
-        """Replace a file, unless `lower` or `forget` rewrites it meanwhile. Syncs happen aside."""
+        """Replace a file, unless `lower` or `forget` rewrites it meanwhile. Syncs run in a thread."""
         file, old = (path, name), self._written[path, name]
         if offsets == old and file not in self._unsettled:
             return
@@ -83,7 +83,7 @@ class OffsetCheckpoints:
                 self._write(path, name, {**written, key: offset})
 
     def forget(self, key: PartitionName, is_here: Callable[[PartitionName], bool]) -> None:
-        """If any file names `key`, drop all partitions that are gone: one write serves a whole topic."""
+        """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic."""
         if not any(key in offsets for offsets in self._written.values()):
             return
         for (path, name), offsets in tuple(self._written.items()):

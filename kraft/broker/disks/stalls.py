@@ -39,8 +39,10 @@ class DiskWork:
 
 
 class StallDetector:
-    """`bound` and `rest` in seconds. `stalled` is called once for each stall. `processor_time` tells how many
-    seconds the event loop's thread has computed."""
+    """Calls `stalled` once per stall.
+
+    `bound` and `rest` are seconds. `processor_time` returns the CPU seconds of the event loop's thread.
+    """
 
     def __init__(
         self,

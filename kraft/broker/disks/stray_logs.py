@@ -53,10 +53,9 @@ class StrayLogs:
         key: PartitionName,
         checkpoints: Mapping[str, Mapping[PartitionName, int]],
     ) -> str:
-        """Rename `directory` to `stem` with a suffix that nothing has yet; returns the new name.
-
-        `checkpoints` are those of the log directory, by file name. The copies are not synced: there may be
-        thousands, and without them the whole log is verified when it comes back.
+        """Rename `directory` to `stem` plus an unused suffix; returns the new name.
+        `checkpoints` has the log directory's checkpoints by file name. The copies are not synced: there may
+        be thousands. If they are lost, a restored log is verified in full.
         """
         for name, offsets in checkpoints.items():
             if key in offsets:

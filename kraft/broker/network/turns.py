@@ -33,7 +33,7 @@ YOUNG_FOR: Final = 0.05
 """Seconds of work after which a request moves to the queue of old requests."""
 YOUNG_AT_ONCE: Final = 32
 OLD_AT_ONCE: Final = 4
-"""Requests of each kind that are worked on at the same time."""
+"""Maximum number of requests of each kind in progress at a time."""
 
 
 class Client(Protocol):
@@ -117,10 +117,9 @@ class Turns:
         return len(self._young) + len(self._old)
 
     def begin(self, steps: Steps[T], client: Client | None = None) -> T | asyncio.Future[T]:
-        """Do the first piece of the work. Returns the result if that was all, else a future of it.
-
-        Raises what the steps raise. With `client` the work is given up when the client's connection closes:
-        the future is cancelled then.
+        """Run the first step. Returns the result if the work is done, else a future.
+        Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
+        future is cancelled.
         """
         try:
             self._advance(steps, AT_ONCE if self._begun_long * AT_ONCE < SLICE else AT_ONCE_OF_MANY)

@@ -139,7 +139,7 @@ class ReplicaChanges:
         if not unopened:
             self._shown = self._whole = self._image
         elif self._whole is EMPTY_IMAGE:
-            return  # a broker that has just started serves nobody before all its logs are open
+            return  # a starting broker serves no requests until all its logs are open
         else:
             self._shown = without_unopened(self._image, unopened, self._shown, self._whole)
         self._show(self._shown)

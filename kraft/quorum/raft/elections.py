@@ -49,7 +49,7 @@ class Elections:
         return self.between(self._config.link_grace_min, self._config.link_grace_max)
 
     def heard_from_leader(self, now: float) -> None:
-        """An append_entries of the current term, or of a later one, has come."""
+        """Record an append_entries of the current or a later term."""
         self._leader_heard_at = now
         self._pre_vote.abandon()
 

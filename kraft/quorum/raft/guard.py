@@ -35,7 +35,7 @@ class Admitted(msgspec.Struct, frozen=True):
 
 
 class Refused(msgspec.Struct, frozen=True):
-    """The message contradicts what is committed: no leader of this cluster sent it."""
+    """The message contradicts the committed log, so no leader of this cluster sent it."""
 
     reason: str
 
@@ -88,7 +88,7 @@ def _start_of_term(log: LogView, index: int) -> int:
     return index
 
 
-# 2. A reply counts in the term that it answers (§5.1); pysyncobj's replies carry no term.
+# 2. A reply counts only in its request's term (§5.1); pysyncobj's replies carry no term.
 
 
 def answers_current_term(reply_term: int, current_term: int) -> bool:
@@ -154,6 +154,6 @@ def admit_snapshot(log: LogView, committed: int, index: int, term: int) -> bool:
 
 
 def vouches_for_nothing(message: RaftMessage, committed: int) -> RaftMessage:
-    """An append_entries without entries or pieces, which only says that its sender leads."""
+    """Whether an append_entries only asserts leadership, without entries or pieces."""
     alive = {"type": message["type"], "term": message["term"], "commit_index": committed}
     return alive | {"serialized": None}

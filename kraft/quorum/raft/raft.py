@@ -51,8 +51,7 @@ def _configure(config: QuorumConfig) -> Any:
         raftMaxTimeout=config.election_timeout_max,
         appendEntriesPeriod=config.heartbeat_interval,
         leaderFallbackTimeout=config.check_quorum_timeout,
-        # The driver sends by itself right after it has appended; batching only turns pysyncobj's own sends
-        # off.
+        # The driver sends right after each append; batching only disables pysyncobj's own sends.
         appendEntriesUseBatch=True,
         dynamicMembershipChange=False,
         commandsWaitLeader=False,

@@ -1,4 +1,4 @@
-"""Snapshots of this node: taking one, sending it, and installing one that the leader sent."""
+"""Takes and sends this node's snapshots, and installs snapshots from the leader."""
 
 from __future__ import annotations
 

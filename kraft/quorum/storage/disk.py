@@ -15,7 +15,7 @@ DiskWorkDone = Callable[[Exception | None], None]
 
 
 class DiskWorker(Protocol):
-    """Does blocking work in the order in which it was given."""
+    """Runs blocking work in submission order."""
 
     def run(self, work: Work, done: DiskWorkDone) -> None:
         """Run `work` in the background, then `done` on the caller's loop.

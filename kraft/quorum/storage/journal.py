@@ -44,7 +44,7 @@ class Discard(msgspec.Struct, frozen=True):
 
 
 class Vote(msgspec.Struct, frozen=True):
-    """The term, and who got this node's vote in it."""
+    """A term, and the candidate that this node voted for in that term."""
 
     term: int
     voted_for: int | None

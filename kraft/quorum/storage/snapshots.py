@@ -1,8 +1,6 @@
-"""Snapshots: the state machine's bytes together with the last two entries that they include.
-
-pysyncobj wants the last entry and the one before it at the head of a compacted log, so a snapshot carries
-both. On disk it is `<last index>-<last term>.checkpoint`, as KIP-630 names its snapshots; what is sent to a
-follower is the file.
+"""Snapshots: the serialized state machine and the last two entries that it includes.
+pysyncobj needs both entries at the head of a compacted log. The file is named `<last index>-<last
+term>.checkpoint`, as in KIP-630. Followers are sent the file unchanged.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from logstore.disk.storage import Storage, StorageError
 
 _MAGIC = b"KSNP"
 _HEAD = Struct(">4sHI")
-"""Magic, version, CRC-32C of everything behind."""
+"""Magic, version, CRC-32C of all following bytes."""
 _BODY = Struct(">QQQQII")
 """Last index, last term, term before, next offset, sizes of the last two commands."""
 _VERSION = 1

@@ -123,7 +123,7 @@ class QuorumStore:
         snapshots.publish(self._storage, self._directory, snapshot)
 
     def read_snapshot(self, snapshot: SnapshotId) -> bytes | None:
-        """The bytes of a snapshot as they are sent; None if it is gone."""
+        """Read a snapshot's bytes for sending; None if the snapshot no longer exists."""
         try:
             return snapshots.read(self._storage, self._directory, snapshot)
         except FileNotFoundError:

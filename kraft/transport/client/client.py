@@ -331,7 +331,7 @@ class Peer:
     async def _introduce(
         self, http: aiohttp.ClientSession, connector: CuttableConnector, url: URL
     ) -> PeerConnection:
-        """Go through the handshake; AuthenticationError names what does not match."""
+        """Perform the handshake. Raises AuthenticationError, which names the mismatch."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
         introduction = Introduction(identity, self._secret, self._peer_id, peer_incarnation=self._incarnation)

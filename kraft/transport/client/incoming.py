@@ -11,10 +11,8 @@ from kraft.transport.messages import Response
 
 
 class IncomingStream:
-    """Holds at most `window` bytes and one item; `credit` tells the server how many bytes were taken.
-
-    The link is read on while the consumer lags, so a slow stream never keeps an answer to a call waiting.
-    """
+    """Buffers at most `window` bytes plus one item; `credit` reports consumed bytes to the server.
+    The link is still read while the consumer lags, so a slow stream never delays the reply to a call."""
 
     def __init__(self, window: int, credit: Callable[[int], object]) -> None:
         self._window = window

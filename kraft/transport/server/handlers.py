@@ -106,10 +106,8 @@ class Handlers(msgspec.Struct, frozen=True):
                 return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, type(error).__name__)
 
     def encode_reply(self, kind: int, id_: int, reply: CallResult) -> bytes:
-        """The whole message that carries a reply, its payload read and joined.
-
-        Raises what reading raises, and TooLargeError.
-        """
+        """Encode a reply as one message, including its whole payload.
+        Raises TooLargeError, or the payload's read errors."""
         payload = [part if isinstance(part, bytes) else part.bytes() for part in reply.payload]
         return messages.encode(kind, id_, 0, reply.value, limits=self.limits, payload=payload)
 

@@ -14,11 +14,9 @@ _LOG = MistakeLog(Events("transport"))
 
 
 class Link:
-    """One authenticated WebSocket, from the side that accepted it. Bulk calls of the same session come with
-    it too.
-
-    It closes when the peer closes it, its process dies, it is silent for `Limits.dead_after`, it breaks the
-    protocol, it does not read what is written to it, or `close` is called.
+    """The server side of an authenticated WebSocket. The session's bulk calls also belong to this link.
+    The link closes on `close`, or when the peer disconnects, dies, is silent for `Limits.dead_after`,
+    violates the protocol or stops reading.
     """
 
     def __init__(self, session: PeerSession, abort: Callable[[], None]) -> None:

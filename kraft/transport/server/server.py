@@ -175,7 +175,7 @@ class NodeServer:
                 self.failures.add(error, request.remote)
                 response = web.Response(status=400, text=str(error))
             except ConnectionError:
-                # The peer is gone already, and aiohttp would log this as a failure of ours.
+                # The peer has already disconnected, and aiohttp would log this as a server error.
                 response = web.Response(status=400, text="the connection was lost")
             except web.HTTPException:
                 raise

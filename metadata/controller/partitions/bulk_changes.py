@@ -27,7 +27,7 @@ AT_ONCE: Final = EFFORT_PER_STEP // (1 + UNLIKE + ANOTHER_TOPIC)
 """Up to this many partitions are changed without steps, whatever their states."""
 
 MakeChange = Callable[[PartitionImage, TopicRules], Change]
-"""The change that a partition needs; it may depend on its replicas, not on its epochs."""
+"""Computes a partition's change, which may depend on its replicas but not on its epochs."""
 
 
 class BulkChanges:

@@ -54,7 +54,7 @@ def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterP
 def _judge(
     view: View, broker_id: int, topic: str, partition: PartitionImage, item: AlterPartitionItem
 ) -> tuple[ErrorCode, PartitionChangeRecord | None]:
-    """The error, or NONE and the record that makes the change, if it changes anything."""
+    """Return the error, or NONE and the change record if anything changes."""
     error = _refusal(view, broker_id, partition, item)
     if error is not ErrorCode.NONE:
         return error, None

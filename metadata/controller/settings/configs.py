@@ -43,7 +43,7 @@ from metadata.replay import replay
 MIN_ISR: Final = "min.insync.replicas"
 
 ELECTION_KEYS: Final = frozenset({MIN_ISR, "unclean.leader.election.enable"})
-"""Keys on which the state of partitions depends: changing them changes partitions in the same batch."""
+"""Keys that affect partition state. Changing a key updates the partitions in the same batch."""
 
 _KEYS: Final[Mapping[ConfigResourceType, Mapping[str, ConfigKey]]] = {
     ConfigResourceType.TOPIC: TOPIC_KEYS,

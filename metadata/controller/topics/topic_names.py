@@ -48,8 +48,8 @@ class TakenNames:
         self._by_plain: dict[str, str] | None = None
 
     def check(self, name: str) -> None:
-        """Raise KafkaError(INVALID_TOPIC_EXCEPTION) when another name differs only by '.' and '_', which
-        metric names do not tell apart."""
+        """Raise KafkaError(INVALID_TOPIC_EXCEPTION) if another name differs only by '.' and '_', which
+        collide in metric names."""
         if not _is_ambiguous(name):
             return
         if self._by_plain is None:

@@ -1,4 +1,4 @@
-"""Checks a change of listeners before it is forwarded: only the broker knows its file and its ports."""
+"""Validates a listener change before forwarding: only the broker knows its config file and ports."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ from kraft.events import Events
 from logstore.preparation import LongPreparation
 
 MOST_AT_ONCE: Final = 200
-"""Partitions of a request that are appended to in the same turn of the event loop."""
+"""Maximum partitions of a request to append to in one turn of the event loop."""
 TURN: Final = 0.005
 """Seconds of the event loop that a request takes in one turn."""
 _EVENTS = Events("listener")

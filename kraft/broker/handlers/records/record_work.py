@@ -1,9 +1,8 @@
-"""Prepares large produced batches, and searches stored batches, while the event loop serves others.
-
-Codecs run in threads of their own, since they leave the interpreter to others. What needs the interpreter
-goes on in turns. Memory is bounded over all connections: at most two batches that unpack to USUAL bytes, and
-one that unpacks to more, are prepared at a time. All others wait in the order in which they came. Sampled
-batches have one more lane, so that ordinary producers do not wait behind recompression.
+"""Prepares large produced batches and searches stored batches without blocking the event loop.
+Codecs release the GIL, so they run in their own threads. Work that needs the GIL runs in turns. Memory is
+bounded across connections: at most two batches of up to USUAL decompressed bytes, and one larger batch, are
+prepared at a time. Other batches wait in arrival order. Sampled batches have an extra lane, so that ordinary
+producers do not wait behind recompression.
 """
 
 from __future__ import annotations
