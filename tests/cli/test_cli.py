@@ -70,7 +70,11 @@ def test_a_mistake_names_where_it_was_made(tmp_path: Path) -> None:
             2,
         ),
         (["topics", "create", "t", "--config", "x"], "--config x: not of the form key=value", 2),
-        (["dev", "--brokers", "0"], "a cluster has 1 to 100 controllers and 1 to 100 brokers", 2),
+        (
+            ["dev", "--brokers", "0"],
+            "a cluster has 1 to 100 controllers and 1 to 100 brokers. Choose counts in that range.",
+            2,
+        ),
         (["dev", "--set", "x"], "--set x: not of the form key=value", 2),
         (
             ["dev", "--brokers", "0", "--set", "log.dirs=/d"],

@@ -301,35 +301,31 @@ async def test_commands_beyond_the_limit_are_refused() -> None:
     assert result_of(await quorum.answer(node.service.execute(create("one-more")))) is ErrorCode.NONE
 
 
-def throttle(topics: int, size: int) -> IncrementalAlterConfigs:
-    """A config change for the given number of topics, each with a value of `size` characters."""
-    value = ",".join(["12345678:1"] * (size // 11))
-    alteration = ConfigAlteration("leader.replication.throttled.replicas", AlterConfigOp.SET, value)
-    names = (f"topic-{number}" for number in range(topics))
-    return IncrementalAlterConfigs(
-        tuple(AlterConfigsResource(ConfigResourceType.TOPIC, name, (alteration,)) for name in names)
+def plugin_keys(count: int, size: int) -> IncrementalAlterConfigs:
+    """Set keys of `size` characters on one resource, so that the change cannot be cut into steps."""
+    keys = tuple(
+        ConfigAlteration(f"plugin.{number}", AlterConfigOp.SET, "x" * size) for number in range(count)
     )
+    return IncrementalAlterConfigs((AlterConfigsResource(ConfigResourceType.BROKER, "", keys),))
 
 
-async def with_topics(count: int, **settings: int) -> tuple[Quorum, ControllerNode]:
-    quorum, node = await with_broker(**settings)
-    topics = CreateTopics(tuple(NewTopic(f"topic-{number}", 1, 1) for number in range(count)))
-    assert result_of(await quorum.answer(node.service.execute(topics))) is ErrorCode.NONE
-    return quorum, node
+def registration_with_rack(size: int) -> RegisterBroker:
+    endpoints = (Endpoint("PLAINTEXT", "localhost", 9092),)
+    return RegisterBroker(77, UUID(int=77), CLUSTER, endpoints, PeerEndpoint("localhost", 9093), "x" * size)
 
 
 @pytest.mark.parametrize(
     ("settings", "command"),
     [
-        ({}, throttle(40, 32_000)),
-        ({"max_entry_bytes": 3 * MAX_RECORD_BYTES}, throttle(1, 1_100_000)),
+        ({}, plugin_keys(40, 32_000)),
+        ({"max_entry_bytes": 3 * MAX_RECORD_BYTES}, registration_with_rack(1_100_000)),
     ],
     ids=["more than a batch", "more than a record"],
 )
 async def test_what_is_too_large_for_the_log_is_refused_and_nothing_else_is_lost(
-    settings: dict[str, int], command: IncrementalAlterConfigs
+    settings: dict[str, int], command: IncrementalAlterConfigs | RegisterBroker
 ) -> None:
-    quorum, node = await with_topics(40, **settings)
+    quorum, node = await with_broker(**settings)
     before = node.service.image
     in_flight = node.service.execute(create("orders"))
     refused = node.service.execute(command)
@@ -339,13 +335,14 @@ async def test_what_is_too_large_for_the_log_is_refused_and_nothing_else_is_lost
         refused.result()
     assert refusal.value.code is ErrorCode.POLICY_VIOLATION
     assert node.service.image.configs == before.configs
+    assert node.service.image.brokers == before.brokers
     assert result_of(await quorum.answer(node.service.execute(create("invoices")))) is ErrorCode.NONE
 
 
 async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart() -> None:
-    quorum, node = await with_topics(20)
+    quorum, node = await with_broker()
     term = node.service.leadership.term
-    futures = [node.service.execute(throttle(20, size)) for size in (32_000, 31_000, 30_000)]
+    futures = [node.service.execute(plugin_keys(20, size)) for size in (32_000, 31_000, 30_000)]
     for future in futures:
         await quorum.answer(future)
     assert node.service.active

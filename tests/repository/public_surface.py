@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import dis
+import enum
 import importlib
 import inspect
 import json
@@ -79,7 +80,9 @@ def _describe(value: Any) -> Any:
         own = [each for each in value.__mro__ if each.__module__.startswith(("kraft", "kafkawire"))]
         names = {name for each in own for name in vars(each) if not name.startswith("_")}
         names |= {name for each in own for name in _instance_attributes(each)}
-        return {"()": _parameters(value)} | {name: _parameters(getattr(value, name, None)) for name in names}
+        # The constructor of an enum belongs to Python, and its signature differs between versions.
+        constructor = None if issubclass(value, enum.Enum) else _parameters(value)
+        return {"()": constructor} | {name: _parameters(getattr(value, name, None)) for name in names}
     return _parameters(value)
 
 
