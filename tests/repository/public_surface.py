@@ -15,8 +15,9 @@ import pkgutil
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, get_args
 
+import msgspec
 import typer.main
 
 import kraft.client
@@ -25,6 +26,7 @@ from cli.app import app
 from kafkawire.apis import APIS
 from kafkawire.messages import request_class, response_class
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
+from metadata.records import RECORD_TYPES
 
 RELEASED = Path(__file__).with_name("public_surface.json")
 """The list of the last release."""
@@ -34,7 +36,7 @@ WIRE_MODULES = ("batch_builder", "batch_header", "batch_reader", "compression", 
 
 
 def surface() -> dict[str, Any]:
-    """Names and parameters of the SDK and the wire format, commands and flags, keys, log events."""
+    """Names and parameters of the SDK and the wire format, commands, keys, log events, stored fields."""
     return {
         "python": dict(_python()),
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))
@@ -46,8 +48,23 @@ def surface() -> dict[str, Any]:
             for side in (request_class, response_class)
             for each in _message_fields(side(key))
         ),
+        "stored": {f"record {number}": list(_stored(record)) for number, record in RECORD_TYPES.items()},
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
     }
+
+
+def _stored(declared: Any, path: str = "") -> Iterator[str]:
+    """The stored form of a metadata type: field names with their defaults, and the order in named tuples."""
+    if get_args(declared):
+        for inner in get_args(declared):
+            yield from _stored(inner, path)
+    elif hasattr(declared, "__struct_fields__"):
+        for field in msgspec.structs.fields(declared):
+            default = "" if field.default is msgspec.NODEFAULT else f"={field.default}"
+            yield f"{path}{field.encode_name}{default}"
+            yield from _stored(field.type, f"{path}{field.encode_name}.")
+    elif hasattr(declared, "_fields"):
+        yield f"{path}({', '.join(declared._fields)})"
 
 
 def _python() -> Iterator[tuple[str, Any]]:
