@@ -49,7 +49,8 @@ class DirectoryIds(msgspec.Struct, frozen=True):
 
 def directories_of(config: NodeConfig) -> tuple[str, ...]:
     """Every data directory of a node, each once."""
-    return tuple(dict.fromkeys((*config.log_dirs, config.metadata_dir)))
+    shared = os.path.realpath(config.metadata_dir) in map(os.path.realpath, config.log_dirs)
+    return config.log_dirs if shared else (*config.log_dirs, config.metadata_dir)
 
 
 def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:

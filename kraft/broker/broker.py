@@ -216,10 +216,10 @@ class BrokerServer:
         )
 
     def _heartbeats(self) -> HeartbeatSettings:
-        configuration = self._configuration
+        session = self._configuration.seconds("broker.session.timeout.ms")
         return HeartbeatSettings(
-            interval=configuration.seconds("broker.heartbeat.interval.ms"),
-            timeout=configuration.seconds("broker.session.timeout.ms") / HEARTBEATS_PER_SESSION,
+            interval=min(self._configuration.seconds("broker.heartbeat.interval.ms"), session / 2),
+            timeout=session / HEARTBEATS_PER_SESSION,
         )
 
     def _connection_limits(self) -> ConnectionLimits:

@@ -167,7 +167,7 @@ FAILURE_DETECTION: Final = (
         "broker.heartbeat.interval.ms",
         _INT,
         500,
-        "Interval between a broker's heartbeats. Kafka: 2000.",
+        "Interval between a broker's heartbeats; at most half of `broker.session.timeout.ms`. Kafka: 2000.",
         _POSITIVE,
     ),
     controller_setting(

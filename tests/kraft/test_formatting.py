@@ -122,3 +122,11 @@ def test_a_directory_serves_one_process(tmp_path: Path) -> None:
         pass
     with locked_directories(directories):
         assert directories_of(config(log_dirs=",".join(directories))) == tuple(directories)
+
+
+@pytest.mark.parametrize("spelling", ["a/", "./a", "link"])
+def test_a_directory_with_two_spellings_is_locked_once(tmp_path: Path, spelling: str) -> None:
+    (tmp_path / "link").symlink_to("a")
+    directories = directories_of(config(log_dirs=f"{tmp_path}/a/", metadata_log_dir=f"{tmp_path}/{spelling}"))
+    with locked_directories(directories):
+        assert directories == (f"{tmp_path}/a",)

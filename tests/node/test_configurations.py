@@ -16,6 +16,7 @@ import pytest
 
 from cli.configs import ConfigsOptions, check, show
 from cli.run import RunOptions, gather_config
+from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.config import Address
 from kraft.listening import advertised_problem
@@ -234,3 +235,19 @@ def test_show_gives_values_and_origins_of_the_documented_toml(
     assert origins["cluster.secret=***"] == "KRAFT_CLUSTER_SECRET"
     assert origins["num.io.threads=2"] == "--set, without effect"
     assert origins["num.partitions=1"] == "default"
+
+
+async def test_a_long_election_timeout_starts_a_node(nodes: ConfiguredNodes) -> None:
+    await nodes.start(example("single-voter") + "\ncontroller.quorum.election.timeout.ms=2000")
+    assert await nodes.brokers() == {1: ("localhost", 9092)}
+
+
+async def test_a_heartbeat_interval_above_the_session_timeout_does_not_fence_the_broker(
+    nodes: ConfiguredNodes,
+) -> None:
+    await nodes.start(example("single-voter") + "\nbroker.heartbeat.interval.ms=600000")
+    async with Cluster(f"127.0.0.1:{nodes.ports[9092]}") as cluster:
+        await Admin(cluster).create_topic("t")
+        await asyncio.sleep(4)  # the session timeout is 3 s
+        (topic,) = (await cluster.metadata(["t"])).topics
+    assert topic.partitions[0].leader_epoch == 0

@@ -32,6 +32,7 @@ class ClusterMemory:
         """
         self._storage = storage
         self._paths = tuple(paths)
+        self._without_id: list[str] = []
         self._topics: TopicsImage | None = None
         self._events = Events("metadata")
         self.metadata_id: UUID | None = NO_METADATA_ID if holds_logs else None
@@ -44,6 +45,8 @@ class ClusterMemory:
         text = self._storage.read_text(f"{path}/{CLUSTER_PROPERTIES}") or ""
         if text.startswith(_METADATA_ID):
             self.metadata_id = _parsed(text.removeprefix(_METADATA_ID).strip(), path)
+        else:
+            self._without_id.append(path)
         # The checkpoint is written without a sync, so a power cut may corrupt it.
         try:
             text = self._storage.read_text(f"{path}/{METADATA_CHECKPOINT}") or ""
@@ -62,9 +65,10 @@ class ClusterMemory:
         """Store the id and bounds of `image`. Call before applying the image to the logs."""
         if self.metadata_id is None:
             self.metadata_id = image.metadata_id
+        for path in self._without_id:
             text = f"{_METADATA_ID}{self.metadata_id}\n"
-            for path in self._paths:
-                self._storage.write_text_atomically(f"{path}/{CLUSTER_PROPERTIES}", text)
+            self._storage.write_text_atomically(f"{path}/{CLUSTER_PROPERTIES}", text)
+        self._without_id.clear()
         if image.topics is self._topics and image.next_producer_id <= self.next_producer_id:
             return
         if 0 < self.leader_epochs_end <= image.leader_epoch_floor:

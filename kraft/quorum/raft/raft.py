@@ -49,6 +49,7 @@ def _configure(config: QuorumConfig) -> Any:
         autoTick=False,
         raftMinTimeout=config.election_timeout_min,
         raftMaxTimeout=config.election_timeout_max,
+        connectionTimeout=config.election_timeout_max,  # unused without sockets, but validated
         appendEntriesPeriod=config.heartbeat_interval,
         leaderFallbackTimeout=config.check_quorum_timeout,
         # The driver sends right after each append; batching only disables pysyncobj's own sends.

@@ -84,3 +84,10 @@ def test_the_end_of_the_leader_epochs_survives_a_restart():
     storage = new_storage()
     start(storage).memory.learn(image(OURS))
     assert start(storage).memory.leader_epochs_end == image(OURS).leader_epochs_end > 0
+
+
+def test_a_disk_that_was_added_later_remembers_without_the_first_disk():
+    storage = new_storage()
+    start(storage, "a").memory.learn(image(OURS))
+    start(storage, "a", "b").memory.learn(image(OURS))
+    assert start(storage, "b").memory.metadata_id == OURS
