@@ -10,13 +10,13 @@ from kraft.controller import service as service_module
 from metadata.controller.commands.all_commands import BrokerHeartbeat, BrokerHeartbeatReply
 from metadata.controller.commands.client_commands import AlterClientQuotas, QuotaAlteration, QuotaOp
 from metadata.records import QuotaEntityPart
-from tests.controller.test_controller_service import create, result_of, throttle, with_broker, with_topics
+from tests.controller.test_controller_service import create, plugin_keys, result_of, with_broker
 
 
 async def test_a_controller_gives_the_log_no_more_at_a_time_than_that_takes() -> None:
-    quorum, node = await with_topics(20)
+    quorum, node = await with_broker()
     term = node.service.leadership.term
-    large = [node.service.execute(throttle(20, 32_000 + 11 * number)) for number in range(30)]
+    large = [node.service.execute(plugin_keys(20, 32_000 + number)) for number in range(30)]
     small = node.service.execute(create("orders"))
     for future in large:
         await quorum.answer(future)
@@ -28,10 +28,10 @@ async def test_after_a_lost_proposal_a_controller_waits_for_those_that_are_in_th
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(pipeline, "MAX_BYTES_IN_LOG", 1 << 30)
-    quorum, node = await with_topics(20, max_pending_bytes=20_000)
+    quorum, node = await with_broker(max_pending_bytes=20_000)
     created = node.service.execute(create("orders"))
     await quorum.turn()
-    lost = node.service.execute(throttle(1, 22_000))
+    lost = node.service.execute(plugin_keys(1, 22_000))
     await quorum.until(lost.done)
     assert isinstance(lost.exception(), KafkaError)
     assert not created.done()
