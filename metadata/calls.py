@@ -55,8 +55,9 @@ def other_metadata(broker_id: int) -> KafkaError:
     return KafkaError(
         ErrorCode.INCONSISTENT_CLUSTER_ID,
         f"broker {broker_id} holds logs of another cluster: these controllers have begun a new one (were all "
-        "their directories empty?). The logs are left as they are: start the controllers with their own "
-        "directories, or this broker with an empty one",
+        "their directories empty, or did metadata.log.dir or the first of log.dirs change?). The logs are "
+        "left as they are: start the controllers with their own directories, or this broker with an "
+        "empty directory",
     )
 
 

@@ -306,7 +306,7 @@ PRODUCERS: Final = (
         "transaction.state.log.segment.bytes",
         _INT,
         104_857_600,
-        "`segment.bytes` of `__transaction_state`.",
+        "`segment.bytes` of `__transaction_state`. Values below 1 MiB count as 1 MiB.",
         _POSITIVE,
     ),
     broker_setting(

@@ -61,7 +61,7 @@ GROUPS: Final = (
         "offsets.topic.segment.bytes",
         _INT,
         104_857_600,
-        "`segment.bytes` of `__consumer_offsets`.",
+        "`segment.bytes` of `__consumer_offsets`. Values below 1 MiB count as 1 MiB.",
         _POSITIVE,
     ),
     broker_setting(
@@ -107,7 +107,11 @@ GROUPS: Final = (
         "group.consumer.session.timeout.ms", _INT, 45_000, "Session timeout of KIP-848 groups.", _POSITIVE
     ),
     broker_setting(
-        "group.consumer.heartbeat.interval.ms", _INT, 5000, "Heartbeat interval of KIP-848 groups.", _POSITIVE
+        "group.consumer.heartbeat.interval.ms",
+        _INT,
+        5000,
+        "Heartbeat interval of KIP-848 groups. Half the session timeout, if not below that timeout.",
+        _POSITIVE,
     ),
     broker_setting(
         "group.consumer.max.size", _INT, INT_MAX, "Maximum number of members of a KIP-848 group.", _POSITIVE

@@ -16,6 +16,9 @@ import pytest
 
 from cli.configs import ConfigsOptions, check, show
 from cli.run import RunOptions, gather_config
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kafkawire.messages import request_class
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.config import Address
@@ -23,6 +26,7 @@ from kraft.listening import advertised_problem
 from kraft.node import Node, NodeFailureError
 from kraft.processes import reserve_port
 from kraft.transport.binding import bind_addresses
+from tests.node.test_internal_topics import ask, topic_of
 
 EXAMPLES = Path(__file__).parent / "configurations"
 
@@ -251,3 +255,25 @@ async def test_a_heartbeat_interval_above_the_session_timeout_does_not_fence_the
         await asyncio.sleep(4)  # the session timeout is 3 s
         (topic,) = (await cluster.metadata(["t"])).topics
     assert topic.partitions[0].leader_epoch == 0
+
+
+async def test_a_group_works_with_small_segments_and_a_short_session(nodes: ConfiguredNodes) -> None:
+    keys = "offsets.topic.segment.bytes=1000\ngroup.consumer.session.timeout.ms=4000"
+    await nodes.start(f"{example('single-voter')}\n{keys}")
+    port = nodes.ports[9092]
+    assert (await topic_of(port, "__consumer_offsets", create=True)).error_code == ErrorCode.NONE
+    key = ApiKey.CONSUMER_GROUP_HEARTBEAT
+    join = request_class(key)(
+        group_id="g",
+        member_id="m",
+        rebalance_timeout_ms=1000,
+        subscribed_topic_names=["t"],
+        topic_partitions=[],
+    )
+    async with asyncio.timeout(30):
+        while True:
+            response = await ask(port, key, 1, join)
+            if response.error_code == ErrorCode.NONE:
+                break
+            await asyncio.sleep(0.05)  # the coordinator is loading
+    assert response.heartbeat_interval_ms == 2000

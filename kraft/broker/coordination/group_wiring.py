@@ -45,7 +45,7 @@ def group_coordinator(
         if not image.configs.group(group_id):
             return config.consumer.timing(group_id)
         number = partial(configuration.group_number, image, group_id)
-        return Timing(number("consumer.heartbeat.interval.ms"), number("consumer.session.timeout.ms"))
+        return _fitted(number("consumer.heartbeat.interval.ms"), number("consumer.session.timeout.ms"))
 
     world = RuntimeWorld(clock, lambda: led_partitions(replicas, CONSUMER_OFFSETS), on_failure)
     return GroupCoordinator(
@@ -69,6 +69,9 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
     assignors = configuration.value("group.consumer.assignors")
     assert isinstance(assignors, tuple)
     policy = MigrationPolicy(configuration.value("group.consumer.migration.policy"))
+    timing = _fitted(
+        number("group.consumer.heartbeat.interval.ms"), number("group.consumer.session.timeout.ms")
+    )
     return GroupConfig(
         min_session_timeout_ms=number("group.min.session.timeout.ms"),
         max_session_timeout_ms=number("group.max.session.timeout.ms"),
@@ -78,10 +81,15 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
         offsets_retention_ms=number("offsets.retention.minutes") * 60_000,
         retention_check_interval_ms=number("offsets.retention.check.interval.ms"),
         consumer=ConsumerGroupConfig(
-            heartbeat_interval_ms=number("group.consumer.heartbeat.interval.ms"),
-            session_timeout_ms=number("group.consumer.session.timeout.ms"),
+            heartbeat_interval_ms=timing.heartbeat_interval_ms,
+            session_timeout_ms=timing.session_timeout_ms,
             max_size=number("group.consumer.max.size"),
             assignors=assignors,
             migration_policy=policy,
         ),
     )
+
+
+def _fitted(interval_ms: int, session_ms: int) -> Timing:
+    """Shorten a heartbeat interval that would let every session expire."""
+    return Timing(interval_ms if interval_ms < session_ms else session_ms // 2, session_ms)

@@ -16,6 +16,9 @@ from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
 CREATION_TIMEOUT = 5.0
 """Seconds to wait for the topic and its leaders."""
 
+MIN_SEGMENT_BYTES = 1024 * 1024
+"""The lowest `segment.bytes` of any topic. The broker keys of the internal topics accept less."""
+
 _PREFIXES = {CONSUMER_OFFSETS: "offsets.topic", TRANSACTION_STATE: "transaction.state.log"}
 """The prefix of each internal topic's configuration keys."""
 
@@ -87,7 +90,7 @@ class InternalTopics:
         configs = [
             ConfigEntry("cleanup.policy", "compact"),
             ConfigEntry("compression.type", "producer"),
-            ConfigEntry("segment.bytes", str(number(f"{prefix}.segment.bytes"))),
+            ConfigEntry("segment.bytes", str(max(number(f"{prefix}.segment.bytes"), MIN_SEGMENT_BYTES))),
         ]
         if wanted.min_isr is not None:
             # An unclean election must never undo a transaction's outcome, whatever the cluster's default.
