@@ -72,11 +72,14 @@ def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[Ra
             timestamp_delta, rest = read_varlong(payload, position + 1)
             offset_delta, position = read_varint(payload, rest)
             key_length, position = read_varint(payload, position)
-            key = None if key_length < 0 else payload[position : position + key_length]
-            value_length, position = read_varint(payload, position + max(0, key_length))
+            key = None
+            if key_length >= 0:
+                key = payload[position : position + key_length]
+                position += key_length
+            value_length, position = read_varint(payload, position)
         except IndexError:
             raise _invalid("a record is cut off") from None
-        after = position + max(0, value_length)  # the number of headers
+        after = position + value_length if value_length > 0 else position  # the number of headers
         if key_length < -1 or not after < end <= size or (payload[after] == 0 and after + 1 != end):
             raise _invalid(f"a record of {length} bytes")
         if not before < offset_delta <= last_delta:
