@@ -32,7 +32,7 @@ from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.isr_updates import IsrUpdates
-from kraft.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings
+from kraft.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings, heartbeat_settings
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.broker.peers.metadata_feed import MetadataFeed
 from kraft.broker.peers.neighbours import PING, Neighbours
@@ -62,8 +62,6 @@ from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
 """Seconds between checks of the partitions' deadlines."""
-HEARTBEATS_PER_SESSION = 3
-"""Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
 STALL_BOUND = 3.0
 STALL_REST = 10.0
 """Seconds for which other brokers lead after a disk operation has hung longer than STALL_BOUND."""
@@ -216,10 +214,9 @@ class BrokerServer:
         )
 
     def _heartbeats(self) -> HeartbeatSettings:
-        session = self._configuration.seconds("broker.session.timeout.ms")
-        return HeartbeatSettings(
-            interval=min(self._configuration.seconds("broker.heartbeat.interval.ms"), session / 2),
-            timeout=session / HEARTBEATS_PER_SESSION,
+        seconds = self._configuration.seconds
+        return heartbeat_settings(
+            seconds("broker.heartbeat.interval.ms"), seconds("broker.session.timeout.ms")
         )
 
     def _connection_limits(self) -> ConnectionLimits:

@@ -14,12 +14,13 @@ from pathlib import Path
 
 import pytest
 
+from chaos.observer import Observer
 from cli.configs import ConfigsOptions, check, show
 from cli.run import RunOptions, gather_config
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
-from kraft.client.admin import Admin
+from kraft.broker.peers.lifecycle import heartbeat_settings
 from kraft.client.cluster import Cluster
 from kraft.config import Address
 from kraft.listening import advertised_problem
@@ -246,15 +247,9 @@ async def test_a_long_election_timeout_starts_a_node(nodes: ConfiguredNodes) -> 
     assert await nodes.brokers() == {1: ("localhost", 9092)}
 
 
-async def test_a_heartbeat_interval_above_the_session_timeout_does_not_fence_the_broker(
-    nodes: ConfiguredNodes,
-) -> None:
-    await nodes.start(example("single-voter") + "\nbroker.heartbeat.interval.ms=600000")
-    async with Cluster(f"127.0.0.1:{nodes.ports[9092]}") as cluster:
-        await Admin(cluster).create_topic("t")
-        await asyncio.sleep(4)  # the session timeout is 3 s
-        (topic,) = (await cluster.metadata(["t"])).topics
-    assert topic.partitions[0].leader_epoch == 0
+def test_a_heartbeat_interval_is_shortened_to_fit_the_session_timeout() -> None:
+    assert heartbeat_settings(interval=0.5, session_timeout=3).interval == 0.5
+    assert heartbeat_settings(interval=4, session_timeout=3).interval == 1.5
 
 
 async def test_a_group_works_with_small_segments_and_a_short_session(nodes: ConfiguredNodes) -> None:
@@ -270,10 +265,10 @@ async def test_a_group_works_with_small_segments_and_a_short_session(nodes: Conf
         subscribed_topic_names=["t"],
         topic_partitions=[],
     )
-    async with asyncio.timeout(30):
-        while True:
-            response = await ask(port, key, 1, join)
-            if response.error_code == ErrorCode.NONE:
-                break
-            await asyncio.sleep(0.05)  # the coordinator is loading
-    assert response.heartbeat_interval_ms == 2000
+
+    async def interval_after_joining() -> int | None:
+        response = await ask(port, key, 1, join)
+        return None if response.error_code else response.heartbeat_interval_ms
+
+    async with Cluster(f"127.0.0.1:{port}") as cluster:
+        assert await Observer(cluster, timeout=30.0).until(interval_after_joining) == 2000

@@ -24,12 +24,20 @@ from metadata.controller.commands.all_commands import (
 
 _RETRY_PAUSE = 0.05
 
+HEARTBEATS_PER_SESSION = 3
+"""Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
+
 
 class HeartbeatSettings(msgspec.Struct, frozen=True):
     """Seconds: broker.heartbeat.interval.ms, and how long one heartbeat may take."""
 
     interval: float
     timeout: float
+
+
+def heartbeat_settings(interval: float, session_timeout: float) -> HeartbeatSettings:
+    """Fit the heartbeats into a session, which is shorter by default than Kafka's."""
+    return HeartbeatSettings(min(interval, session_timeout / 2), session_timeout / HEARTBEATS_PER_SESSION)
 
 
 class BrokerSupersededError(Exception):

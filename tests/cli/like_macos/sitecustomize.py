@@ -50,6 +50,7 @@ def hide_proc(event: str, arguments: tuple[object, ...]) -> None:
 for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
+os.process_cpu_count = os.cpu_count  # as Python 3.13 defines it without sched_getaffinity
 ctypes.CDLL, os.sendfile, resource.setrlimit = Library, sendfile, setrlimit
 setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 sys.addaudithook(hide_proc)
