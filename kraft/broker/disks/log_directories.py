@@ -104,7 +104,7 @@ class LogDirectories:
             )
         elif name in self._found:
             raise StorageError(
-                f"{path}/{name}", f"this partition is also in {self._found[name]}; remove the outdated copy"
+                f"{path}/{name}", f"this partition is also in {self._found[name]}; move one copy elsewhere"
             )
         else:
             self._found[name] = path
