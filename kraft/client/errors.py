@@ -26,3 +26,17 @@ class TruncatedError(KafkaError):
     def __init__(self, message: str, diverging_offset: int) -> None:
         super().__init__(ErrorCode.OFFSET_OUT_OF_RANGE, message)
         self.diverging_offset = diverging_offset
+
+
+class SecurityError(KafkaError):
+    """The TLS handshake or the SASL authentication failed. A retry with the same settings would fail too."""
+
+    def __init__(self, message: str, code: ErrorCode = ErrorCode.SASL_AUTHENTICATION_FAILED) -> None:
+        super().__init__(code, message)
+
+    def __str__(self) -> str:
+        return self.message
+
+
+class SettingsError(ValueError):
+    """A setting is unknown, has an invalid value, or contradicts another setting."""

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator, Mapping
 
+from kafkawire.codec.properties import decode_text, escaped_properties, unescape
 from kraft.config.setting import ConfigError, Setting, SettingSource
 
 _MAX_FILE_BYTES = 1 << 20
-_ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def read_file(path: str) -> dict[str, Setting]:
@@ -23,74 +22,24 @@ def read_file(path: str) -> dict[str, Setting]:
         ) from error
     if len(data) > _MAX_FILE_BYTES:
         raise ConfigError(f"cannot read {path}: a configuration file has at most 1 MiB. Check the path.")
-    text = _decode(data)
+    text = decode_text(data)
     if "\0" in text:
         raise ConfigError(f"cannot read {path}: it is not a text file. Save it as UTF-8.")
     return parse_toml(text, path) if path.lower().endswith(".toml") else parse_properties(text, path)
 
 
-def _decode(data: bytes) -> str:
-    """Decode line by line, so that a Latin-1 comment does not garble a UTF-8 value."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes UTF-16
-        return data.decode("utf-16", "replace")
-    return "".join(map(_decode_line, data.splitlines(keepends=True)))
-
-
-def _decode_line(line: bytes) -> str:
-    line = line.removeprefix(codecs.BOM_UTF8)
-    try:
-        return line.decode()
-    except UnicodeDecodeError:
-        return line.decode("latin-1")
-
-
 def parse_properties(text: str, name: str) -> dict[str, Setting]:
     """Java's syntax: `=`, `:` or a blank after the key, escapes, continued lines. A key's last line wins."""
     settings: dict[str, Setting] = {}
-    for number, line in _logical_lines(text):
-        separator = re.search(r"(?<!\\)(?:\\\\)*(\s*[=:]\s*|\s+)", line)
-        key, value = (
-            (line, "") if separator is None else (line[: separator.start(1)], line[separator.end(1) :])
-        )
+    for number, raw_key, raw_value in escaped_properties(text):
         unreadable = None
         try:
-            key, value = _unescape(key), _unescape(value).rstrip()
+            key, value = unescape(raw_key), unescape(raw_value).rstrip()
         except ValueError as error:
-            unreadable = str(error)
+            key, value, unreadable = raw_key, raw_value, str(error)
         repeats = settings.pop(key).origin if key in settings else None
         settings[key] = Setting(value, f"{name}:{number}", SettingSource.FILE, repeats, unreadable)
     return settings
-
-
-def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Numbered lines, with backslash continuations joined and comments and blank lines dropped."""
-    joined, start = "", 0
-    for number, raw in enumerate(re.split(r"\r\n?|\n", text), 1):
-        line = raw.lstrip()
-        if not joined:
-            if not line or line[0] in "#!":
-                continue
-            start = number
-        joined += line
-        if (len(joined) - len(joined.rstrip("\\"))) % 2:
-            joined = joined[:-1]
-            continue
-        yield start, joined
-        joined = ""
-    if joined:
-        yield start, joined
-
-
-def _unescape(text: str) -> str:
-    def character(match: re.Match[str]) -> str:
-        escape = match[1]
-        if escape == "u":
-            raise ValueError(r"\u needs four hexadecimal digits. Write \\ for a backslash")
-        return chr(int(escape[1:], 16)) if escape[0] == "u" else _ESCAPES.get(escape, escape)
-
-    unescaped = re.sub(r"\\(u[0-9a-fA-F]{4}|.)", character, text)
-    # Java writes a character above U+FFFF as two escapes.
-    return unescaped.encode("utf-16", "surrogatepass").decode("utf-16", "surrogatepass")
 
 
 def parse_toml(text: str, name: str) -> dict[str, Setting]:

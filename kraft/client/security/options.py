@@ -1,0 +1,37 @@
+"""The types that describe a secured connection. Plaintext clients load no other module of this package."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from ssl import SSLContext
+from typing import NamedTuple, Protocol
+
+TokenResult = str | tuple[str, float]
+"""A bearer token, optionally with its expiry in seconds since the epoch."""
+
+TokenFunction = Callable[[], TokenResult | Awaitable[TokenResult]]
+
+SaslExchange = Callable[[bytes], Awaitable[bytes]]
+"""Sends one SASL message and returns the broker's message."""
+
+
+class SaslMechanism(Protocol):
+    """The client's side of a SASL mechanism. All connections of a client share one instance."""
+
+    name: str
+
+    async def prepare(self) -> None:
+        """Obtain credentials. This step does not count towards the timeout of a new connection."""
+
+    async def authenticate(self, exchange: SaslExchange) -> None:
+        """Prove the client's identity; raises SecurityError."""
+
+
+class Security(NamedTuple):
+    """The encryption and the authentication of connections. The default is PLAINTEXT."""
+
+    tls: SSLContext | None = None
+    sasl: SaslMechanism | None = None
+
+
+PLAINTEXT = Security()

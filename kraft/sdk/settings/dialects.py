@@ -1,0 +1,110 @@
+"""Translates the settings of Java's client, confluent-kafka, aiokafka and kafka-python to keywords.
+
+All names in this module have underscores in place of dots.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Final
+
+SYNONYMS: Final = {
+    # confluent-kafka
+    "metadata_broker_list": "bootstrap_servers",
+    "queue_buffering_max_ms": "linger_ms",
+    "queue_buffering_max_kbytes": "buffer_memory",
+    "compression_codec": "compression_type",
+    "message_timeout_ms": "delivery_timeout_ms",
+    "message_max_bytes": "max_request_size",
+    "fetch_wait_max_ms": "fetch_max_wait_ms",
+    "fetch_message_max_bytes": "max_partition_fetch_bytes",
+    "ssl_ca_location": "ssl_truststore_location",
+    "ssl_ca_pem": "ssl_truststore_certificates",
+    "ssl_certificate_location": "ssl_keystore_location",
+    "ssl_certificate_pem": "ssl_keystore_certificate_chain",
+    "ssl_key_pem": "ssl_keystore_key",
+    "ssl_endpoint_identification_algorithm": "ssl_check_hostname",
+    "sasl_mechanisms": "sasl_mechanism",
+    "oauth_cb": "sasl_oauth_token_provider",
+    # aiokafka and kafka-python
+    "max_batch_size": "batch_size",
+    "sasl_plain_username": "sasl_username",
+    "sasl_plain_password": "sasl_password",
+    "ssl_cafile": "ssl_truststore_location",
+    "ssl_certfile": "ssl_keystore_location",
+    "ssl_keyfile": "ssl_key_location",
+    "ssl_password": "ssl_key_password",
+}
+
+_VALUE_SYNONYMS: Final[Mapping[str, Mapping[str, object]]] = {
+    "auto_offset_reset": {
+        "smallest": "earliest",
+        "beginning": "earliest",
+        "largest": "latest",
+        "end": "latest",
+        "error": "none",
+    },
+    "ssl_endpoint_identification_algorithm": {"https": True, "none": False, "": False},
+    "ssl_ca_location": {"probe": None},
+    "message_timeout_ms": {"0": 2**31 - 1},
+    "delivery_timeout_ms": {"0": 2**31 - 1},
+}
+
+_WITHOUT_EFFECT = """
+    acks request_required_acks enable_idempotence retries message_send_max_retries max_in_flight
+    max_in_flight_requests_per_connection retry_backoff_ms retry_backoff_max_ms reconnect_backoff_ms
+    reconnect_backoff_max_ms connections_max_idle_ms socket_timeout_ms socket_keepalive_enable
+    socket_nagle_disable socket_connection_setup_timeout_max_ms socket_send_buffer_bytes
+    socket_receive_buffer_bytes send_buffer_bytes receive_buffer_bytes receive_message_max_bytes
+    client_dns_lookup broker_address_family broker_address_ttl client_rack api_version api_version_request
+    api_version_fallback_ms broker_version_fallback batch_num_messages queue_buffering_max_messages
+    compression_level sticky_partitioning_linger_ms queued_min_messages queued_max_messages_kbytes
+    fetch_min_bytes fetch_error_backoff_ms fetch_queue_backoff_ms check_crcs exclude_internal_topics
+    enable_partition_eof enable_auto_offset_store consumer_timeout_ms rebalance_timeout_ms
+    partition_assignment_strategy group_remote_assignor allow_auto_create_topics default_api_timeout_ms
+    topic_metadata_refresh_interval_ms metadata_max_idle_ms metadata_recovery_strategy enable_metrics_push
+    statistics_interval_ms debug log_level log_connection_close logger loop ssl_truststore_type
+    ssl_keystore_type sasl_oauthbearer_config sasl_kerberos_service_name sasl_kerberos_domain_name
+"""
+WITHOUT_EFFECT: Final = frozenset(_WITHOUT_EFFECT.split())
+"""Settings that tune another client's internals, or ask for less than this client guarantees."""
+
+FIXED: Final = {
+    "partitioner": ("murmur2", "murmur2_random"),
+    "enable_ssl_certificate_verification": ("true",),
+    "ssl_protocol": ("tls", "tlsv1.2", "tlsv1.3"),
+    "ssl_enabled_protocols": ("tlsv1.2", "tlsv1.2,tlsv1.3", "tlsv1.3,tlsv1.2"),
+    "sasl_oauthbearer_method": ("default",),
+}
+"""Settings that are accepted with the values that describe this client."""
+
+ADVICE: Final = {
+    r"(key|value)_(de)?serializer": "Give the topic its types: topic(name, key=…, value=…)",
+    r"(error|stats|throttle)_cb|on_(delivery|commit)": "Calls return their results and raise their errors",
+    r"partitioner(_class)?": "Keys are hashed as in Java, by murmur2. Pass partition= to choose",
+    r"schema_registry_.*|basic_auth_.*": "Pass the registry's settings to kraft.SchemaRegistry",
+    r"sasl_(oauthbearer|login)_.*": "Pass a function that brings tokens as sasl_oauth_token_provider",
+    r"sasl_kerberos_.*": "Use PLAIN, SCRAM or OAUTHBEARER",
+    r"enable_ssl_.*|ssl_(crl|cipher|protocol|enabled).*": "Pass your own ssl.SSLContext as ssl_context",
+}
+"""Patterns of settings that are refused, because ignoring them would change a program's meaning."""
+
+
+def translated(name: str, value: object, others: Mapping[str, object]) -> Iterator[tuple[str, object]]:
+    """Yield the keywords and values that a setting stands for. `others` is the setting's dictionary."""
+    match name, value:
+        case "bootstrap_servers" | "metadata_broker_list", list() | tuple() as servers:
+            value = ",".join(map(str, servers))
+        case "queue_buffering_max_kbytes", _ if str(value).isdecimal():
+            value = int(str(value)) * 1024
+        case "oauth_cb", _ if callable(value):
+            value = partial(value, others.get("sasl.oauthbearer.config"))
+        case "sasl_oauth_token_provider", _ if hasattr(value, "token"):
+            if extensions := getattr(value, "extensions", dict)():
+                yield "sasl_extensions", extensions
+            value = value.token
+        case _ if name in _VALUE_SYNONYMS:
+            value = _VALUE_SYNONYMS[name].get(str(value).lower(), value)
+    if value is not None:
+        yield SYNONYMS.get(name, name), value

@@ -1,0 +1,83 @@
+"""Declares every setting. Type checkers read these types, and `parsing` checks values against them."""
+
+from os import PathLike
+from ssl import SSLContext
+from typing import Annotated, Literal, TypedDict
+
+from msgspec import Meta
+
+from kraft.client.security.options import TokenFunction
+
+_INT32_MAX = 2**31 - 1
+
+Count = Annotated[int, Meta(gt=0, le=_INT32_MAX)]
+Timeout = Annotated[float, Meta(gt=0, le=_INT32_MAX)]
+Delay = Annotated[float, Meta(ge=0, le=_INT32_MAX)]
+Name = Annotated[str, Meta(min_length=1, max_length=8000)]
+File = str | PathLike[str]
+
+
+class ProducerSettings(TypedDict, total=False):
+    """Settings for sending. Sizes are bytes."""
+
+    batch_size: Count
+    linger_ms: Delay
+    buffer_memory: Annotated[int, Meta(gt=0)]
+    compression_type: Literal["none", "gzip", "snappy", "lz4", "zstd"]
+    delivery_timeout_ms: Timeout
+    max_block_ms: Delay
+    max_request_size: Count
+    transactional_id: Name
+    transaction_timeout_ms: Timeout
+
+
+class ConsumerSettings(TypedDict, total=False):
+    """Settings for reading. Each reader can override the client's values."""
+
+    group_id: Name
+    group_instance_id: Name
+    group_protocol: Literal["classic", "consumer"]
+    auto_offset_reset: Literal["earliest", "latest", "none"]
+    enable_auto_commit: bool
+    auto_commit_interval_ms: Delay
+    isolation_level: Literal["read_committed", "read_uncommitted"]
+    session_timeout_ms: Timeout
+    heartbeat_interval_ms: Timeout
+    max_poll_interval_ms: Timeout
+    max_poll_records: Count
+    fetch_max_bytes: Count
+    fetch_max_wait_ms: Delay
+    max_partition_fetch_bytes: Count
+    metadata_max_age_ms: Timeout
+
+
+class SecuritySettings(TypedDict, total=False):
+    """Settings for TLS and SASL. Locations are PEM or PKCS12 files; certificates and keys are PEM text."""
+
+    security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
+    ssl_context: SSLContext
+    ssl_truststore_location: File
+    ssl_truststore_password: str
+    ssl_truststore_certificates: str
+    ssl_keystore_location: File
+    ssl_keystore_password: str
+    ssl_keystore_certificate_chain: str
+    ssl_keystore_key: str
+    ssl_key_location: File
+    ssl_key_password: str
+    ssl_check_hostname: bool
+    sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
+    sasl_username: Name
+    sasl_password: Name
+    sasl_jaas_config: str
+    sasl_oauth_token_provider: TokenFunction
+    sasl_extensions: dict[str, str]
+
+
+class ClientSettings(ProducerSettings, ConsumerSettings, SecuritySettings, total=False):
+    """All settings of a client. The keyword for Kafka's `linger.ms` is `linger_ms`."""
+
+    bootstrap_servers: str
+    client_id: Annotated[str, Meta(max_length=8000)]
+    request_timeout_ms: Timeout
+    socket_connection_setup_timeout_ms: Timeout

@@ -1,0 +1,139 @@
+"""Checks the names and values of settings. Error messages never show a value, which may be a secret."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from ssl import SSLContext
+from typing import Literal, cast, get_args, get_origin
+
+import msgspec
+
+from kafkawire.codec.properties import decode_text, escaped_properties, unescape
+from kraft.client.cluster import parse_bootstrap
+from kraft.client.errors import SettingsError
+from kraft.client.security.options import TokenFunction
+from kraft.client.setting_files import read_setting_file
+from kraft.sdk.settings import dialects
+from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, File
+
+SettingsSource = str | Sequence[str] | Mapping[str, object] | os.PathLike[str]
+"""Bootstrap servers, a dictionary of settings, or the `Path` of a Java properties file."""
+
+_TYPES: Mapping[str, object] = ClientSettings.__annotations__
+_DEFAULT_PORT = 9092
+
+
+def parse_settings(source: SettingsSource | None, keywords: Mapping[str, object]) -> ClientSettings:
+    """Return the given settings under their keywords; `keywords` override `source`. Raises SettingsError."""
+    if isinstance(source, os.PathLike):
+        source = _read_properties(source)
+    given = source if isinstance(source, Mapping) else {"bootstrap_servers": source}
+    settings = cast(ClientSettings, _checked(given) | _checked(keywords))
+    settings["bootstrap_servers"] = _servers(settings)
+    return settings
+
+
+def with_overrides(settings: ClientSettings, keywords: Mapping[str, object]) -> ClientSettings:
+    """Return a client's settings with the overrides of one reader. Raises SettingsError."""
+    overrides = _checked(keywords)
+    for name in overrides:
+        if name not in ConsumerSettings.__annotations__:
+            raise SettingsError(f"{name} applies to the whole client. Pass the setting to connect().")
+    return cast(ClientSettings, {**settings, **overrides})
+
+
+def _read_properties(path: os.PathLike[str]) -> dict[str, object]:
+    properties: dict[str, object] = {}
+    for number, key, value in escaped_properties(decode_text(read_setting_file(path))):
+        try:
+            properties[unescape(key)] = unescape(value).rstrip()
+        except ValueError as error:
+            raise SettingsError(f"{os.fspath(path)}:{number}: {error}.") from None
+    return properties
+
+
+def _checked(given: Mapping[str, object]) -> dict[str, object]:
+    settings: dict[str, object] = {}
+    spellings: dict[str, str] = {}
+    for written, raw in given.items():
+        name = str(written).replace(".", "_")
+        if name == "default_topic_config" and isinstance(raw, Mapping):
+            settings = _checked(raw) | settings
+        elif name in _TYPES or name in dialects.SYNONYMS:
+            for keyword, translated in dialects.translated(name, raw, given):
+                value = _converted(written, translated, _TYPES[keyword])
+                if keyword in spellings and settings[keyword] != value:
+                    raise SettingsError(
+                        f"{spellings[keyword]} and {written} give one setting two values. Remove either."
+                    )
+                settings[keyword], spellings[keyword] = value, written
+        else:
+            _check_foreign(str(written), name, raw)
+    return settings
+
+
+def _check_foreign(written: str, name: str, value: object) -> None:
+    """Raise SettingsError for a name that is no keyword, unless the setting can be ignored safely."""
+    if name in dialects.WITHOUT_EFFECT or str(value).lower() in dialects.FIXED.get(name, ()):
+        return
+    for pattern, advice in dialects.ADVICE.items():
+        if re.fullmatch(pattern, name):
+            if value is None:
+                return
+            raise SettingsError(f"{written} is not supported. {advice}.")
+    from difflib import get_close_matches
+
+    known = [*_TYPES, *dialects.SYNONYMS, *dialects.WITHOUT_EFFECT]
+    for near in get_close_matches(name.lower(), known, n=1, cutoff=0.7):
+        spelled = near.replace("_", ".") if "." in written else near
+        raise SettingsError(f"{written} is not a setting. Did you mean {spelled}?")
+    raise SettingsError(f"{written} is not a setting. See docs/sdk/settings.md for all settings.")
+
+
+def _converted(written: str, value: object, kind: object) -> object:
+    if get_origin(kind) is Literal:
+        for choice in get_args(kind):
+            if str(value).lower() == choice.lower():
+                return choice
+        valid, expected = False, f"one of {', '.join(get_args(kind))}"
+    elif kind is SSLContext:
+        valid, expected = isinstance(value, SSLContext), "an ssl.SSLContext"
+    elif kind == File:
+        valid, expected = isinstance(value, str | os.PathLike), "a path"
+    elif kind == TokenFunction:
+        valid, expected = callable(value), "a function that returns a token"
+    else:
+        try:
+            return msgspec.convert(value, kind, strict=False)
+        except msgspec.ValidationError as error:
+            raise SettingsError(f"{written} has an invalid value. {error}.") from None
+    if not valid:
+        raise SettingsError(f"{written} has an invalid value. Expected {expected}.")
+    return value
+
+
+def _servers(settings: ClientSettings) -> str:
+    """Normalize to `host:port,…`. Other clients allow a listener's name in front, and a missing port."""
+    servers = []
+    for item in filter(None, map(str.strip, settings.get("bootstrap_servers", "").split(","))):
+        listener, _, address = item.rpartition("://")
+        protocol = listener.upper()
+        if (
+            protocol in {"SSL", "SASL_SSL", "SASL_PLAINTEXT"}
+            and settings.get("security_protocol") != protocol
+        ):
+            raise SettingsError(
+                f"the address {item} asks for {protocol}. Set security_protocol={protocol!r}."
+            )
+        servers.append(f"{address}:{_DEFAULT_PORT}" if re.fullmatch(r"[\w.-]+|\[.+\]", address) else address)
+    if not servers:
+        raise SettingsError(
+            'bootstrap_servers is missing. Pass a broker\'s address, such as "localhost:9092".'
+        )
+    try:
+        parse_bootstrap(",".join(servers))
+    except ValueError as error:
+        raise SettingsError(f'bootstrap_servers: {error}. Write an address like "localhost:9092".') from None
+    return ",".join(servers)
