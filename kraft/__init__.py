@@ -1,4 +1,66 @@
-"""A Kafka-compatible cluster in Python.
+"""A Kafka-compatible cluster in Python, and a client for any Kafka: start with `kraft.connect`.
 
-This file imports nothing, so that the client never pulls in the server.
+Each name loads its module on first use, so neither the client nor a node pays for the other.
 """
+
+TYPE_CHECKING = False
+
+_EXPORTS = {
+    "connect": "kraft.sdk.client",
+    "Client": "kraft.sdk.client",
+    "Topic": "kraft.sdk.topic",
+    "RecordMetadata": "kraft.sdk.sender",
+    "Serializer": "kraft.sdk.serializers",
+    "JSON": "kraft.sdk.serializers",
+    "JsonValue": "kraft.sdk.serializers",
+    "optional": "kraft.sdk.serializers",
+    "ErrorCode": "kafkawire.errors",
+    "KafkaError": "kafkawire.errors",
+    "ClientClosedError": "kraft.sdk.errors",
+    "DeserializationError": "kraft.sdk.errors",
+    "OutcomeUnknownError": "kraft.client.errors",
+    "RecordTooLargeError": "kraft.sdk.errors",
+    "SerializationError": "kraft.sdk.errors",
+    "TopicExistsError": "kraft.sdk.errors",
+    "UnknownTopicError": "kraft.sdk.errors",
+    "UnreachableError": "kraft.sdk.errors",
+    "UsageError": "kraft.sdk.errors",
+}
+"""The module of each public name, in the order of the reference page."""
+
+_PACKAGES = ("sync", "testing")
+
+if TYPE_CHECKING:
+    from kafkawire.errors import ErrorCode as ErrorCode
+    from kafkawire.errors import KafkaError as KafkaError
+    from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
+    from kraft.sdk.client import Client as Client
+    from kraft.sdk.client import connect as connect
+    from kraft.sdk.errors import ClientClosedError as ClientClosedError
+    from kraft.sdk.errors import DeserializationError as DeserializationError
+    from kraft.sdk.errors import RecordTooLargeError as RecordTooLargeError
+    from kraft.sdk.errors import SerializationError as SerializationError
+    from kraft.sdk.errors import TopicExistsError as TopicExistsError
+    from kraft.sdk.errors import UnknownTopicError as UnknownTopicError
+    from kraft.sdk.errors import UnreachableError as UnreachableError
+    from kraft.sdk.errors import UsageError as UsageError
+    from kraft.sdk.sender import RecordMetadata as RecordMetadata
+    from kraft.sdk.serializers import JSON as JSON
+    from kraft.sdk.serializers import JsonValue as JsonValue
+    from kraft.sdk.serializers import Serializer as Serializer
+    from kraft.sdk.serializers import optional as optional
+    from kraft.sdk.topic import Topic as Topic
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in _EXPORTS and name not in _PACKAGES:
+            raise AttributeError(f"module 'kraft' has no attribute {name!r}")
+        from importlib import import_module
+
+        if name in _PACKAGES:
+            return import_module(f"kraft.{name}")
+        globals()[name] = getattr(import_module(_EXPORTS[name]), name)
+        return globals()[name]
+
+    def __dir__() -> list[str]:
+        return [*_EXPORTS, *_PACKAGES]

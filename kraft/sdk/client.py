@@ -1,0 +1,79 @@
+"""The entry to the SDK: `connect` and its client."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Any, Self, Unpack, overload
+
+from kraft.client.cluster import describe_topics
+from kraft.sdk.errors import explained
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, Serializer, serializer_for
+from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
+from kraft.sdk.topic import Topic
+from kraft.sdk.typed_topic import K, V
+
+
+class AsyncClient:
+    """The connections to one cluster, from `connect`. All tasks of an event loop can share one client."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self.runtime = runtime
+
+    def __await__(self) -> Generator[object, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await self.runtime.open()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self.runtime.close(failing=error is not None)
+
+    @overload
+    def topic(self, name: str) -> Topic[PlainKey, bytes]: ...
+    @overload
+    def topic(self, name: str, *, value: type[V] | Serializer[V]) -> Topic[PlainKey, V]: ...
+    @overload
+    def topic(self, name: str, *, key: type[K] | Serializer[K]) -> Topic[K, bytes]: ...
+    @overload
+    def topic(
+        self, name: str, *, value: type[V] | Serializer[V], key: type[K] | Serializer[K]
+    ) -> Topic[K, V]: ...
+    def topic(self, name: str, *, value: Any = BYTES, key: Any = PLAIN_KEY) -> Topic[Any, Any]:
+        """Name a topic and the types of its values and keys. Nothing is sent to the cluster.
+
+        A type is a dataclass, a msgspec struct, a pydantic model, `bytes`, `str`, `int`, `kraft.JSON` or a
+        `Serializer`. Values are bytes by default. Without a key type, keys may be bytes, str, int or UUID,
+        and are read as bytes.
+        """
+        return Topic(self.runtime, name, serializer_for(key), serializer_for(value))
+
+    async def topics(self) -> list[str]:
+        """List the names of the cluster's topics, without internal topics."""
+        self.runtime.check()
+        with explained():
+            response = await self.runtime.cluster.metadata(None)
+        return [topic.name for topic in describe_topics(response) if not topic.internal]
+
+    async def flush(self) -> None:
+        """Wait for all records that are queued at this moment. Raises the error of a failed `send_soon`."""
+        self.runtime.check()
+        await self.runtime.sender.flush()
+
+    async def close(self) -> None:
+        """Close readers, abort open transactions, flush, and disconnect. Closing twice does nothing."""
+        await self.runtime.close()
+
+
+Client = AsyncClient
+
+
+def connect(servers: SettingsSource | None = None, /, **settings: Unpack[ClientSettings]) -> Client:
+    """Make a client: `async with kraft.connect("localhost:9092") as k`, or `k = await kraft.connect(...)`.
+
+    `servers` is "host:port,host:port", a dictionary of confluent-kafka or aiokafka, or the path of a
+    properties file. Entering the block raises UnreachableError if no broker responds. Leaving the block
+    closes the client.
+    """
+    return Client(ClientRuntime(parse_settings(servers, settings)))

@@ -1,0 +1,94 @@
+"""The SDK's exceptions. Each is a KafkaError whose message says what failed and what to do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import ClassVar
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+
+
+class ClientError(KafkaError):
+    """The base of the SDK's own exceptions. The class determines the error code."""
+
+    CODE: ClassVar[ErrorCode] = ErrorCode.UNKNOWN_SERVER_ERROR
+
+    def __init__(self, message: str) -> None:
+        super().__init__(self.CODE, message)
+        self.args = (self.message,)
+
+    def __str__(self) -> str:
+        return self.message
+
+
+class UsageError(ClientError, ValueError):
+    """An argument is wrong, or a call is not possible in this state. Nothing was sent."""
+
+    CODE = ErrorCode.INVALID_REQUEST
+
+
+class SerializationError(ClientError, ValueError):
+    """A key or value does not fit the topic's type, or its serializer raised. The record was not sent."""
+
+    CODE = ErrorCode.INVALID_RECORD
+
+
+class DeserializationError(ClientError, ValueError):
+    """The key or value of a stored record does not fit the topic's type."""
+
+    CODE = ErrorCode.INVALID_RECORD
+
+
+class RecordTooLargeError(ClientError):
+    """A record exceeds the topic's `max.message.bytes` or the client's buffer. The record is not stored."""
+
+    CODE = ErrorCode.MESSAGE_TOO_LARGE
+
+
+class ClientClosedError(ClientError):
+    """The client is not open, or belongs to another event loop or to the parent of a forked process."""
+
+
+class UnknownTopicError(ClientError):
+    """The topic or partition does not exist."""
+
+    CODE = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+class TopicExistsError(ClientError):
+    """The topic to create exists already."""
+
+    CODE = ErrorCode.TOPIC_ALREADY_EXISTS
+
+
+class UnreachableError(ClientError):
+    """No broker responded in time."""
+
+    CODE = ErrorCode.NETWORK_EXCEPTION
+
+
+_TOO_LARGE = "Send a smaller record, set compression_type, or raise the topic's max.message.bytes."
+_ADVICE: dict[ErrorCode, tuple[type[ClientError], str]] = {
+    ErrorCode.MESSAGE_TOO_LARGE: (RecordTooLargeError, _TOO_LARGE),
+    ErrorCode.RECORD_LIST_TOO_LARGE: (RecordTooLargeError, _TOO_LARGE),
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: (UnknownTopicError, "Check the name, or call topic.create()."),
+    ErrorCode.TOPIC_ALREADY_EXISTS: (TopicExistsError, "Pass exist_ok=True to keep the existing topic."),
+    ErrorCode.REQUEST_TIMED_OUT: (UnreachableError, "Check that the brokers are running, then try again."),
+}
+
+
+@contextmanager
+def explained() -> Iterator[None]:
+    """Turn failures of `kraft.client` into the SDK's exceptions. Keep user code out of the block."""
+    try:
+        yield
+    except KafkaError as error:
+        if type(error) is not KafkaError or error.code not in _ADVICE:
+            raise
+        kind, advice = _ADVICE[error.code]
+        raise kind(f"{str(error).rstrip('.')}. {advice}") from None
+    except CONNECTION_FAILURES as error:
+        advice = "Check the address and security_protocol, and that the brokers are running."
+        raise UnreachableError(f"{failure_reason(error).rstrip('.')}. {advice}") from error

@@ -1,0 +1,127 @@
+"""Encodes dataclasses, structs, pydantic models and containers as JSON, and checks values against their type.
+
+Python does not check fields on assignment. Encoding therefore decodes its own output: a value is sent only
+if a reader with the same type can read the value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, get_args, is_typeddict
+
+import msgspec
+
+_Functions = tuple[Callable[[Any], bytes], Callable[[bytes], Any]]
+
+
+def wrong_type(expected: type, value: object, path: str = "") -> TypeError:
+    """The error for a value of another type, in msgspec's words."""
+    place = f" - at `{path}`" if path else ""
+    return TypeError(f"Expected `{expected.__name__}`, got `{type(value).__name__}`{place}")
+
+
+def json_functions(kind: Any) -> _Functions:
+    """The encoder and decoder of a type; raises TypeError if the type has no JSON form."""
+    if kind is Any:
+        return _dump, msgspec.json.decode
+    described = _described_types(kind)
+    custom = [each.cls for each in described if isinstance(each, msgspec.inspect.CustomType)]
+    if any(hasattr(each, "__pydantic_validator__") for each in (kind, *get_args(kind), *custom)):
+        encode, decode = _pydantic_functions(kind)
+    elif unknown := [each for each in custom if each is not object]:
+        raise TypeError(f"{unknown[0]!r} has no JSON form")
+    else:
+        encode, decode = _msgspec_functions(kind)
+    if not isinstance(kind, type) or is_typeddict(kind) or kind is float:
+        return encode, decode
+
+    def encode_instance(value: object) -> bytes:
+        if not isinstance(value, kind):
+            raise wrong_type(kind, value)
+        return encode(value)
+
+    return encode_instance, decode
+
+
+def _described_types(kind: Any) -> list[object]:
+    """All nodes of msgspec's description of a type, which may be recursive."""
+    found: dict[int, object] = {}
+    pending: list[object] = [msgspec.inspect.type_info(kind)]
+    while pending:
+        node = pending.pop()
+        if id(node) not in found and isinstance(node, msgspec.Struct | tuple):
+            found[id(node)] = node
+            pending += _parts(node).values()
+    return list(found.values())
+
+
+def _pydantic_functions(kind: Any) -> _Functions:
+    from pydantic import TypeAdapter, ValidationError
+
+    adapter = TypeAdapter(kind)
+
+    def decode(data: bytes) -> Any:
+        try:
+            return adapter.validate_json(data)
+        except ValidationError as error:
+            first = error.errors()[0]
+            path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
+            raise ValueError(f"{first['msg']} - at `${path}`") from None
+
+    def dump(value: object) -> bytes:
+        return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
+
+    def encode(value: object) -> bytes:
+        data = dump(value)
+        decode(data)
+        return data
+
+    return encode, decode
+
+
+def _msgspec_functions(kind: Any) -> _Functions:
+    decode = msgspec.json.Decoder(kind).decode
+
+    def encode(value: object) -> bytes:
+        data = _dump(value)
+        decoded = decode(data)
+        if decoded != value:
+            _refuse_bytes_as_text(value, decoded, "$")
+        return data
+
+    return encode, decode
+
+
+def _dump(value: object) -> bytes:
+    try:
+        return msgspec.json.encode(value)
+    except (TypeError, UnicodeError) as error:
+        raise TypeError(f"{error} - at `${_unencodable_path(value)}`") from None
+
+
+def _unencodable_path(value: object) -> str:
+    for name, part in _parts(value).items():
+        try:
+            msgspec.json.encode(part)
+        except (TypeError, UnicodeError):
+            return name + _unencodable_path(part)
+    return ""
+
+
+def _refuse_bytes_as_text(value: object, decoded: object, path: str) -> None:
+    """Refuse bytes in a text field and the reverse. JSON has bytes as base64, so decoding accepts both."""
+    if {type(value), type(decoded)} in ({str, bytes}, {str, bytearray}):
+        raise wrong_type(type(decoded), value, path)
+    decoded_parts = _parts(decoded)
+    for name, part in _parts(value).items():
+        _refuse_bytes_as_text(part, decoded_parts.get(name), path + name)
+
+
+def _parts(value: object) -> dict[str, object]:
+    """The fields or items of a value, by their step in a path."""
+    if isinstance(value, Mapping):
+        return {f".{name}": part for name, part in value.items()}
+    if isinstance(value, list | tuple):
+        return {f"[{index}]": part for index, part in enumerate(value)}
+    names = getattr(type(value), "__struct_fields__", ()) or getattr(type(value), "__dataclass_fields__", ())
+    return {f".{name}": getattr(value, name, None) for name in names}

@@ -1,0 +1,117 @@
+"""The life of a client: its connections, its producer, and the event loop and process that own them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import AsyncExitStack
+
+from kraft.client.cluster import Cluster
+from kraft.client.producing.outbox import wall_clock_ms
+from kraft.sdk.errors import ClientClosedError, explained
+from kraft.sdk.sender import RecordSender
+from kraft.sdk.settings import ClientSettings
+from kraft.sdk.settings.options import cluster_options, producer_options
+
+Closer = Callable[[], Awaitable[None]]
+
+FORKED = "The client was opened before this process was forked. Connect again in the child process."
+CLOSED = "The client is closed. Use the client inside its `with` block, or connect again."
+
+
+class ClientRuntime:
+    """Everything that the topics, readers and transactions of one client share."""
+
+    def __init__(self, settings: ClientSettings) -> None:
+        self.settings = settings
+        self.clock_ms = wall_clock_ms
+        self.cluster = Cluster(settings["bootstrap_servers"], cluster_options(settings))
+        self.sender = RecordSender(self.cluster, producer_options(settings), self.clock_ms)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._process = os.getpid()
+        self._closed = False
+        self._closers: list[Closer] = []
+        self._guard: AsyncGenerator[None, None] | None = None
+
+    def check(self) -> None:
+        """Raise ClientClosedError unless the client is open on the running event loop."""
+        if self._loop is not asyncio.get_running_loop() or self._closed:
+            raise ClientClosedError(self._problem())
+
+    def _problem(self) -> str:
+        if self._loop is None and not self._closed:
+            return "The client is not open. Write `async with kraft.connect(...) as k:`."
+        if self._process != os.getpid():
+            return FORKED
+        if self._loop is not None and self._loop.is_closed():
+            return "The client's event loop is closed. Connect again on this loop, or use kraft.sync."
+        if self._closed:
+            return CLOSED
+        return "The client belongs to another event loop. Connect once for each loop, or use kraft.sync."
+
+    def on_close(self, closer: Closer) -> None:
+        """Await `closer` when the client closes, newest first. The client still works meanwhile."""
+        self._closers.append(closer)
+
+    def forget(self, closer: Closer) -> None:
+        """Undo `on_close`."""
+        if closer in self._closers:
+            self._closers.remove(closer)
+
+    async def partition_count(self, topic: str) -> int:
+        """The number of a topic's partitions; raises UnknownTopicError or UnreachableError."""
+        self.check()
+        return await self.sender.partition_count(topic)
+
+    async def open(self) -> None:
+        """Connect to a broker; raises UnreachableError. After a failure, `open` may be called again."""
+        if self._loop is not None or self._closed:
+            self.check()
+            return
+        try:
+            with explained():
+                await self.cluster.refresh()
+        except BaseException:
+            await self._disconnect()
+            raise
+        if self._guard is None:
+            self._loop, self._process = asyncio.get_running_loop(), os.getpid()
+            self._guard = self._close_with_loop()
+            await anext(self._guard)
+
+    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+        """Close a forgotten client: `asyncio.run` finalizes generators before it closes the loop."""
+        try:
+            yield
+        finally:
+            if not self._closed:
+                self._guard = None
+                await self.close(failing=True)
+
+    async def close(self, *, failing: bool = False) -> None:
+        """Close readers and transactions, flush, and disconnect.
+
+        With `failing`, another exception is under way: the flush is bounded, and only logs its failure.
+        """
+        # A forked child shares the parent's sockets and selector, and must not touch either.
+        if self._closed or self._loop is None or self._loop.is_closed() or self._process != os.getpid():
+            self._closed = True
+            return
+        self.check()
+        closers, self._closers = self._closers, []
+        async with AsyncExitStack() as steps:
+            steps.push_async_callback(self._disconnect)
+            steps.push_async_callback(self._close_sender, failing=failing)
+            for closer in closers:
+                steps.push_async_callback(closer)
+
+    async def _close_sender(self, *, failing: bool) -> None:
+        self._closed = True
+        if self._guard is not None:
+            await self._guard.aclose()
+        await self.sender.close(failing=failing)
+
+    async def _disconnect(self) -> None:
+        await self.cluster.close()
+        await asyncio.sleep(0)  # transports close their sockets in the loop's next turn

@@ -1,0 +1,116 @@
+"""A topic as applications use it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+
+from kraft.sdk.errors import TopicExistsError, explained
+from kraft.sdk.sender import RecordMetadata
+from kraft.sdk.typed_topic import HeadersLike, K, TypedTopic, V
+
+
+class AsyncTopic(TypedTopic[K, V]):
+    """A topic with the type `K` of its keys and `V` of its values, from `Client.topic`."""
+
+    async def send(
+        self,
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+    ) -> RecordMetadata:
+        """Send a record, and return when all in-sync replicas have stored the record.
+
+        The key selects the partition as in Java's client. An int `timestamp` is milliseconds since 1970.
+        After a cancellation or an OutcomeUnknownError, the record may be stored. After any other error, the
+        record is not stored.
+        """
+        record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        return await self.runtime.sender.send(record)
+
+    async def send_soon(
+        self,
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+    ) -> None:
+        """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full.
+
+        If the record fails later, the next `send_soon`, `Client.flush` or `Client.close` raises the error.
+        """
+        record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        await self.runtime.sender.send_soon(record)
+
+    async def send_many(
+        self,
+        values: Iterable[V],
+        *,
+        key: Callable[[V], K | None] | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+    ) -> int:
+        """Send all values, and return their number when all are acknowledged."""
+        count = 0
+        for value in values:
+            await self.send_soon(value, key=key(value) if key else None, headers=headers, partition=partition)
+            count += 1
+        await self.runtime.sender.flush()
+        return count
+
+    async def create(
+        self,
+        *,
+        partitions: int | None = None,
+        replicas: int | None = None,
+        config: Mapping[str, str | float | bool] | None = None,
+        exist_ok: bool = False,
+    ) -> None:
+        """Create the topic. None selects the cluster's default; `config` has keys such as "retention.ms".
+
+        An existing topic raises TopicExistsError. With `exist_ok`, the existing topic stays as it is.
+        """
+        from kraft.client.admin import Admin
+
+        self.runtime.check()
+        configs = {
+            name: value if isinstance(value, str) else str(value).lower()
+            for name, value in (config or {}).items()
+        }
+        try:
+            with explained():
+                await Admin(self.runtime.cluster).create_topic(
+                    self.name,
+                    partitions=-1 if partitions is None else partitions,
+                    replication_factor=-1 if replicas is None else replicas,
+                    configs=configs,
+                )
+        except TopicExistsError:
+            if not exist_ok:
+                raise
+        with explained():
+            await self.runtime.cluster.partition_count(self.name)
+
+    async def delete(self) -> None:
+        """Delete the topic with all its records; raises UnknownTopicError."""
+        from kraft.client.admin import Admin
+
+        self.runtime.check()
+        with explained():
+            await Admin(self.runtime.cluster).delete_topic(self.name)
+        self.runtime.cluster.topics.pop(self.name, None)
+
+    async def partitions(self) -> int:
+        """Ask the cluster for the number of the topic's partitions; raises UnknownTopicError."""
+        self.runtime.check()
+        with explained():
+            await self.runtime.cluster.refresh([self.name])
+        return await self.runtime.partition_count(self.name)
+
+
+Topic = AsyncTopic
