@@ -13,9 +13,10 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
 SELECTED := -m 'not long'
+APACHE_TESTS := tests/sdk
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-long test-lowest pytest lint bench interop bytecode lock clean
+.PHONY: demo test test-long test-apache test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -62,6 +63,13 @@ pytest: $(TOOLS) bytecode
 
 test-long:
 	$(MAKE) pytest SELECTED="-m long"
+
+# The SDK against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
+test-apache: $(TOOLS) bytecode
+	$(BIN)/python -m tests.sdk.servers $(SERVERS) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
+
+test-apache-oldest:
+	$(MAKE) test-apache SERVERS=--oldest
 
 # Without the long seeded simulations, which use no library that other tests do not use.
 test-lowest:

@@ -28,6 +28,36 @@ def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
 
 
+@pytest.fixture(scope="session")
+def apache_kafka(tmp_path_factory: pytest.TempPathFactory):
+    """Apache Kafka, for tests with the `apache` marker; see `tests.sdk.servers`."""
+    from tests.sdk.servers.apache import ApacheKafka, running_kafka
+    from tests.sdk.servers.entering import shared
+
+    yield from shared("kafka", ApacheKafka, running_kafka, tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def apache_bootstrap(apache_kafka) -> str:
+    return apache_kafka.addresses["PLAINTEXT"]
+
+
+@pytest.fixture(scope="session")
+def registry_url(tmp_path_factory: pytest.TempPathFactory):
+    """The address of a schema registry, for tests with the `apache` marker."""
+    from tests.sdk.servers.entering import shared
+    from tests.sdk.servers.registry import running_registry
+
+    yield from shared("registry", str, running_registry, tmp_path_factory)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out the tests that need Java, unless `-m` names their marker."""
+    if "apache" not in config.option.markexpr:
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("apache")])
+        items[:] = [item for item in items if not item.get_closest_marker("apache")]
+
+
 def pytest_configure() -> None:
     """Collect garbage rarely: each full collection walks through all collected tests."""
     gc.set_threshold(20_000, 10, 50)

@@ -9,19 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from interop.targets import SETTINGS
 from kraft.local_cluster import LocalCluster, plan_cluster
+from tests.sdk.servers.apache import BROKER_SETTINGS
 from tests.sdk.servers.entering import entered
-
-BROKER_SETTINGS = {
-    **SETTINGS,
-    "auto.create.topics.enable": "false",
-    "offsets.topic.num.partitions": "2",
-    "transaction.state.log.num.partitions": "2",
-    "group.min.session.timeout.ms": "100",
-    "group.consumer.min.heartbeat.interval.ms": "100",
-    "group.consumer.heartbeat.interval.ms": "100",
-}
 
 
 @contextlib.asynccontextmanager
@@ -37,7 +27,12 @@ def kraft_bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield address
 
 
-@pytest.fixture(params=[pytest.param("kraft", marks=pytest.mark.cluster)])
+@pytest.fixture(
+    params=[
+        pytest.param("kraft", marks=pytest.mark.cluster),
+        pytest.param("apache", marks=pytest.mark.apache),
+    ]
+)
 def bootstrap(request: pytest.FixtureRequest) -> str:
     """The address of one broker: kraft-node and, under the marker `apache`, Apache Kafka."""
     return request.getfixturevalue(f"{request.param}_bootstrap")

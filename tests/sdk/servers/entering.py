@@ -4,11 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+import os
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 from typing import TypeVar
 
+import msgspec
+import pytest
+
 T = TypeVar("T")
+
+SERVERS_VARIABLE = "JAVA_TEST_SERVERS"
+"""Names the folder of servers that `python -m tests.sdk.servers` has started."""
+
+
+def shared(
+    name: str,
+    kind: type[T],
+    start: Callable[[Path], contextlib.AbstractAsyncContextManager[T]],
+    folders: pytest.TempPathFactory,
+) -> Iterator[T]:
+    """Yield the description of a server that already runs, or start the server for this session."""
+    if directory := os.environ.get(SERVERS_VARIABLE):
+        yield msgspec.json.decode(Path(directory, f"{name}.json").read_bytes(), type=kind)
+    else:
+        with entered(start(folders.mktemp(name))) as server:
+            yield server
 
 
 @contextlib.contextmanager

@@ -1,0 +1,134 @@
+"""Fetches Java programs from Maven Central, and runs them as servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import hashlib
+import os
+import shutil
+import subprocess
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+
+from interop.targets import Unavailable
+from kraft.process.parent_exit import die_with_parent
+from kraft.processes import StartError
+
+SHORT_LIVED = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+"""Options that save CPU time in a JVM that does little work."""
+
+_STAMP = ".complete"
+_START_SECONDS = 180.0
+_STOP_SECONDS = 20.0
+_DOWNLOAD_SECONDS = 1200.0
+_TAIL = 4096
+
+
+def fetch(pom: Path, jars: Path, goal: str = "copy-dependencies") -> Path:
+    """Return the folder `jars` with the dependencies of `pom`, fetched if needed. Raises Unavailable."""
+    for program in ("java", "mvn"):
+        if shutil.which(program) is None:
+            raise Unavailable(f"{pom.stem}: {program} is not installed. Install Java 17 and Maven.")
+    wanted = hashlib.sha256(pom.read_bytes()).hexdigest()
+    stamp = jars / _STAMP
+    jars.parent.mkdir(parents=True, exist_ok=True)
+    with open(jars.parent / ".lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not stamp.is_file() or stamp.read_text() != wanted:
+            shutil.rmtree(jars, ignore_errors=True)
+            _run_maven(pom, f"dependency:{goal}", f"-Djars={jars}")
+            stamp.write_text(wanted)
+    return jars
+
+
+def _run_maven(pom: Path, *arguments: str) -> None:
+    try:
+        done = subprocess.run(
+            ["mvn", "-B", "-q", "-f", str(pom), *arguments],
+            env={"MAVEN_OPTS": " ".join(("-Xmx512m", *SHORT_LIVED)), **os.environ},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_DOWNLOAD_SECONDS,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise Unavailable(f"{pom.stem}: Maven took too long to fetch the jars") from None
+    if done.returncode != 0:
+        raise Unavailable(f"{pom.stem}: Maven could not fetch the jars: {tail(done.stdout)}")
+
+
+def java(jars: Path, main: str, *arguments: str, options: Sequence[str] = ()) -> list[str]:
+    """The command line that runs a class with the jars of a folder."""
+    return ["java", *options, "-cp", f"{jars}/*", main, *arguments]
+
+
+@contextlib.asynccontextmanager
+async def serving(command: Sequence[str], log: Path, ready: bytes) -> AsyncIterator[None]:
+    """Run a server: wait until its output contains `ready`, and stop it on exit. Raises StartError."""
+    parent = os.getpid()
+    process = await asyncio.create_subprocess_exec(
+        *command,
+        cwd=log.parent,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+        start_new_session=True,
+        preexec_fn=lambda: die_with_parent(parent),
+    )
+    assert process.stdout is not None
+    serves = asyncio.Event()
+    keeping = asyncio.create_task(_keep(process.stdout, _Log(log), ready, serves))
+    started = asyncio.create_task(serves.wait())
+    try:
+        await asyncio.wait((started, keeping), timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        if not serves.is_set():
+            raise StartError(f"{log.stem} did not start: {_tail_of(log)}")
+        yield
+    finally:
+        started.cancel()
+        await _stop(process)
+        await keeping
+
+
+class _Log:
+    """The file that the server's output is kept in."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = open(path, "wb", buffering=0)  # noqa: SIM115 - `close` closes it
+
+    def write(self, line: bytes) -> None:
+        self._file.write(line)
+
+    def close(self) -> None:
+        self._file.close()
+
+
+async def _keep(output: asyncio.StreamReader, log: _Log, ready: bytes, serves: asyncio.Event) -> None:
+    """Copy the server's output to its log, and watch for the ready message."""
+    with contextlib.closing(log):
+        async for line in output:
+            log.write(line)
+            if ready in line:
+                serves.set()
+
+
+async def _stop(process: asyncio.subprocess.Process) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        process.terminate()
+    try:
+        async with asyncio.timeout(_STOP_SECONDS):
+            await process.wait()
+    except TimeoutError:
+        process.kill()
+        await process.wait()
+
+
+def _tail_of(log: Path) -> str:
+    return tail(log.read_bytes())
+
+
+def tail(said: bytes) -> str:
+    """The end of a program's output, for an error message."""
+    return said[-_TAIL:].decode(errors="replace").strip() or "no output"

@@ -1,0 +1,45 @@
+"""Runs a command beside Apache Kafka and a schema registry, which all test processes of the command share.
+
+With a shell as the command, many runs of `pytest -m apache` use the same servers.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import os
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from tests.sdk.servers.apache import running_kafka
+from tests.sdk.servers.entering import SERVERS_VARIABLE
+from tests.sdk.servers.registry import running_registry
+
+
+async def run(command: Sequence[str], directory: Path, *, oldest: bool) -> int:
+    servers = {"kafka": running_kafka(directory, oldest=oldest), "registry": running_registry(directory)}
+    async with contextlib.AsyncExitStack() as stack:
+        async with asyncio.TaskGroup() as group:
+            starts = {
+                name: group.create_task(stack.enter_async_context(each)) for name, each in servers.items()
+            }
+        for name, start in starts.items():
+            (directory / f"{name}.json").write_bytes(msgspec.json.encode(start.result()))
+        process = await asyncio.create_subprocess_exec(
+            *command, env={**os.environ, SERVERS_VARIABLE: str(directory)}
+        )
+        return await process.wait()
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="python -m tests.sdk.servers", description=__doc__)
+    parser.add_argument("--oldest", action="store_true", help="run Apache Kafka 2.8 instead of 4")
+    parser.add_argument("command", nargs="+")
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="java-test-servers-") as folder:
+        sys.exit(asyncio.run(run(arguments.command, Path(folder), oldest=arguments.oldest)))
