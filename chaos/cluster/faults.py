@@ -106,8 +106,11 @@ class Faults:
             self._rng = chance
             what = self._actions[kind]()
             if what is not None:
-                self.happened.append(name)
-                self._trace.note("fault", name, what)
+                self._note(name, what)
+
+    def _note(self, name: str, what: str) -> None:
+        self.happened.append(name)
+        self._trace.note("fault", name, what)
 
     def _in(self, mean: float, action: Callable[[], None]) -> None:
         delay = self._rng.expovariate(1.0 / mean)

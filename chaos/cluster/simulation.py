@@ -101,6 +101,8 @@ class HistoryResult(NamedTuple):
 class History:
     """Runs one plan, and serves as the `ClusterView` of its invariants."""
 
+    faults_class = Hardships
+
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
         self.plan = plan
         self.world = World()
@@ -116,7 +118,7 @@ class History:
         self.invariants = ReplicationInvariants(self, self.trace)
         self.metadata = MetadataTruth(self.world.checks, self.invariants.image_changed)
         self._machines: dict[int, Machine] = self._build()
-        self._faults = Hardships(
+        self._faults = self.faults_class(
             self._machines,
             self._streams,
             plan,
@@ -139,20 +141,24 @@ class History:
         )
         self._clients: list[Client] = []
 
-    def _build(self) -> dict[int, Machine]:
+    def _settings(self) -> dict[str, str]:
         shape = self._shape
-        controllers = tuple(range(FIRST_CONTROLLER, FIRST_CONTROLLER + shape.controllers))
         settings = shape.settings() | (RENEWAL_SETTINGS if "renewers" in self._shape.rare_clients else {})
         if "old-producers" in self._shape.rare_clients:
             settings |= OLD_PRODUCER_SETTINGS
         if "modern-members" in self._shape.rare_clients:
             settings |= CONSUMER_PROTOCOL_SETTINGS
+        return settings
+
+    def _build(self) -> dict[int, Machine]:
+        shape = self._shape
+        controllers = tuple(range(FIRST_CONTROLLER, FIRST_CONTROLLER + shape.controllers))
         site = Site(
             self.world,
             self._streams,
             self.plan.chance,
             controllers,
-            settings,
+            self._settings(),
             shape.quorum(),
             lambda process, error: self.world.checks.append(partial(self._failed, process, error)),
             self._born,

@@ -18,6 +18,8 @@ from chaos.simulation.virtual_time import Randomness
 Address = tuple[str, int]
 Accept = Callable[["End", Any], None]
 """Takes the server's end of a new connection and the client's first message."""
+PACKET = 1400
+"""Bytes that arrive together on a slow line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +55,7 @@ class End:
         self.machine = machine
         self.closed = False
         self.silent = False
-        """Whether the machine lost power, so that it does not even reject incoming data."""
+        """Whether incoming data vanish without a reset, as after a power cut or behind a firewall."""
         self._on_data: Callable[[bytes], None] | None = None
         self.on_lost: Callable[[], None] | None = None
         self.arrival = 0.0
@@ -129,6 +131,8 @@ class Streams:
     cuts: set[tuple[int, int]] = field(default_factory=set)
     """(sender, receiver) pairs of machines between which nothing gets through."""
     on_arrival: Callable[[int, bytes], None] = lambda *_: None
+    rates: dict[int, float] = field(default_factory=dict)
+    """Bytes per second on each connection of a client's machine. Other machines have no limit."""
     _listening: dict[Address, _Listening] = field(default_factory=dict)
     _open: dict[End, None] = field(default_factory=dict)
 
@@ -142,6 +146,10 @@ class Streams:
     def listen(self, address: Address, loop: ProcessLoop, machine: int, accept: Accept) -> None:
         """Accept connections until the process ends."""
         self._listening[address] = _Listening(loop, machine, accept)
+
+    def is_listening(self, address: Address) -> bool:
+        """Whether a process accepts connections at the address."""
+        return address in self._listening
 
     async def connect(self, machine: int, address: Address, hello: Any = None) -> End:
         """Connect from the current process. Raises ConnectionRefusedError. May never return."""
@@ -194,6 +202,11 @@ class Streams:
         if receiver.closed:
             # The machine's new process does not know the connection.
             world.timer(sender.loop, arrival, sender.lose, (), None)
+        elif data and (rate := self.rates.get(sender.machine) or self.rates.get(receiver.machine)):
+            for start in range(0, len(data), PACKET):
+                packet = data[start : start + PACKET]
+                sender.arrival += len(packet) / rate
+                world.timer(receiver.loop, sender.arrival, receiver.arrive, (packet,), None)
         else:
             world.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
 

@@ -1,0 +1,1 @@
+"""Histories of an application's own code with a whole cluster: the engine of `kraft.testing.simulated`."""

@@ -1,0 +1,84 @@
+"""Runs the seeds of a simulated test on all cores.
+
+Each history has a process of its own. Global variables of the application therefore start afresh, and a
+seed behaves the same alone and after other seeds.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import selectors
+import signal
+from collections.abc import Mapping
+from functools import partial
+from itertools import islice
+from types import FrameType
+from typing import NamedTuple
+
+from chaos.applications.ambient import capture_output, make_time_and_chance_virtual
+from chaos.applications.history import ApplicationHistory, Main
+from chaos.applications.report import stack_of
+from chaos.applications.warm_up import warm_up
+from kafkawire.errors import KafkaError
+from kraft.testing.forks import Finish, ForkedCall
+from kraft.testing.simulation import SimulationOptions
+
+MAX_JOBS = 16
+STANDSTILL = 20.0
+"""Real seconds for which virtual time may stand still."""
+
+
+class Failure(NamedTuple):
+    """A failed history."""
+
+    seed: int
+    report: str
+
+
+def config_problem(config: Mapping[str, str]) -> str | None:
+    """The reason why a node would refuse these settings; None if the settings are valid."""
+    return None
+
+
+def first_failure(main: Main, options: SimulationOptions, seeds: range) -> Failure | None:
+    """Find the lowest seed that fails. Changes the interpreter for good, so the caller must be a fork."""
+    gc.disable()  # a collection would run the `finally` blocks of killed processes
+    warm_up()
+    make_time_and_chance_virtual()
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    waiting, failures = iter(seeds), list[Failure]()
+    with selectors.PollSelector() as running:
+        while True:
+            for seed in islice(waiting, 0 if failures else min(cores, MAX_JOBS) - len(running.get_map())):
+                call = ForkedCall(partial(_run, main, options, seed, alone=len(seeds) == 1))
+                running.register(call, selectors.EVENT_READ, (seed, call))
+            if not running.get_map():
+                return min(failures, default=None)
+            for key, _ in running.select():
+                seed, call = running.unregister(key.fileobj).data
+                try:
+                    report = json.loads(call.result())
+                except ChildProcessError as error:
+                    report = str(error)
+                if report is not None:
+                    failures.append(Failure(seed, report))
+
+
+def _run(main: Main, options: SimulationOptions, seed: int, finish: Finish, *, alone: bool) -> None:
+    """Run one history. A history that runs `alone` shows its output at once, and may wait in a debugger."""
+    history = ApplicationHistory(seed, options)
+    capture_output(history.timeline, echo=alone)
+    last_seen = None
+
+    def check_progress(_signal: int, frame: FrameType | None) -> None:
+        nonlocal last_seen
+        if last_seen == history.now:
+            problem = f"virtual time stands still, because this code blocks or spins:\n{stack_of(frame)}"
+            finish(json.dumps(history.timeline.report(problem)).encode())
+        last_seen = history.now
+
+    signal.signal(signal.SIGPROF if alone else signal.SIGALRM, check_progress)
+    signal.setitimer(signal.ITIMER_PROF if alone else signal.ITIMER_REAL, STANDSTILL, STANDSTILL)
+    finish(json.dumps(history.run_test(main)).encode())

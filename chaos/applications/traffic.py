@@ -1,0 +1,55 @@
+"""Watches an application's requests, to aim faults at writes and to tell when the application is idle."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from chaos.cluster.clients.consumer_protocol_members import SESSION
+from chaos.cluster.machines.loops import World
+from chaos.cluster.machines.streams import End
+from kafkawire.apis import ApiKey
+from kafkawire.headers import parse_request_header
+from kafkawire.messages import decode_request
+
+WRITES = frozenset({ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN})
+CLIENT_PATIENCE = 35.0
+"""Seconds within which a client with the default request timeout closes a silent connection."""
+
+
+class Traffic:
+    """The requests of all processes of an application. `on_write` gets the sender and the API of a write."""
+
+    def __init__(self, world: World, on_write: Callable[[End, ApiKey], None]) -> None:
+        self._world = world
+        self._on_write = on_write
+        self.last_work = world.now
+        """The time of the last write or join. A repeated commit of the same offsets does not count."""
+        self.longest_session = SESSION
+        """The longest session timeout of any group member, in seconds."""
+        self._commits: set[int] = set()
+        self._swallowed: dict[End, float] = {}
+        """Silent connections, and the time of the first request that each has lost."""
+
+    def sent(self, end: End, frame: memoryview) -> None:
+        """Note a request. `frame` begins after the size."""
+        header = parse_request_header(frame)
+        key, body = ApiKey(header.api_key), frame[header.body :]
+        if end.silent:
+            self._swallowed.setdefault(end, self._world.now)
+        if key is ApiKey.JOIN_GROUP:
+            session = decode_request(key, header.api_version, body).session_timeout_ms / 1000
+            self.longest_session = max(self.longest_session, session)
+            self.last_work = self._world.now
+        elif key is ApiKey.OFFSET_COMMIT:
+            if (commit := hash(bytes(body))) in self._commits:
+                return
+            self._commits.add(commit)
+        if key in WRITES:
+            self.last_work = self._world.now
+            self._on_write(end, key)
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a client may still wait for a response on a silent connection."""
+        earliest = self._world.now - CLIENT_PATIENCE
+        return any(not end.closed and since > earliest for end, since in self._swallowed.items())

@@ -1,0 +1,64 @@
+"""Runs a function in a forked process, which takes all side effects on memory with it."""
+
+from __future__ import annotations
+
+import os
+import signal
+import traceback
+import warnings
+from collections.abc import Callable
+from typing import NoReturn
+
+from kraft.process.parent_exit import die_with_parent
+
+Finish = Callable[[bytes], NoReturn]
+"""Sends the result to the parent, and ends the process without running finalizers."""
+
+
+class ForkedCall:
+    """A child process that runs `work`, which ends by calling its argument. The child dies with the parent."""
+
+    def __init__(self, work: Callable[[Finish], object]) -> None:
+        reading, writing = os.pipe()
+        parent = os.getpid()
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)  # pytest-xdist has an idle thread
+            self._pid = os.fork()
+        if not self._pid:
+            os.close(reading)
+            _run_child(work, parent, writing)
+        os.close(writing)
+        self._pipe = os.fdopen(reading, "rb")
+
+    def fileno(self) -> int:
+        """A descriptor that becomes readable when the child finishes."""
+        return self._pipe.fileno()
+
+    def result(self) -> bytes:
+        """Wait for the child. Raises ChildProcessError if the child raised an exception or died."""
+        try:
+            with self._pipe:
+                result = self._pipe.read()
+        except BaseException:
+            os.kill(self._pid, signal.SIGKILL)
+            raise
+        finally:
+            code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        if code or not result:
+            raise ChildProcessError(result.decode() or f"the process ended with code {code} and no result")
+        return result
+
+
+def _run_child(work: Callable[[Finish], object], parent: int, pipe: int) -> NoReturn:
+    def finish(result: bytes, code: int = 0) -> NoReturn:
+        with os.fdopen(pipe, "wb") as file:
+            file.write(result)
+        os._exit(code)
+
+    try:
+        die_with_parent(parent)
+        work(finish)
+    except BaseException:  # noqa: BLE001 - the root of the child, which must never return into the parent's code
+        finish(traceback.format_exc().encode(errors="replace"), 1)
+    finally:
+        os._exit(1)
