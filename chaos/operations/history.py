@@ -5,11 +5,11 @@ Every acknowledged record must survive.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from chaos.cluster.clients.administrators import REPLICAS
-from chaos.cluster.clients.clients import Client, LastReader, LastWriter
-from chaos.cluster.machines.nodes import Machine, NodeProcess, is_the_worlds
+from chaos.cluster.clients.clients import Client, LastReader, LastWriter, Surroundings, Writer
+from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess, is_the_worlds
 from chaos.cluster.machines.pace import longer_pauses
 from chaos.cluster.machines.shared_images import shared_images
 from chaos.cluster.metadata_truth import MetadataTruth
@@ -22,6 +22,7 @@ from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
+from kraft.client.producing.producer import IdempotentProducer
 from metadata.image import MetadataImage
 
 Copies = Mapping[int, Mapping[str, bytes]]
@@ -31,10 +32,18 @@ STRANGE_CONTROLLERS = "strange controllers"
 LAST_DISK = "last leader's disk"
 LARGE_TOPIC = "large topic"
 OPERATIONS = (OLD_CONTROLLERS, STRANGE_CONTROLLERS, LAST_DISK, LARGE_TOPIC)
+HUGE_TOPIC = "huge topic"
+"""An operation that only a scenario selects, since one history takes many seconds."""
+LARGE_NAME = "large"
 LARGE = 400
 """Partition count that stands in for thousands; see `CALL_TAKES`."""
 CALL_TAKES = 4e-5
 """Seconds per function call. Far more than on real machines, to compensate for the far smaller topic."""
+HUGE = 2000
+REAL_CALL_TAKES = 1e-6
+"""Seconds per function call on a slow real machine."""
+LONGEST_WAIT = 1.0
+"""Seconds that a record for another topic may wait for its acknowledgement."""
 FIRST_WRITER = 300
 START_BOUND = 30.0
 
@@ -54,6 +63,7 @@ class OperationsHistory(History):
             STRANGE_CONTROLLERS: self._start_with_strange_controllers,
             LAST_DISK: self._replace_the_last_leaders_disk,
             LARGE_TOPIC: self._create_a_large_topic,
+            HUGE_TOPIC: self._create_and_delete_a_huge_topic,
         }
 
     def run(self) -> Judgement:
@@ -116,19 +126,53 @@ class OperationsHistory(History):
     def _create_a_large_topic(self) -> None:
         """No node may lose its role to the work on thousands of partitions, at creation or at leader
         failover."""
-        terms = self.metadata.terms
         with costly_work(CALL_TAKES):
-            founder = LargeFounder(self._surroundings, FIRST_WRITER)
-            founder.start()
-            self._await("the large topic is not created", 2 * START_BOUND, lambda: founder.done)
-            self._pass(5.0)
-            self._check_that_all_kept_their_places(terms)
-            victim = self._rng.choice(self._brokers())
-            victim.crash(power_lost=False)
-            self._pass(10.0)
-            self._check_that_all_kept_their_places(terms, victim.node_id)
+            self._create_and_fail_over(LARGE)
+
+    def _create_and_delete_a_huge_topic(self) -> None:
+        """Create thousands of partitions, kill a broker and delete the partitions, beside a steady writer."""
+        terms = self.metadata.terms
+        writer = SteadyWriter(self._surroundings, FIRST_WRITER - 1)
+        writer.start()
+        with costly_work(REAL_CALL_TAKES):
+            victim = self._create_and_fail_over(HUGE)
+            self._administer("deleted", lambda admin: admin.delete_topic(LARGE_NAME))
+            self._pass(3.0)
+        self._check_that_all_kept_their_places(terms, victim)
+        self._start(self._brokers())
+        self._await("logs of the deleted topic remain", 3 * START_BOUND, self._large_logs_are_gone)
+        writer.stop()
+        self._await("the writer does not finish", START_BOUND, lambda: writer.done)
+        self.trace.note("longest wait", writer.longest_wait)
+        if writer.longest_wait > LONGEST_WAIT:
+            raise ViolationError(f"a record for another topic waited {writer.longest_wait:.2f} s")
+
+    def _large_logs_are_gone(self) -> bool:
+        return not any(
+            name.startswith(LARGE_NAME) for each in self._brokers() for name in each.storage.list(LOG_DIR)
+        )
+
+    def _administer(self, outcome: str, action: Callable[[Admin], Awaitable[object]]) -> None:
+        operator = Operator(self._surroundings, FIRST_WRITER, action)
+        operator.start()
+        self._await(f"the large topic is not {outcome}", 2 * START_BOUND, lambda: operator.done)
+
+    def _create_and_fail_over(self, partitions: int) -> int:
+        """Create the large topic, then kill a broker. Returns the broker's id."""
+        terms = self.metadata.terms
+        self._administer(
+            "created",
+            lambda admin: admin.create_topic(LARGE_NAME, partitions=partitions, replication_factor=REPLICAS),
+        )
+        self._pass(5.0)
+        self._check_that_all_kept_their_places(terms)
+        victim = self._rng.choice(self._brokers())
+        victim.crash(power_lost=False)
+        self._pass(10.0)
+        self._check_that_all_kept_their_places(terms, victim.node_id)
         if any(entry.partition.leader == victim.node_id for entry in self.image.topics.partitions()):
             raise ViolationError(f"broker {victim.node_id} is dead and leads")
+        return victim.node_id
 
     def _check_that_all_kept_their_places(self, terms: int, *dead: int) -> None:
         if self.metadata.terms > terms:
@@ -202,12 +246,37 @@ class OperationsHistory(History):
         process.machine.crash(power_lost=False)
 
 
-class LargeFounder(Client):
-    """Creates a topic of many partitions."""
+class SteadyWriter(Writer):
+    """Sends a record to each partition about five times a second, and times the acknowledgements."""
+
+    longest_wait = 0.0
 
     async def work(self, cluster: Cluster) -> None:
         """See `Client`."""
-        await Admin(cluster, START_BOUND).create_topic("large", partitions=LARGE, replication_factor=REPLICAS)
+        async with IdempotentProducer(
+            cluster, on_acknowledged=self._acknowledged, clock_ms=self.now_ms
+        ) as producer:
+            while not self.stopping.is_set():
+                began = self.now
+                for partition in range(self.surroundings.partitions):
+                    await self._send(producer, partition, 1)
+                await producer.flush()
+                self.longest_wait = max(self.longest_wait, self.now - began)
+                await self.sleep_until(began + 0.2)
+
+
+class Operator(Client):
+    """Runs one administrative action."""
+
+    def __init__(
+        self, surroundings: Surroundings, number: int, action: Callable[[Admin], Awaitable[object]]
+    ) -> None:
+        super().__init__(surroundings, number)
+        self._action = action
+
+    async def work(self, cluster: Cluster) -> None:
+        """See `Client`."""
+        await self._action(Admin(cluster, START_BOUND))
 
 
 def operation_of(seed: int) -> str:
