@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
+from kraft.sdk.typed_topic import TypedTopic
+
 from chaos.applications.faults import TEST_MACHINE, ApplicationFaults, draw_intervals
 from chaos.applications.processes import ApplicationLoop, Environment, Service
 from chaos.applications.report import Timeline, awaits_of, summary_of, traceback_of
@@ -24,7 +26,6 @@ from chaos.cluster.simulation import LOOK_EVERY, History
 from chaos.simulation.scenario import Scenario
 from kraft.client.cluster import Cluster
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
-from kraft.sdk.typed_topic import TypedTopic
 from kraft.testing.simulation import Simulation, SimulationOptions
 
 K = TypeVar("K")
@@ -86,7 +87,10 @@ class ApplicationHistory(History):
                     machine.start()
                 self._await("the cluster does not come up", 30.0, self._serves)
                 self._began = self.world.now
-                self._follow(ApplicationLoop(self._environment, "the test", TEST_MACHINE).start(partial(main, self)))
+                loop = ApplicationLoop(self._environment, "the test", TEST_MACHINE)
+                self._follow(loop.start(partial(main, self)))
+                for each in (loop, *(service.loop for service in self._faults.services.values())):
+                    each.report_forgotten_errors()
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the root of all callbacks
             self._fail("a callback", error)
         return None if self._problem is None else self.timeline.report(self._problem)
@@ -98,7 +102,11 @@ class ApplicationHistory(History):
             self._problem = "\n".join(
                 [
                     f"the test did not finish in {self._options.timeout:g} virtual seconds\n",
-                    *(f"{name} waits at\n{awaits_of(task)}" for name, task in tasks.items() if not task.done()),
+                    *(
+                        f"{name} waits at\n{awaits_of(task)}"
+                        for name, task in tasks.items()
+                        if not task.done()
+                    ),
                     *self._unsettled(),
                     *self._pending(),
                 ]
@@ -144,9 +152,13 @@ class ApplicationHistory(History):
         """See `Simulation`."""
         services = self._faults.services
         if not callable(main):
-            raise TypeError("a service is called again at each restart: write service(main), not service(main())")
+            raise TypeError(
+                "a service is called again at each restart: write service(main), not service(main())"
+            )
         if not 1 <= instances <= MAX_SERVICES - len(services):
-            raise ValueError(f"a service needs an instance, and a history has at most {MAX_SERVICES} instances")
+            raise ValueError(
+                f"a service needs an instance, and a history has at most {MAX_SERVICES} instances"
+            )
         name = getattr(main.func if isinstance(main, partial) else main, "__name__", "")
         name = name if name.isidentifier() else "service"
         for _ in range(instances):
@@ -179,13 +191,19 @@ class ApplicationHistory(History):
     async def values(self, topic: TypedTopic[K, V]) -> list[V]:
         """See `Simulation`."""
         known = self.image.topics.get(topic.name)
-        partitions = [TopicPartition(topic.name, each) for each in range(len(known.partitions) if known else 0)]
-        payloads: dict[TopicPartition, list[bytes | None]] = {each: [] for each in partitions}
+        partitions = [
+            TopicPartition(topic.name, each) for each in range(len(known.partitions) if known else 0)
+        ]
+        values: dict[TopicPartition, list[V]] = {each: [] for each in partitions}
         options = ConsumerOptions(committed_only=True)
         async with Cluster(f"any-broker:{KAFKA_PORT}") as cluster, Consumer(cluster, options) as consumer:
             ends = await consumer.offsets(partitions, LATEST)
             consumer.assign(await consumer.offsets(partitions, EARLIEST))
             while any(consumer.positions[each] < ends[each] for each in partitions):
                 for fetched in await consumer.poll():
-                    payloads[fetched.partition] += [record.value for record in fetched.records]
-        return [topic.decode_value(payload) for each in payloads.values() for payload in each]
+                    place, records = fetched.partition, fetched.records
+                    await topic.prepare_decoding((), (each.value for each in records))
+                    values[place] += [
+                        topic.decode_value(each.value, place.partition, each.offset) for each in records
+                    ]
+        return [value for each in values.values() for value in each]

@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from contextvars import copy_context
 from dataclasses import dataclass
 from typing import Any
 
 from chaos.applications.report import Timeline, summary_of
 from chaos.applications.traffic import Traffic
-from chaos.cluster.machines.loops import Life, ProcessLoop
+from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.streams import Address, End, Streams, StreamTransport
 from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.errors import KafkaError
@@ -72,6 +71,12 @@ class ApplicationLoop(ProcessLoop, asyncio.AbstractEventLoop):  # type: ignore[m
             return await main()
 
         return self.create_task(run())
+
+    def report_forgotten_errors(self) -> None:
+        """Fail the history if a task ended with an exception that nobody has retrieved."""
+        for task in self._tasks:
+            if task._log_traceback and (error := task.exception()) is not None:
+                self.on_error(error)
 
     def wall_time(self) -> float:
         """See `time.time`."""
@@ -155,7 +160,7 @@ class Service:
         try:
             task.result()
         except BaseException as error:  # noqa: BLE001 - the root of a process
-            if _is_kafka_error(error):
+            if _is_excused(error):
                 self._restart(f"exits with {summary_of(error)}")
                 return
             if not (task.cancelled() and self.is_restarting):
@@ -168,7 +173,8 @@ class Service:
             self._exit(power_lost=False)
 
 
-def _is_kafka_error(error: BaseException) -> bool:
+def _is_excused(error: BaseException) -> bool:
+    """Whether faults may explain the error. A wrong argument or value is a bug of the application."""
     if isinstance(error, BaseExceptionGroup):
-        return all(map(_is_kafka_error, error.exceptions))
-    return isinstance(error, KafkaError)
+        return all(map(_is_excused, error.exceptions))
+    return isinstance(error, KafkaError) and not isinstance(error, ValueError)

@@ -24,8 +24,12 @@ from chaos.applications.warm_up import warm_up
 from kafkawire.errors import KafkaError
 from kraft.testing.forks import Finish, ForkedCall
 from kraft.testing.simulation import SimulationOptions
+from metadata.configs.keys import broker_key
+from metadata.configs.types import parse_value
 
 MAX_JOBS = 16
+WORTH_WARMING = 4
+"""Histories that repay the warm-up."""
 STANDSTILL = 20.0
 """Real seconds for which virtual time may stand still."""
 
@@ -39,13 +43,19 @@ class Failure(NamedTuple):
 
 def config_problem(config: Mapping[str, str]) -> str | None:
     """The reason why a node would refuse these settings; None if the settings are valid."""
+    try:
+        for name, text in config.items():
+            parse_value(broker_key(name), text)
+    except KafkaError as error:
+        return f"config is wrong: {error}"
     return None
 
 
 def first_failure(main: Main, options: SimulationOptions, seeds: range) -> Failure | None:
     """Find the lowest seed that fails. Changes the interpreter for good, so the caller must be a fork."""
     gc.disable()  # a collection would run the `finally` blocks of killed processes
-    warm_up()
+    if len(seeds) >= WORTH_WARMING:
+        warm_up()
     make_time_and_chance_virtual()
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     waiting, failures = iter(seeds), list[Failure]()

@@ -27,15 +27,13 @@ class Traffic:
         self.longest_session = SESSION
         """The longest session timeout of any group member, in seconds."""
         self._commits: set[int] = set()
-        self._swallowed: dict[End, float] = {}
-        """Silent connections, and the time of the first request that each has lost."""
+        self._last_requests: dict[End, float] = {}
 
     def sent(self, end: End, frame: memoryview) -> None:
         """Note a request. `frame` begins after the size."""
         header = parse_request_header(frame)
         key, body = ApiKey(header.api_key), frame[header.body :]
-        if end.silent:
-            self._swallowed.setdefault(end, self._world.now)
+        self._last_requests[end] = self._world.now
         if key is ApiKey.JOIN_GROUP:
             session = decode_request(key, header.api_version, body).session_timeout_ms / 1000
             self.longest_session = max(self.longest_session, session)
@@ -52,4 +50,4 @@ class Traffic:
     def is_stalled(self) -> bool:
         """Whether a client may still wait for a response on a silent connection."""
         earliest = self._world.now - CLIENT_PATIENCE
-        return any(not end.closed and since > earliest for end, since in self._swallowed.items())
+        return any(end.silent and not end.closed and at > earliest for end, at in self._last_requests.items())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 
-from chaos.applications.history import ApplicationHistory
 from chaos.cluster.plan import Plan
 from chaos.cluster.scenarios import small_cluster
 from chaos.cluster.simulation import run_plan

@@ -16,7 +16,7 @@ Finish = Callable[[bytes], NoReturn]
 
 
 class ForkedCall:
-    """A child process that runs `work`, which ends by calling its argument. The child dies with the parent."""
+    """A child process that runs `work`, which ends by calling `Finish`. The child dies with the parent."""
 
     def __init__(self, work: Callable[[Finish], object]) -> None:
         reading, writing = os.pipe()

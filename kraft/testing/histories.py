@@ -46,7 +46,9 @@ def simulated(
         if not inspect.iscoroutinefunction(test):
             raise TypeError(f"{test!r} cannot be simulated: define the test with `async def`")
         inner = inspect.signature(test)
-        outer = inner.replace(parameters=[each for each in inner.parameters.values() if each.name != PARAMETER])
+        outer = inner.replace(
+            parameters=[each for each in inner.parameters.values() if each.name != PARAMETER]
+        )
 
         @functools.wraps(test)
         def run(*args: object, **kwargs: object) -> None:
@@ -63,7 +65,9 @@ def simulated(
                 case {"refused": reason}:
                     raise ValueError(reason)
                 case {"seed": failed, "report": report}:
-                    replay = f"Replay this history with {SEED_VARIABLE}={failed}, or simulated(seed={failed})."
+                    replay = (
+                        f"Replay this history with {SEED_VARIABLE}={failed}, or simulated(seed={failed})."
+                    )
                     raise SimulationError(f"seed {failed}: {report}\n\n{replay}", failed)
 
         vars(run)["__signature__"] = outer  # pytest must not look for a fixture named `sim`

@@ -42,8 +42,8 @@ class Simulation(Protocol):
     def service(self, main: Callable[[], Awaitable[object]], *, instances: int = 1) -> None:
         """Run `main()` in simulated processes, which faults crash, cancel and pause.
 
-        A process is restarted after a fault and after a `KafkaError`. Any other exception fails the history.
-        A process whose `main` returns is not restarted.
+        A process is restarted after a fault and after an error of the cluster, such as a timeout. Any other
+        exception fails the history. A process whose `main` returns is not restarted.
         """
 
     async def elapse(self, seconds: float) -> None:

@@ -181,6 +181,9 @@ class ProcessLoop:
     threads.
     """
 
+    virtual_time = True
+    """Tells the client to start no thread."""
+
     def __init__(self, world: World, name: str, executor: Executor | None = None) -> None:
         self.world = world
         self.name = name
