@@ -353,12 +353,10 @@ class MemoryStorage:
     def _rename_directory(self, old: str, new: str) -> None:
         if self._directories.get(new):
             raise StorageError(old, "Directory not empty")
-        inside = f"{old}/"
-        self._files = {_moved(path, inside, f"{new}/"): inode for path, inode in self._files.items()}
-        self._directories = {
-            new if path == old else _moved(path, inside, f"{new}/"): names
-            for path, names in self._directories.items()
-        }
+        self._directories[new] = set()
+        for name in self.list(old):
+            self.rename(f"{old}/{name}", f"{new}/{name}")
+        del self._directories[old]
         self._directories[_split(old)[0]].discard(_split(old)[1])
         self._directories[_split(new)[0]].add(_split(new)[1])
 
@@ -389,7 +387,3 @@ class MemoryStorage:
 def _split(path: str) -> tuple[str, str]:
     parent, _, name = path.rpartition("/")
     return parent, name
-
-
-def _moved(path: str, inside: str, to: str) -> str:
-    return to + path[len(inside) :] if path.startswith(inside) else path
