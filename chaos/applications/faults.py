@@ -18,7 +18,7 @@ from chaos.cluster.machines.loops import Life
 from chaos.cluster.machines.nodes import Machine
 from chaos.cluster.machines.streams import End
 from kafkawire.apis import APIS, ApiKey
-from kraft.testing.simulation import FaultKind
+from kraft.testing.virtual.simulation import FaultKind
 
 KINDS: Mapping[FaultKind, Mapping[str, float]] = {
     "node-crash": {"kill": 0.6, "kill-controller": 0.2, "leave": 0.2},

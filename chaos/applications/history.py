@@ -9,8 +9,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import TypeVar
 
-from kraft.sdk.typed_topic import TypedTopic
-
 from chaos.applications.faults import TEST_MACHINE, ApplicationFaults, draw_intervals
 from chaos.applications.processes import ApplicationLoop, Environment, Service
 from chaos.applications.report import Timeline, awaits_of, summary_of, traceback_of
@@ -26,7 +24,8 @@ from chaos.cluster.simulation import LOOK_EVERY, History
 from chaos.simulation.scenario import Scenario
 from kraft.client.cluster import Cluster
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
-from kraft.testing.simulation import Simulation, SimulationOptions
+from kraft.sdk.typed_topic import TypedTopic
+from kraft.testing.virtual.simulation import Simulation, SimulationOptions
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -68,6 +67,9 @@ class ApplicationHistory(History):
         )
         self._instances = Counter[str]()
         self._problem: str | None = None
+
+    def __repr__(self) -> str:
+        return f"<Simulation seed={self.seed}>"
 
     def _settings(self) -> dict[str, str]:
         return {

@@ -52,8 +52,8 @@ class _WatchedTransport(StreamTransport):
         self._unsent = bytes(left)
 
 
-class ApplicationLoop(ProcessLoop, asyncio.AbstractEventLoop):  # type: ignore[misc]
-    """The loop of one process of an application. Sockets and subprocesses raise NotImplementedError."""
+class ApplicationLoop(ProcessLoop):
+    """The loop of one process of an application."""
 
     def __init__(self, environment: Environment, name: str, machine: int) -> None:
         super().__init__(environment.streams.world, name, self._work_inline)
@@ -82,7 +82,7 @@ class ApplicationLoop(ProcessLoop, asyncio.AbstractEventLoop):  # type: ignore[m
         """See `time.time`."""
         return EPOCH_MS / 1000 + self.world.now + self.skew
 
-    async def create_connection(  # type: ignore[override]
+    async def create_connection(
         self, protocol_factory: Callable[[], asyncio.BaseProtocol], host: str = "", port: int = 0, **_: object
     ) -> tuple[asyncio.Transport, Connection]:
         """Connect to a broker. Any other address acts as a load balancer in front of the running brokers."""
@@ -98,7 +98,7 @@ class ApplicationLoop(ProcessLoop, asyncio.AbstractEventLoop):  # type: ignore[m
         end = await streams.connect(self.machine, address)
         return _WatchedTransport(end, protocol, address, environment.traffic), protocol
 
-    def add_signal_handler(self, *_: object) -> None:  # type: ignore[override]
+    def add_signal_handler(self, *_: object) -> None:
         """Ignore the handler: a simulated process gets no signals."""
 
     def remove_signal_handler(self, _signal: int) -> bool:

@@ -22,8 +22,8 @@ from chaos.applications.history import ApplicationHistory, Main
 from chaos.applications.report import stack_of
 from chaos.applications.warm_up import warm_up
 from kafkawire.errors import KafkaError
-from kraft.testing.forks import Finish, ForkedCall
-from kraft.testing.simulation import SimulationOptions
+from kraft.testing.virtual.forks import Finish, ForkedCall
+from kraft.testing.virtual.simulation import SimulationOptions
 from metadata.configs.keys import broker_key
 from metadata.configs.types import parse_value
 

@@ -140,7 +140,7 @@ class OperationsHistory(History):
             self._pass(3.0)
         self._check_that_all_kept_their_places(terms, victim)
         self._start(self._brokers())
-        self._await("logs of the deleted topic remain", 3 * START_BOUND, self._large_logs_are_gone)
+        self._await("logs of the deleted topic remain", START_BOUND, self._large_logs_are_gone)
         writer.stop()
         self._await("the writer does not finish", START_BOUND, lambda: writer.done)
         self.trace.note("longest wait", writer.longest_wait)
@@ -149,7 +149,9 @@ class OperationsHistory(History):
 
     def _large_logs_are_gone(self) -> bool:
         return not any(
-            name.startswith(LARGE_NAME) for each in self._brokers() for name in each.storage.list(LOG_DIR)
+            each.storage.exists(f"{LOG_DIR}/{LARGE_NAME}-{index}")
+            for each in self._brokers()
+            for index in range(HUGE)
         )
 
     def _administer(self, outcome: str, action: Callable[[Admin], Awaitable[object]]) -> None:

@@ -8,9 +8,15 @@ import json
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
-from kraft.testing.forks import Finish, ForkedCall
-from kraft.testing.server_imports import redirect_server_imports
-from kraft.testing.simulation import ALL_FAULTS, FaultKind, Simulation, SimulationError, SimulationOptions
+from kraft.testing.virtual.forks import Finish, ForkedCall
+from kraft.testing.virtual.server_imports import redirect_server_imports
+from kraft.testing.virtual.simulation import (
+    ALL_FAULTS,
+    FaultKind,
+    Simulation,
+    SimulationError,
+    SimulationOptions,
+)
 
 SEED_VARIABLE = "SIMULATION_SEED"
 HISTORIES_VARIABLE = "SIMULATION_HISTORIES"

@@ -17,7 +17,7 @@ def redirect_server_imports() -> None:
 
     The change lasts for the life of the process. A checkout has no `kraft/_server`, and is not changed.
     """
-    packages = {file.parent.name for file in Path(__file__).parents[1].glob("_server/*/__init__.py")}
+    packages = {file.parent.name for file in Path(__file__).parents[2].glob("_server/*/__init__.py")}
     usual = builtins.__import__
 
     def redirected(

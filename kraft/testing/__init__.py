@@ -1,0 +1,32 @@
+"""The test kit: clusters for the tests of an application.
+
+Each name loads its module on first use, because every pytest run imports this package for the plugin.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+_EXPORTS = {
+    "simulated": "kraft.testing.virtual.histories",
+    "Simulation": "kraft.testing.virtual.simulation",
+    "SimulationError": "kraft.testing.virtual.simulation",
+    "FaultKind": "kraft.testing.virtual.simulation",
+    "ALL_FAULTS": "kraft.testing.virtual.simulation",
+}
+"""The module of each public name."""
+
+if TYPE_CHECKING:
+    from kraft.testing.virtual.histories import simulated as simulated
+    from kraft.testing.virtual.simulation import ALL_FAULTS as ALL_FAULTS
+    from kraft.testing.virtual.simulation import FaultKind as FaultKind
+    from kraft.testing.virtual.simulation import Simulation as Simulation
+    from kraft.testing.virtual.simulation import SimulationError as SimulationError
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in _EXPORTS:
+            raise AttributeError(f"module 'kraft.testing' has no attribute {name!r}")
+        return getattr(import_module(_EXPORTS[name]), name)
+
+    def __dir__() -> list[str]:
+        return list(_EXPORTS)

@@ -1,0 +1,1 @@
+"""Tests in virtual time, with a simulated cluster."""
