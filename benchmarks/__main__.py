@@ -28,6 +28,7 @@ NAMES = (
     "failover",
     "paused_leader",
     "startup",
+    "test_kit",
     "many_partitions",
     "punctuality",
     "metadata_commit",

@@ -18,23 +18,11 @@ from cli.output import announce, counted
 from kraft.complaints import MISUSE, complain, complaints_in
 from kraft.config import ConfigError
 from kraft.config.sources import from_assignments
-from kraft.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
+from kraft.local_cluster import DEVELOPMENT_SETTINGS, HOST, PLACED, ClusterPlan, LocalCluster, plan_cluster
 from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
 from logstore.disk.storage import LocalStorage, StorageError
-
-DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
-"""Overrides of production defaults, so that a lone consumer gets its partitions at once."""
-
-
-PLACED = frozenset(
-    {
-        *("process.roles", "node.id", "controller.quorum.voters"),
-        *("listeners", "node.listener", "log.dir", "log.dirs"),
-    }
-)
-"""Keys that per-node flags override, so a cluster-wide value would have no effect."""
 
 
 class DevOptions(msgspec.Struct, frozen=True):

@@ -33,6 +33,7 @@ _PACKAGES = ("sync", "testing")
 if TYPE_CHECKING:
     from kafkawire.errors import ErrorCode as ErrorCode
     from kafkawire.errors import KafkaError as KafkaError
+    from kraft import testing as testing
     from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
     from kraft.sdk.client import Client as Client
     from kraft.sdk.client import connect as connect

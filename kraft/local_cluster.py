@@ -13,12 +13,23 @@ from typing import Self
 
 import msgspec
 
-from kraft.processes import ManagedProcess, reserve_port
+from kraft.processes import ManagedProcess, all_started, reserve_port
 from kraft.readiness import NodeAddresses
 
 HOST = "127.0.0.1"
 FIRST_CONTROLLER_ID = 101
 MAX_NODES = 100
+
+DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
+"""Overrides of production defaults, so that a lone consumer gets its partitions at once."""
+
+PLACED = frozenset(
+    {
+        *("process.roles", "node.id", "controller.quorum.voters"),
+        *("listeners", "node.listener", "log.dir", "log.dirs"),
+    }
+)
+"""Keys that per-node flags override, so a cluster-wide value would have no effect."""
 
 
 class NodePlan(msgspec.Struct, frozen=True):
@@ -59,11 +70,13 @@ class ClusterPlan(msgspec.Struct, frozen=True):
 
     nodes: tuple[NodePlan, ...]
     directory: Path
+    client_host: str = HOST
+    """The advertised host of the Kafka ports. Another host than HOST needs a proxy."""
 
     @property
     def bootstrap(self) -> str:
         """`host:port,…` of all brokers."""
-        return ",".join(f"{HOST}:{node.public_kafka_port}" for node in self.nodes if node.serves)
+        return ",".join(f"{self.client_host}:{node.public_kafka_port}" for node in self.nodes if node.serves)
 
     @property
     def voters(self) -> str:
@@ -141,14 +154,8 @@ class LocalCluster:
     async def start(self, timeout: float = 30.0) -> dict[int, NodeAddresses]:
         """Start all nodes at once and wait until each is ready; raises StartError."""
         self.plan.directory.mkdir(parents=True, exist_ok=True)
-        started: dict[int, asyncio.Task[NodeAddresses]] = {}
-        try:
-            async with asyncio.TaskGroup() as group:
-                for node_id, process in self.processes.items():
-                    started[node_id] = group.create_task(process.start(timeout))
-        except BaseExceptionGroup as errors:
-            raise errors.exceptions[0] from None
-        return {node_id: task.result() for node_id, task in started.items()}
+        addresses = await all_started([process.start(timeout) for process in self.processes.values()])
+        return dict(zip(self.processes, addresses, strict=True))
 
     async def stop(self, timeout: float = 15.0) -> None:
         """A controlled shutdown of the brokers, then of the controllers."""
@@ -175,7 +182,10 @@ def _process(
     if node.reached_at is not None:
         arguments += ["--set", f"advertised.node.listener={HOST}:{node.public_node_port}"]
     if node.reached_at is not None and node.serves:
-        arguments += ["--set", f"advertised.listeners=PLAINTEXT://{HOST}:{node.public_kafka_port}"]
+        arguments += [
+            "--set",
+            f"advertised.listeners=PLAINTEXT://{plan.client_host}:{node.public_kafka_port}",
+        ]
     for key, value in settings.items():
         arguments += ["--set", f"{key}={value}"]
     environment = {

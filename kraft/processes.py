@@ -1,4 +1,4 @@
-"""Starts, signals and cleans up the child processes of `kraft-node dev` and the chaos harness.
+"""Starts, signals and cleans up the child processes of `kraft-node dev`, the test kit and the chaos harness.
 
 A `ManagedProcess` is one program that announces itself on `--ready-fd` (see `kraft.readiness`). The program
 passes its `--parent-pid` to `die_with_parent`, so that it never outlives its supervisor.
@@ -9,15 +9,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import resource
 import signal
 import socket
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
 from kraft.complaints import complaints_in
 from kraft.process.child_exit import watch_exit
 from kraft.readiness import NodeAddresses, parse_ready_line
+
+T = TypeVar("T")
 
 _MAX_READY_BYTES = 4096
 _LOG_TAIL_BYTES = 4096
@@ -50,11 +54,27 @@ def reserve_port(host: str = "127.0.0.1") -> int:
         return int(listener.getsockname()[1])
 
 
+def limit_files(pid: int, size: int) -> None:
+    """Limit a process's files to `size` bytes each. The limit can be lifted later."""
+    _, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
+    resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
+
+
+async def all_started(starts: Sequence[Coroutine[object, None, T]]) -> list[T]:
+    """Run the starts at once. The first failure cancels the other starts, and is raised."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(start) for start in starts]
+    except BaseExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+    return [task.result() for task in tasks]
+
+
 class ManagedProcess:
     """A program, its log file, and its running process, if any.
     Restarts reuse the command line, so a node keeps its ports and data. `environment`, if given, replaces the
     inherited environment.
-    Use on the main thread only: the kernel ties `die_with_parent` to the thread that starts the child.
+    The thread that starts the child must outlive the child: the kernel ties `die_with_parent` to that thread.
     """
 
     def __init__(

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kraft.local_cluster import LocalCluster
+from kraft.processes import limit_files
 
 STOPS_WITHIN = 1.0
 """Seconds within which a node with a full disk should stop."""
@@ -22,12 +23,6 @@ class Fault:
     what: str
     node_id: int
     at: float
-
-
-def limit_files(pid: int, size: int) -> None:
-    """Limit a process's files to `size` bytes each. The limit can be lifted later."""
-    _, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-    resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
 
 
 class Faults:

@@ -21,7 +21,6 @@ from chaos.harness.clients.workloads import Cast, cast, read_back_task
 from chaos.harness.nemeses.behind import SNAPSHOT_BYTES, ControllerBehind
 from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.power import PowerCut
-from chaos.harness.network.links import Network, behind_proxies
 from chaos.harness.options import RunOptions
 from chaos.harness.picture import Scene, describe, picture, status_line
 from chaos.harness.power.disks import Disks
@@ -31,12 +30,13 @@ from chaos.harness.skewed_node import set_offset
 from chaos.harness.stage import NodeEndedError, Stage, clock_file
 from chaos.harness.watcher import Watcher
 from chaos.launch import module_command
-from chaos.observer import Observer
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan, kraft_program, plan_cluster
 from kraft.processes import StartError
+from kraft.testing.network.links import Network, behind_proxies
+from kraft.testing.observer import Observer
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",

@@ -10,17 +10,10 @@ from pathlib import Path
 from random import Random
 
 from chaos.demo.faults import Faults
-from chaos.harness.network.links import Network
 from chaos.harness.power.disks import Disks
-from chaos.observer import Observer
-from kafkawire.apis import ApiKey
-from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.frequent.metadata_client import MetadataRequest
-from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
-from kraft.client.cluster import describe_topics
 from kraft.local_cluster import LocalCluster, NodePlan
-
-ANSWER_TIMEOUT = 2.0
+from kraft.testing.network.links import Network
+from kraft.testing.observer import Observer
 
 
 class NodeEndedError(Exception):
@@ -89,17 +82,7 @@ class Stage:
         """The coordinator of a random group; any leader if there are no groups."""
         if not self.groups:
             return await self.a_leader(rng)
-        group = rng.choice(self.groups)
-        request = FindCoordinatorRequest(key=group, key_type=0, coordinator_keys=[group])
-
-        async def found() -> int | None:
-            response = await self.observer.client.call_any(ApiKey.FIND_COORDINATOR, request)
-            answer = response.coordinators[0] if response.coordinators else response
-            if answer.error_code:
-                raise KafkaError(ErrorCode(answer.error_code))
-            return int(answer.node_id)
-
-        return await self.observer.until(found)
+        return await self.observer.coordinator(rng.choice(self.groups))
 
     async def a_victim(self, rng: Random) -> tuple[int, str]:
         """A random node and its role, biased towards nodes whose failure matters."""
@@ -141,20 +124,8 @@ class Stage:
             raise NodeEndedError(f"ended by itself: {', '.join(ended)}")
 
     async def _everybody_says_so(self) -> bool:
-        """Ask every broker, since a returning broker may have stale metadata."""
         self.check_that_all_run()
-        request = MetadataRequest(None)
-        for broker in self.brokers:
-            if broker not in self.observer.client.brokers:
-                await self.observer.client.metadata([])
-            response = await self.observer.client.call(broker, ApiKey.METADATA, request, ANSWER_TIMEOUT)
-            known = {each.node_id for each in response.brokers}
-            partitions = [each for topic in describe_topics(response) for each in topic.partitions]
-            if known != set(self.brokers) or not partitions:
-                return False
-            if not all(len(each.isr) == len(each.replicas) and each.leader >= 0 for each in partitions):
-                return False
-        return True
+        return await self.observer.all_report_in_sync(self.brokers, min_topics=1)
 
 
 def clock_file(directory: Path, node: NodePlan) -> Path:

@@ -12,10 +12,16 @@ _EXPORTS = {
     "SimulationError": "kraft.testing.virtual.simulation",
     "FaultKind": "kraft.testing.virtual.simulation",
     "ALL_FAULTS": "kraft.testing.virtual.simulation",
+    "Cluster": "kraft.testing.real.cluster",
+    "ClusterNode": "kraft.testing.real.nodes",
+    "ClusterError": "kraft.testing.real.errors",
 }
 """The module of each public name."""
 
 if TYPE_CHECKING:
+    from kraft.testing.real.cluster import Cluster as Cluster
+    from kraft.testing.real.errors import ClusterError as ClusterError
+    from kraft.testing.real.nodes import ClusterNode as ClusterNode
     from kraft.testing.virtual.histories import simulated as simulated
     from kraft.testing.virtual.simulation import ALL_FAULTS as ALL_FAULTS
     from kraft.testing.virtual.simulation import FaultKind as FaultKind

@@ -18,7 +18,6 @@ from chaos.demo.faults import Faults
 from chaos.judge.anomalies import Judgement
 from chaos.judge.history import encode_value, record_of
 from chaos.judge.producer_history import ProducerHistory
-from chaos.observer import Observer
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
@@ -27,6 +26,7 @@ from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPar
 from kraft.client.producing.lanes import Acknowledged
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import LocalCluster, plan_cluster
+from kraft.testing.observer import Observer
 
 TIMEOUT = 40.0
 """Seconds that anything may take before a test gives up on it."""

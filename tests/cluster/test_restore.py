@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from chaos.observer import Observer
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.processes import StartError
+from kraft.testing.observer import Observer
 
 pytestmark = [
     pytest.mark.xdist_group("cluster"),

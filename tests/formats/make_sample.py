@@ -18,10 +18,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaos.observer import Observer
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.local_cluster import LocalCluster, plan_cluster
+from kraft.testing.observer import Observer
 from tests.formats import sample_cluster, stored_state
 
 

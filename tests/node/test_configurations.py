@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from chaos.observer import Observer
 from cli.configs import ConfigsOptions, check, show
 from cli.run import RunOptions, gather_config
 from kafkawire.apis import ApiKey
@@ -26,6 +25,7 @@ from kraft.config import Address
 from kraft.listening import advertised_problem
 from kraft.node import Node, NodeFailureError
 from kraft.processes import reserve_port
+from kraft.testing.observer import Observer
 from kraft.transport.binding import bind_addresses
 from tests.node.test_internal_topics import ask, topic_of
 

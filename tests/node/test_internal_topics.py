@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from chaos.observer import Observer
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
+from kraft.testing.observer import Observer
 
 
 async def ask(port: int, key: ApiKey, version: int, request: Any) -> Any:

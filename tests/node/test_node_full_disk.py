@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from chaos.demo.faults import limit_files
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition, ProduceRequest
@@ -20,6 +19,7 @@ from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import Consumer, TopicPartition
 from kraft.local_cluster import LocalCluster, plan_cluster
+from kraft.processes import limit_files
 
 TOPIC = "filling"
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from chaos.observer import Observer
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kafkawire.records import headers
@@ -19,6 +18,7 @@ from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import HOST, plan_cluster
 from kraft.processes import reserve_port
+from kraft.testing.observer import Observer
 from tests.formats.sample_cluster import unregister
 from tests.own_nodes import OwnNodes
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from itertools import combinations
 
 from chaos.harness.nemeses.base import Nemesis, needs_two_nodes
-from chaos.harness.network.links import CLIENT, both_ways
 from chaos.harness.stage import minority
+from kraft.testing.network.links import CLIENT, both_ways
 
 SLOWEST = 0.4
 FASTEST = 0.05

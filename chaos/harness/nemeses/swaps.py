@@ -13,8 +13,8 @@ from random import Random
 
 from chaos.demo.faults import Fault
 from chaos.harness.nemeses.base import Nemesis
-from chaos.harness.network.links import CLIENT, both_ways
 from chaos.harness.stage import Stage
+from kraft.testing.network.links import CLIENT, both_ways
 
 APART = (1.5, 3.0)
 

@@ -6,10 +6,10 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from chaos.observer import Observer
 from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import plan_cluster
+from kraft.testing.observer import Observer
 from tests.own_nodes import OwnNodes
 
 TIMEOUT = 30.0

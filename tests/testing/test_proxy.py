@@ -14,10 +14,10 @@ from typing import cast
 
 import pytest
 
-from chaos.harness.network.callers import OUTSIDE, callers
-from chaos.harness.network.links import CLIENT, Network, both_ways
 from kraft.local_cluster import ClusterPlan, NodePlan
 from kraft.processes import reserve_port
+from kraft.testing.network.callers import OUTSIDE, callers
+from kraft.testing.network.links import CLIENT, Network, both_ways
 
 pytestmark = pytest.mark.cluster
 HOST = "127.0.0.1"
@@ -161,7 +161,7 @@ peer.recv(1)
 
 @pytest.mark.parametrize(
     ("arguments", "name"),
-    [(["--node-id", "12"], "12"), (["chaos.harness.clients.client_process"], CLIENT), ([], OUTSIDE)],
+    [(["--node-id", "12"], "12"), (["--parent-pid", "1"], CLIENT), ([], OUTSIDE)],
 )
 def test_a_caller_is_told_by_its_process(arguments: list[str], name: str) -> None:
     with socket.create_server((HOST, 0)) as listener:
@@ -171,11 +171,12 @@ def test_a_caller_is_told_by_its_process(arguments: list[str], name: str) -> Non
         try:
             accepted, address = listener.accept()
             with accepted:
-                assert callers([address, (HOST, 1)], os.getpid()) == {address: name, (HOST, 1): OUTSIDE}
+                ours, other = (address[1], port), (address[1], 1)
+                assert callers([ours, other], os.getpid()) == {ours: name, other: OUTSIDE}
         finally:
             child.kill()
             child.wait()
 
 
 def test_an_address_that_nobody_has_is_outside() -> None:
-    assert callers([(HOST, 1)], os.getpid()) == {(HOST, 1): OUTSIDE}
+    assert callers([(1, 1)], os.getpid()) == {(1, 1): OUTSIDE}

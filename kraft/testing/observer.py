@@ -4,15 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
-from kafkawire.errors import KafkaError
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
+from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kraft.client.admin import Admin
-from kraft.client.cluster import Backoff, Cluster, Topic
+from kraft.client.cluster import Cluster, Topic, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 
 T = TypeVar("T")
+
+FIRST_PAUSE = 0.001
+LAST_PAUSE = 0.05
+ANSWER_TIMEOUT = 2.0
+
+
+def _is_in_sync(topic: Topic) -> bool:
+    return all(len(each.isr) == len(each.replicas) and each.leader >= 0 for each in topic.partitions)
 
 
 class Observer:
@@ -25,14 +36,38 @@ class Observer:
 
     async def until(self, condition: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `condition` until it is true, retrying failed requests."""
-        backoff = Backoff()
+        pause = FIRST_PAUSE
         async with asyncio.timeout(self.timeout):
             while True:
                 with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
                     answer = await condition()
                     if answer:
                         return answer
-                await backoff.pause()
+                await asyncio.sleep(pause)
+                pause = min(LAST_PAUSE, pause * 2)
+
+    async def metadata_of(
+        self, brokers: Collection[int], names: tuple[str, ...] | None = None
+    ) -> list[MetadataResponse]:
+        """Each broker's own metadata of these topics, or of all. Raises one of CONNECTION_FAILURES."""
+        if not self.client.brokers.keys() >= set(brokers):
+            await self.client.metadata([])
+        request = MetadataRequest(names)
+        return [
+            await self.client.call(broker, ApiKey.METADATA, request, ANSWER_TIMEOUT) for broker in brokers
+        ]
+
+    async def all_report_in_sync(self, brokers: Collection[int], min_topics: int = 0) -> bool:
+        """Whether each broker lists exactly `brokers`, at least `min_topics` topics, and only full ISRs.
+
+        Every broker is asked, since a returning broker may have stale metadata.
+        """
+        return all(
+            {each.node_id for each in response.brokers} == set(brokers)
+            and len(topics := describe_topics(response)) >= min_topics
+            and all(map(_is_in_sync, topics))
+            for response in await self.metadata_of(brokers)
+        )
 
     async def until_in_sync(self, *names: str) -> None:
         """Wait until every replica of these topics (or of all) is in sync."""
@@ -40,11 +75,7 @@ class Observer:
         async def in_sync() -> bool:
             topics = await self.admin.topics()
             wanted = [topic for topic in topics if topic.name in names or not names]
-            return len(wanted) >= len(names) and all(
-                len(each.isr) == len(each.replicas) and each.leader >= 0
-                for topic in wanted
-                for each in topic.partitions
-            )
+            return len(wanted) >= len(names) and all(map(_is_in_sync, wanted))
 
         await self.until(in_sync)
 
@@ -73,6 +104,19 @@ class Observer:
             return leader if leader not in (-1, node_id) else None
 
         return await self.until(moved)
+
+    async def coordinator(self, group: str) -> int:
+        """Wait until the group has a coordinator, and return its id."""
+        request = FindCoordinatorRequest(key=group, key_type=0, coordinator_keys=[group])
+
+        async def found() -> int | None:
+            response = await self.client.call_any(ApiKey.FIND_COORDINATOR, request)
+            answer = response.coordinators[0] if response.coordinators else response
+            if answer.error_code:
+                raise KafkaError(ErrorCode(answer.error_code))
+            return int(answer.node_id)
+
+        return await self.until(found)
 
     async def active_controller(self) -> int:
         """Wait until the quorum has a leader, and return its id."""

@@ -9,29 +9,29 @@ from __future__ import annotations
 
 import contextlib
 import os
-import socket
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
-OUTSIDE = "outside"
-"""A caller that is neither a node nor a workload client: the observer or an external tool."""
-
 CLIENT = "client"
+"""A caller that is a `ManagedProcess` and not a node, such as a workload client of the chaos harness."""
 
-_CLIENT_MODULE = b"chaos.harness.clients.client_process"
+OUTSIDE = "outside"
+"""Any other caller: the process that runs the cluster, or an external tool."""
+
+SOCKET_TABLE = Path("/proc/net/tcp")
+
+Ports = tuple[int, int]
+"""The caller's port and the proxy's port. Connections to different ports may share the caller's port."""
 
 
-Address = tuple[str, int]
-
-
-def callers(addresses: Collection[Address], parent_pid: int) -> dict[Address, str]:
-    """Map each bound address to its owner: a node id, CLIENT or OUTSIDE.
+def callers(connections: Collection[Ports], parent_pid: int) -> dict[Ports, str]:
+    """Map each connection to its caller: a node id, CLIENT or OUTSIDE.
 
     `parent_pid` is the parent of our nodes and clients. Listing the kernel's sockets takes milliseconds,
-    regardless of the number of addresses.
+    regardless of the number of connections.
     """
-    found = dict.fromkeys(addresses, OUTSIDE)
-    wanted = _sockets(addresses)
+    found = dict.fromkeys(connections, OUTSIDE)
+    wanted = _sockets(connections)
     for pid in children(parent_pid) if wanted else ():
         held = [wanted.pop(name) for name in _held(pid) if name in wanted]
         if held:
@@ -51,18 +51,16 @@ def children(parent_pid: int) -> list[int]:
     return found
 
 
-def _sockets(addresses: Iterable[Address]) -> dict[str, Address]:
-    """The IPv4 TCP sockets bound to these addresses, keyed by descriptor link target."""
-    wanted = {}
-    for address in addresses:
-        packed = int.from_bytes(socket.inet_aton(address[0]), "little")
-        wanted[f"{packed:08X}:{address[1]:04X}"] = address
+def _sockets(connections: Iterable[Ports]) -> dict[str, Ports]:
+    """The callers' IPv4 sockets, keyed by descriptor link target."""
+    wanted = {(f"{local:04X}", f"{remote:04X}"): (local, remote) for local, remote in connections}
     found = {}
-    with open("/proc/net/tcp", encoding="ascii") as table:
+    with SOCKET_TABLE.open(encoding="ascii") as table:
         for line in table:
             fields = line.split(maxsplit=10)
-            if fields[1] in wanted and fields[9] != "0":
-                found[f"socket:[{fields[9]}]"] = wanted[fields[1]]
+            ports = wanted.get((fields[1][-4:], fields[2][-4:]))
+            if ports is not None and fields[9] != "0":
+                found[f"socket:[{fields[9]}]"] = ports
     return found
 
 
@@ -82,4 +80,4 @@ def _role(pid: int) -> str:
         return OUTSIDE
     if b"--node-id" in arguments:
         return arguments[arguments.index(b"--node-id") + 1].decode()
-    return CLIENT if _CLIENT_MODULE in arguments else OUTSIDE
+    return CLIENT if b"--parent-pid" in arguments else OUTSIDE

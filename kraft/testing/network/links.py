@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 from msgspec.structs import replace
 
-from chaos.harness.network.callers import CLIENT
-from chaos.harness.network.proxy import HOST
-from chaos.launch import module_command
-from kraft.local_cluster import ClusterPlan
+from kraft.local_cluster import HOST, ClusterPlan
 from kraft.processes import ManagedProcess, reserve_port
+from kraft.testing.network.callers import CLIENT
+from kraft.testing.network.forwarding import CUT
 
 ANSWER_TIMEOUT = 10.0
 
+Way = tuple[int | str, int | str]
+"""One direction of a link: (source, target)."""
 
-def behind_proxies(plan: ClusterPlan) -> ClusterPlan:
-    """The same plan, with every node reached through proxy ports."""
+
+def behind_proxies(plan: ClusterPlan, client_host: str = HOST) -> ClusterPlan:
+    """The same plan, with every node reached through proxy ports. Clients connect to `client_host`."""
     return replace(
         plan,
+        client_host=client_host,
         nodes=tuple(
-            replace(node, reached_at=(reserve_port(HOST), reserve_port(HOST) if node.serves else 0))
+            replace(node, reached_at=(reserve_port(HOST), reserve_port(client_host) if node.serves else 0))
             for node in plan.nodes
         ),
     )
@@ -38,26 +42,30 @@ class Network:
     """
 
     def __init__(self, plan: ClusterPlan, log_path: Path) -> None:
-        ports: list[tuple[int, str, int]] = []
+        ports: list[tuple[str, int, str, int]] = []
         for node in plan.nodes:
             if node.reached_at is None:
                 raise ValueError(f"{node.name} is not behind a proxy")
-            ports.append((node.reached_at[0], str(node.node_id), node.node_port))
+            ports.append((HOST, node.reached_at[0], str(node.node_id), node.node_port))
             if node.kafka_port is not None:
-                ports.append((node.reached_at[1], str(node.node_id), node.kafka_port))
+                ports.append((plan.client_host, node.reached_at[1], str(node.node_id), node.kafka_port))
         self._process = ManagedProcess(
             "proxy",
-            module_command("chaos.harness.network.proxy", "--ports", json.dumps(ports)),
+            [sys.executable, "-P", "-m", "kraft.testing.network.proxy", "--ports", json.dumps(ports)],
             log_path,
         )
-        self._delays: dict[tuple[str, str], float | None] = {}
+        self._delays: dict[tuple[str, str], float] = {}
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
         self._telling = asyncio.Lock()
 
     async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def start(self) -> None:
+        """Start the proxy process; raises StartError."""
         addresses = await self._process.start()
         self._streams = await asyncio.open_connection(*addresses.node)
-        return self
 
     async def __aexit__(
         self,
@@ -75,19 +83,22 @@ class Network:
         """Number of cut or delayed directions."""
         return len(self._delays)
 
-    async def cut(self, ways: Iterable[tuple[int | str, int | str]]) -> None:
+    async def cut(self, ways: Iterable[Way]) -> None:
         """Block traffic for each (source, target) pair."""
-        self._delays |= {(str(source), str(target)): None for source, target in ways}
-        await self._tell()
+        await self.slow(ways, CUT)
 
-    async def slow(self, ways: Iterable[tuple[int | str, int | str]], delay: float) -> None:
+    async def slow(self, ways: Iterable[Way], delay: float) -> None:
         """Deliver everything `delay` seconds late."""
         self._delays |= {(str(source), str(target)): delay for source, target in ways}
         await self._tell()
 
     async def heal(self) -> None:
         """Restore all links and deliver buffered data."""
-        self._delays.clear()
+        await self.replace({})
+
+    async def replace(self, delays: Mapping[Way, float]) -> None:
+        """Replace all rules at once. A delay is seconds or CUT."""
+        self._delays = {(str(source), str(target)): delay for (source, target), delay in delays.items()}
         await self._tell()
 
     async def _tell(self) -> None:
@@ -101,10 +112,10 @@ class Network:
                 raise ConnectionError("the proxy is gone")
 
 
-def both_ways(ones: Iterable[int | str], others: Iterable[int | str]) -> list[tuple[int | str, int | str]]:
+def both_ways(ones: Iterable[int | str], others: Iterable[int | str]) -> list[Way]:
     """All (source, target) pairs between the two sides, in both directions."""
     others = list(others)
     return [way for one in ones for other in others for way in ((one, other), (other, one))]
 
 
-__all__ = ["CLIENT", "Network", "behind_proxies", "both_ways"]
+__all__ = ["CLIENT", "Network", "Way", "behind_proxies", "both_ways"]

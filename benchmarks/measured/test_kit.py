@@ -1,0 +1,69 @@
+"""Time until a test cluster is ready, and the kit's cost for each further test.
+
+A further test creates a topic, and commits an offset of a new group. The cost is the creation of the topic
+and the reset, which deletes the topic and the group.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import statistics
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from confluent_kafka import Consumer, TopicPartition
+
+from benchmarks.bench import Bench
+from benchmarks.clients import quiet
+from benchmarks.figures import Figure
+from kraft.testing import Cluster
+
+START_BOUNDS = {(1, 1): 0.6, (1, 3): None, (3, 3): 2.0}
+"""Seconds, by the numbers of controllers and brokers. The fixture's default is 1+3."""
+
+FURTHER_TEST_BOUND = 20.0
+
+
+async def measure(bench: Bench) -> Sequence[Figure]:
+    """One node, the fixture's default cluster, and six nodes."""
+    return [figure for shape in START_BOUNDS for figure in await asyncio.to_thread(_figures, bench, *shape)]
+
+
+def _figures(bench: Bench, controllers: int, brokers: int) -> list[Figure]:
+    name = "one node" if brokers == 1 else f"{controllers}+{brokers} nodes"
+    cluster = Cluster(brokers=brokers, controllers=controllers)
+    starts = []
+    try:
+        for _ in range(bench.rounds(7, 3)):
+            cluster.stop()
+            starts.append(_seconds(cluster.start))
+        tests = [1000 * _further_test(cluster) for _ in range(bench.rounds(50, 15))]
+        cluster.leader(cluster.topic()).kill()
+        restart = _seconds(cluster.reset)
+    finally:
+        cluster.stop()
+    return [
+        _median(f"test cluster ready, {name}", starts, "s", START_BOUNDS[controllers, brokers]),
+        _median(f"a further test, {name}", tests, "ms", FURTHER_TEST_BOUND),
+        Figure(f"a further test after a killed broker, {name}", restart, "s"),
+    ]
+
+
+def _further_test(cluster: Cluster) -> float:
+    creation = _seconds(partial(cluster.topic, "orders"))
+    with Consumer({**quiet(cluster.bootstrap_servers), "group.id": "billing"}) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
+    return creation + _seconds(cluster.reset)
+
+
+def _median(name: str, values: Sequence[float], unit: str, bound: float | None) -> Figure:
+    return Figure(
+        name, statistics.median(values), unit, bound, f"median of {len(values)}; best {min(values):.3g}"
+    )
+
+
+def _seconds(action: Callable[[], object]) -> float:
+    started = time.perf_counter()
+    action()
+    return time.perf_counter() - started

@@ -1,0 +1,101 @@
+"""The pytest plugin: the fixture and marker `kafka`, both also named `kraft_cluster`.
+
+Every pytest run in an environment with this package loads the plugin. So the plugin imports the kit only when
+a fixture is used, and leaves the name `kafka` to any project that has its own use for the name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Generator, Iterator
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+if TYPE_CHECKING:
+    from pluggy import Result
+
+    from kraft.testing.real.cluster import ProcessCluster
+    from kraft.testing.real.pool import ClusterPool
+
+_MARKERS: Final = ("kafka", "kraft_cluster")
+_KEYWORDS: Final = ("brokers", "controllers", "config", "host")
+_HELP: Final = (
+    "(brokers=3, controllers=1, config=None, host='127.0.0.1'): the cluster of kraft-node's fixture"
+)
+_CLUSTER_ATTRIBUTE: Final = "_kraft_cluster"
+"""The attribute of a test item that holds its cluster. `Item.stash` would need pytest 7."""
+
+
+@pytest.fixture(scope="session")
+def _kraft_pool() -> Iterator[ClusterPool]:
+    from kraft.testing.real.pool import ClusterPool
+
+    pool = ClusterPool()
+    yield pool
+    pool.close()
+
+
+@pytest.fixture
+def kraft_cluster(request: pytest.FixtureRequest, _kraft_pool: ClusterPool) -> ProcessCluster:
+    """A healthy `kraft.testing.Cluster` without topics and groups. The session shares its processes."""
+    from kraft.testing.real.cluster import ProcessCluster
+
+    keywords: dict[str, Any] = {"brokers": 3}
+    for marker in reversed(_our_markers(request.node)):
+        if marker.args or not marker.kwargs.keys() <= set(_KEYWORDS):
+            pytest.fail(
+                f"the marker {marker.name} takes only the keywords {', '.join(_KEYWORDS)}. "
+                "If the marker is your own, register it under `markers` in pytest's configuration.",
+                pytrace=False,
+            )
+        keywords.update(marker.kwargs)
+    cluster = _kraft_pool.take(ProcessCluster(**keywords))
+    setattr(request.node, _CLUSTER_ATTRIBUTE, cluster)
+    return cluster
+
+
+class _ShortName:
+    @pytest.fixture
+    def kafka(self, kraft_cluster: ProcessCluster) -> ProcessCluster:
+        """The fixture `kraft_cluster`: a healthy cluster of real processes, without topics and groups."""
+        return kraft_cluster
+
+
+def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
+    """Offer the fixture `kafka`, unless an earlier plugin has that name. Later fixtures override ours."""
+    modules = [plugin for plugin in pluginmanager.get_plugins() if isinstance(plugin, ModuleType)]
+    if not any(
+        type(value) is type(kraft_cluster) and getattr(value, "name", name) == "kafka"
+        for module in modules
+        for name, value in vars(module).items()
+    ):
+        pluginmanager.register(_ShortName(), "kraft-short-name")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_configure(config: pytest.Config) -> None:
+    """Register the markers whose names are free."""
+    for name in _free_marker_names(config):
+        config.addinivalue_line("markers", name + _HELP)
+
+
+def _free_marker_names(config: pytest.Config) -> list[str]:
+    taken = {re.split(r"[(:]", line)[0].strip() for line in config.getini("markers") if _HELP not in line}
+    return [name for name in _MARKERS if name not in taken]
+
+
+def _our_markers(item: pytest.Item) -> list[pytest.Mark]:
+    """The markers of the test, its class and its module, in this order."""
+    names = _free_marker_names(item.config)
+    return [marker for marker in item.iter_markers() if marker.name in names]
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport], None]:
+    """Add the nodes' last log lines to the report of a failed test."""
+    outcome = yield
+    cluster: ProcessCluster | None = getattr(item, _CLUSTER_ATTRIBUTE, None)
+    if cluster is not None and (report := outcome.get_result()).failed and (logs := cluster.logs()):
+        report.sections.append((f"Captured Kafka log {report.when}", logs))

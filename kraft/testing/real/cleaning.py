@@ -1,0 +1,90 @@
+"""Removes the open transactions, groups and topics that a test left in a healthy cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.groups.consumer_group_describe import ConsumerGroupDescribeRequest
+from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
+from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest
+from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
+from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
+from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
+from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
+from kraft.client.cluster import Cluster
+from kraft.testing.observer import Observer
+from kraft.testing.real.errors import ClusterError
+
+_UNFINISHED = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
+
+
+async def clean(observer: Observer, brokers: Sequence[int]) -> None:
+    """Repeat the removal until no broker lists a leftover. Raises TimeoutError or ClusterError.
+
+    Transactions go first, because their pending offsets keep a group alive.
+    """
+
+    async def is_clean() -> bool:
+        responses = await observer.metadata_of(brokers)
+        topics = {topic.name or "" for each in responses for topic in each.topics if not topic.internal}
+        found = len(topics)
+        for remove in (_abort_transactions, _delete_groups):
+            for broker in brokers:
+                found += await remove(observer.client, broker)
+        if topics:
+            await _delete_topics(observer, sorted(topics))
+        return not found
+
+    await observer.until(is_clean)
+
+
+async def _abort_transactions(client: Cluster, broker: int) -> int:
+    """Fence the producer of each unfinished transaction; returns the number of these transactions."""
+    listed = await client.call(
+        broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=_UNFINISHED)
+    )
+    if listed.error_code:
+        raise KafkaError(ErrorCode(listed.error_code))
+    for each in listed.transaction_states:
+        request = InitProducerIdRequest(transactional_id=each.transactional_id, transaction_timeout_ms=1)
+        await client.call(broker, ApiKey.INIT_PRODUCER_ID, request)
+    return len(listed.transaction_states)
+
+
+async def _delete_groups(client: Cluster, broker: int) -> int:
+    """Try to delete the groups of one coordinator; returns their number."""
+    listed: ListGroupsResponse = await client.call(broker, ApiKey.LIST_GROUPS, ListGroupsRequest())
+    if listed.error_code:
+        raise KafkaError(ErrorCode(listed.error_code))
+    for group in listed.groups:
+        if group.group_state != "Empty":
+            await _remove_members(client, broker, group)
+    if names := [group.group_id for group in listed.groups]:
+        await client.call(broker, ApiKey.DELETE_GROUPS, DeleteGroupsRequest(groups_names=names))
+    return len(names)
+
+
+async def _remove_members(client: Cluster, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
+    name = group.group_id
+    if group.group_type.lower() == "consumer":
+        request = ConsumerGroupDescribeRequest(group_ids=[name])
+        described = await client.call(broker, ApiKey.CONSUMER_GROUP_DESCRIBE, request)
+    else:
+        described = await client.call(broker, ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest(groups=[name]))
+    members = [
+        LeaveGroupRequest.MemberIdentity(member_id=each.member_id) for each in described.groups[0].members
+    ]
+    await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
+
+
+async def _delete_topics(observer: Observer, names: Sequence[str]) -> None:
+    request = DeleteTopicsRequest(
+        topics=[DeleteTopicsRequest.DeleteTopicState(name=name) for name in names],
+        timeout_ms=int(observer.timeout * 1000),
+    )
+    response = await observer.client.call_any(ApiKey.DELETE_TOPICS, request, observer.timeout)
+    if any(each.error_code == ErrorCode.TOPIC_DELETION_DISABLED for each in response.responses):
+        raise ClusterError("cannot delete the topics: delete.topic.enable is false. Start a new cluster.")

@@ -1,0 +1,144 @@
+"""`kraft.testing.Cluster`: real nodes for a test, behind blocking calls."""
+
+from __future__ import annotations
+
+import atexit
+import itertools
+from collections.abc import Generator
+from types import TracebackType
+from typing import Self
+
+from kraft.local_cluster import HOST
+from kraft.testing.real.driver import SupervisorThread
+from kraft.testing.real.errors import ClusterError
+from kraft.testing.real.layout import ConfigValues, checked_layout, config_texts
+from kraft.testing.real.nodes import ClusterNode
+
+
+class TopicName(str):
+    """The name of a created topic. Awaiting the name is optional, and gives a plain `str`."""
+
+    __slots__ = ()
+
+    def __await__(self) -> Generator[None, None, str]:
+        yield from ()
+        return str(self)
+
+
+class ProcessCluster:
+    """A throwaway cluster of real processes on free ports; a context manager.
+
+    One broker and one controller share a process. `config` has Kafka's keys, for all nodes. Clients connect
+    to `host`, an IPv4 address of this machine. Calls block, work on any thread, and raise ClusterError.
+    An exception that leaves the `with` block gets the nodes' last log lines as a note.
+    """
+
+    def __init__(
+        self, *, brokers: int = 1, controllers: int = 1, config: ConfigValues | None = None, host: str = HOST
+    ) -> None:
+        self.layout = checked_layout(brokers, controllers, config, host)
+        self._thread: SupervisorThread | None = None
+        self._nodes: dict[int, ClusterNode] = {}
+        self._topic_numbers = itertools.count(1)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        if isinstance(error, Exception):
+            error.add_note(self.logs())
+        self.stop()
+
+    def start(self) -> None:
+        """Start the nodes, and wait until every broker serves."""
+        if self._thread is not None:
+            raise ClusterError("the cluster is running already. Call stop() first.")
+        thread = self._thread = SupervisorThread(self.layout)
+        self._nodes = {node_id: ClusterNode(thread, node_id) for node_id in thread.supervisor.processes}
+        atexit.register(self.stop)
+
+    def stop(self) -> None:
+        """Kill the nodes and remove their data. Does nothing if the cluster is not running."""
+        thread, self._thread = self._thread, None
+        if thread is not None:
+            atexit.unregister(self.stop)
+            thread.stop()
+
+    @property
+    def _running(self) -> SupervisorThread:
+        if self._thread is None:
+            raise ClusterError("the cluster is not running. Use it inside a `with` block, or call start().")
+        return self._thread
+
+    @property
+    def bootstrap_servers(self) -> str:
+        """`host:port,…` of all brokers, for any Kafka client."""
+        return self._running.supervisor.plan.bootstrap
+
+    @property
+    def brokers(self) -> list[ClusterNode]:
+        """The brokers, with ids from 1."""
+        return [self._nodes[each] for each in self._running.supervisor.brokers]
+
+    @property
+    def controllers(self) -> list[ClusterNode]:
+        """The controllers, with ids from 101. A single node is broker and controller 1."""
+        return [self._nodes[each] for each in self._running.supervisor.controllers]
+
+    def topic(
+        self,
+        name: str | None = None,
+        *,
+        partitions: int = -1,
+        replicas: int = -1,
+        config: ConfigValues | None = None,
+    ) -> TopicName:
+        """Create a topic, and return its name; by default a name that no other test gets.
+
+        -1 selects the cluster's default: one partition, and a replica on each of up to three brokers.
+        """
+        if replicas > self.layout.brokers:
+            raise ClusterError(
+                f"cannot place {replicas} replicas with brokers={self.layout.brokers}. "
+                f"Pass brokers={replicas} to the marker or to Cluster()."
+            )
+        topic = f"test-topic-{next(self._topic_numbers)}" if name is None else name
+        texts = config_texts(config)
+        self._running.call(
+            f"create topic {topic!r}",
+            lambda cluster: cluster.create_topic(topic, partitions, replicas, texts),
+        )
+        return TopicName(topic)
+
+    def leader(self, topic: str, partition: int = 0) -> ClusterNode:
+        """The leader of a partition. Waits for the successor of a leader that is down, paused or cut off."""
+        action = f"find the leader of {topic}-{partition}"
+        return self._nodes[self._running.call(action, lambda cluster: cluster.leader(topic, partition))]
+
+    def coordinator(self, group: str) -> ClusterNode:
+        """The coordinator of a group. Waits for a successor, as `leader` does."""
+        action = f"find the coordinator of {group!r}"
+        return self._nodes[self._running.call(action, lambda cluster: cluster.coordinator(group))]
+
+    def active_controller(self) -> ClusterNode:
+        """The leader of the controller quorum. Waits for a successor, as `leader` does."""
+        action = "find the active controller"
+        return self._nodes[self._running.call(action, lambda cluster: cluster.active_controller())]
+
+    def heal(self) -> None:
+        """End all faults, start the nodes that are down, and wait until every replica is in sync."""
+        self._running.call("heal the cluster", lambda cluster: cluster.heal(self._nodes))
+
+    def reset(self) -> None:
+        """Heal the cluster, abort open transactions, and delete all groups and topics."""
+        self._running.call("reset the cluster", lambda cluster: cluster.reset())
+
+    def logs(self) -> str:
+        """Each node's faults and last log lines. Empty while the cluster is not running."""
+        return "" if self._thread is None else self._thread.supervisor.logs()
+
+
+Cluster = ProcessCluster

@@ -1,0 +1,57 @@
+"""Checks the arguments of a test cluster, and derives the nodes' settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from kraft.local_cluster import DEVELOPMENT_SETTINGS, MAX_NODES, PLACED
+
+ConfigValues = Mapping[str, str | float | bool]
+"""Kafka's configuration keys and their values."""
+
+_SETTINGS: Final = {
+    **DEVELOPMENT_SETTINGS,
+    "offsets.topic.num.partitions": "3",
+    "transaction.state.log.num.partitions": "3",
+    "group.min.session.timeout.ms": "100",
+    "group.consumer.heartbeat.interval.ms": "200",
+    "group.consumer.min.heartbeat.interval.ms": "10",
+    "broker.heartbeat.interval.ms": "200",
+}
+"""Overrides of production defaults, which shorten first uses, rebalances and healing."""
+
+_OWN_KEYS: Final = PLACED | {"advertised.listeners", "advertised.node.listener"}
+
+
+class ClusterLayout(NamedTuple):
+    """The checked arguments of a cluster. Tests with equal layouts can share a cluster."""
+
+    brokers: int
+    controllers: int
+    settings: tuple[tuple[str, str], ...]
+    host: str
+
+
+def checked_layout(brokers: int, controllers: int, config: ConfigValues | None, host: str) -> ClusterLayout:
+    """Raises ValueError. The nodes check the keys and values of `config` when they start."""
+    for name, count in (("brokers", brokers), ("controllers", controllers)):
+        if not isinstance(count, int) or not 1 <= count <= MAX_NODES:
+            raise ValueError(f"{name}={count!r} is not allowed. Pass a number from 1 to {MAX_NODES}.")
+    if host in ("", "0.0.0.0"):
+        raise ValueError(f"host={host!r} cannot be advertised to clients. Pass one address of this machine.")
+    given = config_texts(config)
+    if own := sorted(_OWN_KEYS & given.keys()):
+        raise ValueError(f"config has {own[0]}, which the test kit sets for each node. Remove the key.")
+    settings = {**_SETTINGS, "default.replication.factor": str(min(brokers, 3)), **given}
+    return ClusterLayout(brokers, controllers, tuple(sorted(settings.items())), host)
+
+
+def config_texts(config: ConfigValues | None) -> dict[str, str]:
+    """The values as a properties file spells them. Raises ValueError."""
+    if not isinstance(config, Mapping | None):
+        raise ValueError(f"config={config!r} is not a mapping. Pass a dictionary with Kafka's keys.")  # noqa: TRY004
+    return {
+        key: str(value).lower() if isinstance(value, bool) else str(value)
+        for key, value in (config or {}).items()
+    }
