@@ -38,9 +38,14 @@ def records(
     if header is None:
         header = read_header(buffer, position)
     payload = records_section(header, buffer, position, limit=limit)
+    check_record_count(payload, header)
+    return parse_records(payload, header)
+
+
+def check_record_count(payload: bytes, header: BatchHeader) -> None:
+    """Raise KafkaError(INVALID_RECORD) if the records section is too short for the header's count."""
     if not 0 <= header.record_count * SMALLEST_RECORD <= len(payload):
         raise _invalid(f"{header.record_count} records do not fit into {len(payload)} bytes")
-    return _parse_records(payload, header)
 
 
 def records_section(
@@ -56,7 +61,8 @@ def records_section(
     return decompress(header.compression, section, limit)
 
 
-def _parse_records(payload: bytes, header: BatchHeader) -> Iterator[Record]:
+def parse_records(payload: bytes, header: BatchHeader) -> Iterator[Record]:
+    """Decode a decompressed records section; raises KafkaError(INVALID_RECORD)."""
     base_offset, base_timestamp = header.base_offset, header.base_timestamp
     append_time = header.max_timestamp if header.log_append_time else None
     size = len(payload)
@@ -76,7 +82,7 @@ def _parse_records(payload: bytes, header: BatchHeader) -> Iterator[Record]:
             if payload[position] == 0:
                 position += 1
             else:
-                position = _read_headers(payload, position, end, record_headers)
+                position = read_headers(payload, position, end, record_headers)
         except IndexError:
             raise _invalid("a record is cut off") from None
         if position != end:
@@ -100,7 +106,8 @@ def _read_bytes(payload: bytes, position: int, end: int) -> tuple[bytes | None, 
     return payload[position:stop], stop
 
 
-def _read_headers(payload: bytes, position: int, end: int, into: list[tuple[str, bytes | None]]) -> int:
+def read_headers(payload: bytes, position: int, end: int, into: list[tuple[str, bytes | None]]) -> int:
+    """Append the headers of the record that ends at `end`, and return the position after the headers."""
     count, position = read_varint(payload, position)
     if not 0 <= count * 2 <= end - position:
         raise _invalid(f"{count} record headers")

@@ -24,7 +24,7 @@ class Consumer:
         self.cluster = cluster
         self.options = options or ConsumerOptions()
         self._bell = Bell()
-        self._fetcher = Fetcher(cluster, self.options, self._bell)
+        self.fetcher = Fetcher(cluster, self.options, self._bell)
         self._lookup = OffsetLookup(cluster, self.options.stall, committed_only=self.options.committed_only)
 
     async def __aenter__(self) -> Self:
@@ -36,20 +36,24 @@ class Consumer:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._fetcher.close()
+        await self.close()
+
+    async def close(self) -> None:
+        """Stop fetching."""
+        await self.fetcher.close()
 
     @property
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset of each assigned partition."""
-        return self._fetcher.positions
+        return self.fetcher.positions
 
     def assign(self, positions: Mapping[TopicPartition, int]) -> None:
         """Read these partitions, from these offsets, and no others."""
-        self._fetcher.assign({partition: Found(offset) for partition, offset in positions.items()})
+        self.fetcher.assign({partition: Found(offset) for partition, offset in positions.items()})
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
         """Continue at `offset`, and discard records fetched from the previous position."""
-        self._fetcher.seek(partition, offset)
+        self.fetcher.seek(partition, offset)
 
     async def poll(self, max_wait: float | None = None, max_records: int | None = None) -> list[Fetched]:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
@@ -60,8 +64,9 @@ class Consumer:
         """
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
         until = asyncio.get_running_loop().time() + (self.options.max_wait if max_wait is None else max_wait)
-        fetcher = self._fetcher
+        fetcher = self.fetcher
         while True:
+            self._before_fetching()
             fetcher.start()
             fetched = fetcher.take(max_records)
             if fetched:
@@ -69,6 +74,9 @@ class Consumer:
                 return fetched
             if not await self._bell.wait(until):
                 return []
+
+    def _before_fetching(self) -> None:
+        """Let a subclass change the assignment."""
 
     async def offsets(
         self, partitions: Iterable[TopicPartition], timestamp: int

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kafkawire.batches.reader import check_record_count, records_section
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BatchHeader,
@@ -20,7 +21,11 @@ from kafkawire.records import (
     parse_control_record,
     records,
 )
+from kraft.client.consuming.lazy_records import FetchedBatch, LazyRecords, batch_error
 from kraft.client.consuming.offset_lookup import NO_EPOCH, Found
+
+MAX_DECOMPRESSED = 32 * 1024 * 1024
+"""Bytes of one partition's response after which the remaining batches are left to the next fetch."""
 
 
 class Decoded(NamedTuple):
@@ -29,7 +34,7 @@ class Decoded(NamedTuple):
     `epochs` has a pair (first offset, leader epoch) for each leader epoch among the batches.
     """
 
-    records: list[Record]
+    records: Sequence[Record]
     next_offset: int
     epochs: list[tuple[int, int]]
 
@@ -58,11 +63,27 @@ def decode(
 
     Stops before a corrupt batch. If that batch is the first, raises KafkaError with its offset.
     """
+    decoded = split_batches(data, position, aborted, committed_only=committed_only, lazy=False)
+    return decoded._replace(records=list(decoded.records))
+
+
+def split_batches(
+    data: memoryview,
+    position: int,
+    aborted: Sequence[tuple[int, int]] | None,
+    *,
+    committed_only: bool,
+    lazy: bool,
+) -> Decoded:
+    """Like `decode`, with `LazyRecords`. With `lazy`, a malformed record raises when it is looked at."""
+    first_offset, count, size = position, 0, 0
     begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
     dropped: set[int] = set()
-    taken: list[Record] = []
+    taken: list[FetchedBatch] = []
     epochs: list[tuple[int, int]] = []
     for start, header in headers(data):
+        if size >= MAX_DECOMPRESSED:
+            break
         while begins and begins[0][1] <= header.last_offset:
             dropped.add(begins.popleft()[0])
         if header.is_control:
@@ -72,27 +93,29 @@ def decode(
             header.is_transactional and header.producer_id in dropped
         ):
             try:
-                taken += _records_from(position, data, start, header)
+                batch = FetchedBatch(header, _payload(data, start, header), count)
+                if not lazy:
+                    batch.columns()
             except KafkaError as error:
                 if epochs:
                     break
-                raise KafkaError(
-                    error.code, f"the batch at offset {header.base_offset}: {error.message}"
-                ) from error
+                raise batch_error(header, error) from error
+            taken.append(batch)
+            count += header.record_count
+            size += len(batch.payload)
         if header.next_offset > position:
             position = header.next_offset
             if not epochs or epochs[-1][1] != header.partition_leader_epoch:
                 epochs.append((header.base_offset, header.partition_leader_epoch))
-    return Decoded(taken, position, epochs)
+    return Decoded(LazyRecords.from_offset(taken, first_offset), position, epochs)
 
 
-def _records_from(position: int, data: memoryview, start: int, header: BatchHeader) -> list[Record]:
+def _payload(data: memoryview, start: int, header: BatchHeader) -> bytes:
     if not check_crc(data, start, header):
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "wrong checksum")
-    held = records(data, start, header=header)
-    if header.base_offset >= position:
-        return list(held)
-    return [record for record in held if record.offset >= position]
+    payload = records_section(header, data, start)
+    check_record_count(payload, header)
+    return payload
 
 
 def _is_abort(data: memoryview, start: int) -> bool:

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from enum import Enum, auto
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -25,14 +23,20 @@ from kafkawire.records import Record
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
-from kraft.client.consuming.decoding import Decoded, decode
+from kraft.client.consuming.decoding import Decoded, decode, split_batches
 from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
+
+__all__ = ["MAX_CHUNKS", "NO_EPOCH", "Decoded", "FetchOptions", "Fetched", "Fetcher", "decode"]
 
 _log = logging.getLogger(__name__)
 
 MAX_CHUNKS = 2
 """Buffered responses per partition at which fetching pauses."""
+
+_BRIEF_WAIT = 0.01
+"""Seconds that a fetch may wait if it omits a partition with a backlog, which the next fetch must serve."""
 
 _QUICK_MISSES = 5
 """Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
@@ -42,7 +46,8 @@ class FetchOptions(msgspec.Struct, frozen=True):
     """Fetch settings. Sizes are bytes, times are seconds.
 
     A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
-    is out of range; with None, the consumer raises an error instead.
+    is out of range; with None, the consumer raises an error instead. Fetching pauses while unpaused partitions
+    have `buffer_bytes` buffered. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
     """
 
     max_bytes: int = 8 * 1024 * 1024
@@ -51,57 +56,34 @@ class FetchOptions(msgspec.Struct, frozen=True):
     stall: float = 3.0
     committed_only: bool = False
     reset: int | None = None
+    buffer_bytes: int = 64 * 1024 * 1024
+    lazy: bool = False
 
 
 class Fetched(msgspec.Struct, frozen=True):
     """Consecutive records of one partition, control records left out."""
 
     partition: TopicPartition
-    records: tuple[Record, ...]
+    records: Sequence[Record]
     high_watermark: int
 
 
-class _Stage(Enum):
-    """Whether a partition can be fetched."""
-
-    READABLE = auto()
-    ASKING = auto()
-    """The position is being validated or reset at the leader."""
-
-
-class _Chunk(msgspec.Struct):
-    decoded: Decoded
-    high_watermark: int
-    taken: int = 0
-
-
-class _Tracked(msgspec.Struct):
-    """An assigned partition. `take` continues at `position`, the next fetch starts at `ahead`."""
-
-    position: Found
-    ahead: Found
-    chunks: deque[_Chunk] = msgspec.field(default_factory=deque)
-    stage: _Stage = _Stage.READABLE
-    checked_epoch: int = NO_EPOCH
-    failed: Leader | None = None
-    error: KafkaError | None = None
-
-    def go_to(self, position: Found) -> None:
-        """Discard buffered records and continue at `position`."""
-        self.position = self.ahead = position
-        self.chunks.clear()
+_Led = Mapping[TopicPartition, tuple[PartitionBuffer, Leader]]
+"""The partitions of one fetch."""
 
 
 class Fetcher:
     """Fetches and buffers records. `bell` rings when `start` or `take` may make progress."""
 
     def __init__(self, cluster: Cluster, options: FetchOptions, bell: Bell) -> None:
+        self.paused: set[TopicPartition] = set()
+        """Partitions that are neither fetched nor taken. Their buffered records are kept."""
         self._cluster = cluster
         self._options = options
         self._bell = bell
-        self._lookup = OffsetLookup(cluster, options.stall, committed_only=options.committed_only)
+        self.lookup = OffsetLookup(cluster, options.stall, committed_only=options.committed_only)
         self._purpose = cluster.new_purpose("fetch")
-        self._tracked: dict[TopicPartition, _Tracked] = {}
+        self._tracked: dict[TopicPartition, PartitionBuffer] = {}
         self._on_its_way: set[int] = set()
         self._opening: set[int] = set()
         self._refreshing: set[str] = set()
@@ -109,6 +91,11 @@ class Fetcher:
         self._backoff = Backoff()
         self._misses = 0
         self._failure: BaseException | None = None
+
+    @property
+    def partitions(self) -> tuple[TopicPartition, ...]:
+        """The assigned partitions."""
+        return tuple(sorted(self._tracked))
 
     @property
     def positions(self) -> dict[TopicPartition, int]:
@@ -123,13 +110,31 @@ class Fetcher:
     def assign(self, positions: Mapping[TopicPartition, Found]) -> None:
         """Read these partitions, from these offsets, and no others."""
         self._stop()
-        self._tracked = {partition: _Tracked(found, found) for partition, found in positions.items()}
+        self.remove(self.partitions)
+        self.add(positions)
+
+    def add(self, positions: Mapping[TopicPartition, Found]) -> None:
+        """Read these partitions too, from these offsets."""
+        self._tracked |= {partition: PartitionBuffer(found, found) for partition, found in positions.items()}
+        self._bell.ring()
+
+    def remove(self, partitions: Iterable[TopicPartition]) -> None:
+        """Stop reading these partitions."""
+        for partition in partitions:
+            self.paused.discard(partition)
+            if (tracked := self._tracked.pop(partition, None)) and tracked.asking:
+                tracked.asking.cancel()
+
+    def resume(self, partitions: Iterable[TopicPartition]) -> None:
+        """Take partitions out of `paused`, and wake a waiting poll."""
+        self.paused.difference_update(partitions)
+        self._bell.ring()
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
         """Continue at `offset`, and discard records fetched from the previous position."""
         if partition not in self._tracked:
             raise ValueError(f"{partition.topic}-{partition.partition} is not assigned")
-        self._tracked[partition] = _Tracked(Found(offset), Found(offset))
+        self.add({partition: Found(offset)})
 
     async def close(self) -> None:
         """Cancel all fetches and close their connections."""
@@ -145,12 +150,18 @@ class Fetcher:
 
     def start(self) -> None:
         """Send a fetch to every leader that has fetchable partitions and no fetch in flight."""
-        wanted: dict[int, dict[TopicPartition, tuple[_Tracked, Leader]]] = {}
+        wanted: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
         stale: set[str] = set()
+        backlogged: set[int] = set()
+        buffered = 0
         for partition, tracked in self._tracked.items():
-            if tracked.stage is not _Stage.READABLE or len(tracked.chunks) >= MAX_CHUNKS or tracked.error:
+            if tracked.asking or tracked.error or partition in self.paused:
                 continue
             leader = self._cluster.known_leader(*partition)
+            buffered += tracked.size
+            if len(tracked.chunks) >= MAX_CHUNKS:
+                backlogged.add(-1 if leader is None else leader.node_id)
+                continue
             if tracked.chunks and leader is not None and leader.epoch != tracked.checked_epoch:
                 tracked.go_to(tracked.position)  # the new leader may lack the buffered records
             if leader is None or leader == tracked.failed:
@@ -161,8 +172,9 @@ class Fetcher:
                 self._ask(tracked, partial(self._check_epoch, partition, tracked, leader.epoch))
             elif leader.node_id not in self._on_its_way:
                 wanted.setdefault(leader.node_id, {})[partition] = (tracked, leader)
-        for node_id, led in wanted.items():
-            self._fetch(node_id, led)
+        if buffered <= self._options.buffer_bytes:
+            for node_id, led in wanted.items():
+                self._fetch(node_id, led, _BRIEF_WAIT if node_id in backlogged else self._options.max_wait)
         if stale := stale - self._refreshing:
             self._refreshing |= stale
             self._spawn(self._refresh(stale))
@@ -175,19 +187,16 @@ class Fetcher:
         fetched: list[Fetched] = []
         left = max_records
         for partition, tracked in list(self._tracked.items()):
+            if left == 0 or partition in self.paused:
+                continue
             if tracked.error is not None and not tracked.chunks and not fetched:
                 error, tracked.error = tracked.error, None
                 raise error
             while tracked.chunks and (left is None or left > 0):
-                chunk = tracked.chunks[0]
-                records = _cut(chunk, left)
-                if chunk.taken == len(chunk.decoded.records):
-                    tracked.chunks.popleft()
-                    tracked.position = chunk.decoded.end
-                else:
-                    tracked.position = chunk.decoded.after(records[-1].offset)
+                records, high_watermark = tracked.take(left)
                 if records:
-                    fetched.append(Fetched(partition, tuple(records), chunk.high_watermark))
+                    taken = records if self._options.lazy else tuple(records)
+                    fetched.append(Fetched(partition, taken, high_watermark))
                     left = None if left is None else left - len(records)
                     # For fairness, a served partition moves to the end.
                     self._tracked[partition] = self._tracked.pop(partition)
@@ -195,7 +204,7 @@ class Fetcher:
 
     # -- fetches ----------------------------------------------------------------------------------
 
-    def _fetch(self, node_id: int, led: dict[TopicPartition, tuple[_Tracked, Leader]]) -> None:
+    def _fetch(self, node_id: int, led: _Led, max_wait: float) -> None:
         connection = self._cluster.connected(node_id, self._purpose)
         if connection is None:
             if node_id not in self._opening:
@@ -203,7 +212,7 @@ class Fetcher:
                 self._spawn(self._open(node_id, led))
             return
         asked = {partition: tracked.ahead.offset for partition, (tracked, _) in led.items()}
-        reply = self._send(connection, asked, led)
+        reply = self._send(connection, asked, led, max_wait)
         self._on_its_way.add(node_id)
         # A stalled response blocks all later responses, so its connection is closed.
         patience = self._options.max_wait + self._options.stall
@@ -211,10 +220,7 @@ class Fetcher:
         reply.add_done_callback(partial(self._answered, node_id, led, asked, timer))
 
     def _send(
-        self,
-        connection: Connection,
-        asked: Mapping[TopicPartition, int],
-        led: Mapping[TopicPartition, tuple[_Tracked, Leader]],
+        self, connection: Connection, asked: Mapping[TopicPartition, int], led: _Led, max_wait: float
     ) -> asyncio.Future[Any]:
         options = self._options
         partitions = [
@@ -223,7 +229,7 @@ class Fetcher:
         ]
         request = FetchRequest(
             replica_id=-1,
-            max_wait_ms=int(options.max_wait * 1000),
+            max_wait_ms=int(max_wait * 1000),
             min_bytes=1,
             max_bytes=options.max_bytes,
             isolation_level=int(options.committed_only),
@@ -235,7 +241,7 @@ class Fetcher:
         )
         return connection.send(ApiKey.FETCH, request)
 
-    async def _open(self, node_id: int, led: Mapping[TopicPartition, tuple[_Tracked, Leader]]) -> None:
+    async def _open(self, node_id: int, led: _Led) -> None:
         try:
             await self._cluster.connection(node_id, self._purpose)
         except CONNECTION_FAILURES:
@@ -246,7 +252,7 @@ class Fetcher:
     def _answered(
         self,
         node_id: int,
-        led: Mapping[TopicPartition, tuple[_Tracked, Leader]],
+        led: _Led,
         asked: Mapping[TopicPartition, int],
         timer: StallTimer,
         reply: asyncio.Future[FetchResponse],
@@ -274,12 +280,12 @@ class Fetcher:
             if partition not in led:
                 continue
             tracked, leader = led[partition]
-            is_wanted = tracked.stage is _Stage.READABLE and tracked.ahead.offset == asked[partition]
+            is_wanted = not tracked.asking and tracked.ahead.offset == asked[partition]
             if is_wanted and self._tracked.get(partition) is tracked:
                 self._take_over(partition, tracked, leader, result)
 
     def _take_over(
-        self, partition: TopicPartition, tracked: _Tracked, leader: Leader, result: FetchResult
+        self, partition: TopicPartition, tracked: PartitionBuffer, leader: Leader, result: FetchResult
     ) -> None:
         code = result.error_code
         if code == ErrorCode.NONE:
@@ -294,32 +300,30 @@ class Fetcher:
         else:
             tracked.error = KafkaError(ErrorCode(code), f"{partition.topic}-{partition.partition}")
 
-    def _decode(self, tracked: _Tracked, result: FetchResult) -> None:
+    def _decode(self, tracked: PartitionBuffer, result: FetchResult) -> None:
         assert isinstance(result.records, Received)
         if not result.records.size:
             return
         self._backoff = Backoff()
         try:
-            decoded = decode(
+            decoded = split_batches(
                 result.records.view,
                 tracked.ahead.offset,
                 result.aborted,
                 committed_only=self._options.committed_only,
+                lazy=self._options.lazy,
             )
         except KafkaError as error:
             tracked.error = KafkaError(error.code, f"{result.topic!s}-{result.partition}: {error.message}")
             return
-        if decoded.next_offset > tracked.ahead.offset:
-            tracked.ahead = decoded.end
-            tracked.chunks.append(_Chunk(decoded, result.high_watermark))
+        tracked.add(decoded, result.high_watermark)
 
     # -- where to go on ---------------------------------------------------------------------------
 
-    def _ask(self, tracked: _Tracked, how: Callable[[], Awaitable[Found]]) -> None:
-        tracked.stage = _Stage.ASKING
-        self._spawn(self._asked(tracked, how))
+    def _ask(self, tracked: PartitionBuffer, how: Callable[[], Awaitable[Found]]) -> None:
+        tracked.asking = self._spawn(self._asked(tracked, how))
 
-    async def _asked(self, tracked: _Tracked, how: Callable[[], Awaitable[Found]]) -> None:
+    async def _asked(self, tracked: PartitionBuffer, how: Callable[[], Awaitable[Found]]) -> None:
         try:
             position = await how()
         except KafkaError as error:
@@ -327,16 +331,16 @@ class Fetcher:
         else:
             if position != tracked.ahead:
                 tracked.go_to(position)
-        tracked.stage = _Stage.READABLE
+        tracked.asking = None
 
     async def _reset(self, partition: TopicPartition) -> Found:
         assert self._options.reset is not None
-        found = await self._lookup.by_time([partition], self._options.reset)
+        found = await self.lookup.by_time([partition], self._options.reset)
         return Found(found[partition].offset)
 
-    async def _check_epoch(self, partition: TopicPartition, tracked: _Tracked, epoch: int) -> Found:
+    async def _check_epoch(self, partition: TopicPartition, tracked: PartitionBuffer, epoch: int) -> Found:
         """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""
-        ends = await self._lookup.epoch_ends({partition: tracked.ahead.epoch})
+        ends = await self.lookup.epoch_ends({partition: tracked.ahead.epoch})
         end = ends[partition]
         is_there = end.offset >= tracked.ahead.offset and end.epoch >= 0
         if not is_there and self._options.reset is None:
@@ -367,10 +371,11 @@ class Fetcher:
         if self._misses >= _QUICK_MISSES:
             await asyncio.sleep(self._cluster.options.metadata_timeout)
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._done)
+        return task
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.pop(task, None)
@@ -379,15 +384,6 @@ class Fetcher:
         self._bell.ring()
 
 
-def _mark_failed(led: Mapping[TopicPartition, tuple[_Tracked, Leader]]) -> None:
+def _mark_failed(led: _Led) -> None:
     for tracked, leader in led.values():
         tracked.failed = leader
-
-
-def _cut(chunk: _Chunk, most: int | None) -> list[Record]:
-    """Take the chunk's next records."""
-    records = chunk.decoded.records
-    if chunk.taken or (most is not None and most < len(records)):
-        records = records[chunk.taken : None if most is None else chunk.taken + most]
-    chunk.taken += len(records)
-    return records

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import AsyncExitStack
 from types import TracebackType
 from typing import Self
 
@@ -14,11 +15,12 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_client import OffsetCommitResponse
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
-from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kraft.client.bell import Bell
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import Backoff, Cluster
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.fetcher import Fetched, Fetcher, FetchOptions
+from kraft.client.consuming.groups.consumer_membership import CONSUMER_PROTOCOL, ConsumerMembership
+from kraft.client.consuming.groups.requests import fetch_offsets
 from kraft.client.consuming.membership import (
     Fenced,
     GroupMetadata,
@@ -29,8 +31,12 @@ from kraft.client.consuming.membership import (
     Outside,
     Summoned,
 )
-from kraft.client.consuming.offset_lookup import UNRESOLVED, Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.offset_lookup import Found, OffsetLookup, TopicPartition
+from kraft.client.consuming.watched_topics import TopicSelection, WatchedTopics
+from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.errors import OutcomeUnknownError
+
+__all__ = ["CONNECTION_FAILURES", "GroupConsumer", "Listener", "Partitions", "Positions"]
 
 Partitions = tuple[TopicPartition, ...]
 Listener = Callable[[Partitions], Awaitable[None] | None]
@@ -38,42 +44,53 @@ Listener = Callable[[Partitions], Awaitable[None] | None]
 
 Positions = dict[TopicPartition, Found]
 
+_PROTOCOL_REFUSED = (
+    ErrorCode.UNSUPPORTED_VERSION,
+    ErrorCode.GROUP_ID_NOT_FOUND,
+    ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
+)
+"""Errors of a join after which the next protocol is tried."""
+
 
 class GroupConsumer:
     """A member of a consumer group; an async context manager that leaves the group on exit.
 
     Only one task may poll. Everything except heartbeats happens in `poll`, so poll again within
     `rebalance_timeout`. `on_revoked` runs while the member still owns the partitions, and may commit. After
-    the session has expired, other members own the partitions and commits are rejected.
+    the session has expired, other members own the partitions and commits are rejected: then `on_lost` runs,
+    by default `on_revoked`. Except with the `range` protocol, callbacks get only the partitions that change,
+    and the other partitions are read throughout a rebalance.
     """
 
     def __init__(
         self,
         cluster: Cluster,
-        topics: Sequence[str],
+        topics: TopicSelection,
         options: GroupOptions,
         fetch_options: FetchOptions | None = None,
         *,
         on_assigned: Listener | None = None,
         on_revoked: Listener | None = None,
+        on_lost: Listener | None = None,
     ) -> None:
         self.cluster = cluster
         self.options = options
         self._bell = Bell()
         fetch_options = replace(fetch_options or FetchOptions(), reset=options.reset)
-        self._fetch_options = fetch_options
-        self._fetcher = Fetcher(cluster, fetch_options, self._bell)
+        self.fetcher = Fetcher(cluster, fetch_options, self._bell)
         self._lookup = OffsetLookup(cluster, fetch_options.stall, committed_only=fetch_options.committed_only)
-        self._membership = Membership(cluster, options, topics, self._bell)
-        self._topics = tuple(topics)
+        self.topics = WatchedTopics(cluster, topics, options.metadata_max_age, self._bell)
+        self._protocols = options.protocols
+        self._membership = self._new_membership()
+        self._beside_join = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self._on_assigned = on_assigned
         self._on_revoked = on_revoked
+        self._on_lost = on_lost or on_revoked
         self._assignment: Partitions = ()
-        self._joining: asyncio.Task[Positions] | None = None
-        self._refreshing: asyncio.Task[None] | None = None
+        self._revoking: Partitions = ()
+        self._revocations = 0
+        self._joining: asyncio.Task[tuple[Partitions, Positions]] | None = None
         self._callback: asyncio.Future[None] | None = None
-        self._awaited_topics: set[str] = set()
-        """Topics that did not exist yet. Their first assignment starts at offset 0, whatever `reset` is."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -94,7 +111,7 @@ class GroupConsumer:
     @property
     def positions(self) -> dict[TopicPartition, int]:
         """The next offset of each assigned partition, as soon as the offset is known."""
-        return self._fetcher.positions
+        return self.fetcher.positions
 
     @property
     def group_metadata(self) -> GroupMetadata:
@@ -103,7 +120,7 @@ class GroupConsumer:
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
         """Continue at `offset`; ValueError if the partition is not assigned."""
-        self._fetcher.seek(partition, offset)
+        self.fetcher.seek(partition, offset)
 
     async def poll(self, max_wait: float = 0.5, max_records: int | None = None) -> list[Fetched]:
         """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
@@ -112,76 +129,78 @@ class GroupConsumer:
         Exceptions of rebalance callbacks propagate. A callback continues if the poll is cancelled.
         """
         loop = asyncio.get_running_loop()
-        membership, fetcher = self._membership, self._fetcher
-        membership.polled_at = loop.time()
-        until = membership.polled_at + max_wait
+        fetcher = self.fetcher
+        self._membership.polled_at = loop.time()
+        until = loop.time() + max_wait
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
         while True:
-            if self._refreshing is None and self._needs_metadata(loop.time()):
-                self._refreshing = asyncio.create_task(self._refresh())
-            membership.look_at_topics()
-            if await self._is_settled():
+            self.topics.look(loop.time())
+            await self._finish_callback()
+            while await self._rebalance():
+                pass
+            fetcher.start()
+            fetched = fetcher.take(max_records)
+            if fetched:
                 fetcher.start()
-                fetched = fetcher.take(max_records)
-                if fetched:
-                    fetcher.start()
-                    return fetched
-            membership.polled_at = math.inf
+                return fetched
+            self._membership.polled_at = math.inf
             try:
                 if not await self._bell.wait(until):
                     return []
             finally:
-                membership.polled_at = loop.time()
-
-    def _needs_metadata(self, now: float) -> bool:
-        return now - self.cluster.refreshed_at > self.options.metadata_max_age or bool(self._unknown_topics())
-
-    def _unknown_topics(self) -> list[str]:
-        return [topic for topic in self._topics if topic not in self.cluster.topics]
-
-    async def _refresh(self) -> None:
-        try:
-            await self.cluster.refresh(self._topics)
-            if unknown := self._unknown_topics():
-                self._awaited_topics.update(unknown)
-                await asyncio.sleep(self.cluster.options.metadata_timeout)
-        except CONNECTION_FAILURES:
-            await asyncio.sleep(self.cluster.options.metadata_timeout)
-        finally:
-            self._refreshing = None
-        self._bell.ring()
+                self._membership.polled_at = loop.time()
 
     # -- the group --------------------------------------------------------------------------------
 
-    async def _is_settled(self) -> bool:
-        """Whether the member has a valid assignment. If not, start or continue joining."""
-        await self._finish_callback()
-        match self._membership.standing:
-            case Fenced(error):
-                await self._give_up_partitions()
-                raise error
-            case Summoned() | Outside():
-                await self._stop_joining()
-                await self._give_up_partitions()
-                self._start_joining()
+    def _new_membership(self) -> Membership:
+        kind = ConsumerMembership if self._protocols[0] == CONSUMER_PROTOCOL else Membership
+        options = replace(self.options, protocols=self._protocols)
+        return kind(self.cluster, options, self.topics.names, self._bell)
+
+    async def _rebalance(self) -> bool:
+        """Take the next step of a rebalance; False if there is none. A step may change the standing."""
+        membership = self._membership
+        membership.subscribe(self.topics.names)
+        membership.look_at_topics()
+        match membership.standing:
             case Joining() | Member():
-                pass
-        joining = self._joining
-        if joining is None:
-            return True
-        if not joining.done():
-            return False
-        self._joining = None
+                if self._joining is None or not self._joining.done():
+                    return False
+                await self._apply(self._joining)
+            case _ if self._joining is not None:
+                await self._stop_joining()
+            case standing if self._assignment and (membership.is_eager or not isinstance(standing, Summoned)):
+                await self._revoke(self._assignment)
+            case Fenced(error):
+                if error.code not in _PROTOCOL_REFUSED or len(self._protocols) == 1:
+                    raise error
+                membership.coordinator.close()
+                self._protocols = self._protocols[1:]
+                self._membership = self._new_membership()
+            case Outside() if not self.topics.names:
+                return False
+            case Summoned() | Outside():
+                self._start_joining()
+        return True
+
+    async def _apply(self, joining: asyncio.Task[tuple[Partitions, Positions]]) -> None:
+        """Revoke the partitions that a join has taken away, or else start on the added partitions."""
         try:
-            positions = joining.result()
+            assigned, added = joining.result()
         except KafkaError:
             self._membership.refused(ErrorCode.REBALANCE_IN_PROGRESS)  # the next poll tries once more
             raise
-        self._fetcher.assign(positions)
-        self._assignment = tuple(sorted(positions))
-        self._awaited_topics -= {partition.topic for partition in positions}
-        await self._notify(self._on_assigned, self._assignment)
-        return True
+        if revoked := tuple(sorted(set(self._assignment).difference(assigned))):
+            self.topics.expire()  # the reason may be a deleted topic
+            await self._revoke(revoked)
+            return
+        self._joining = None
+        self.fetcher.add(added)
+        self._assignment = tuple(sorted(assigned))
+        self._membership.own(self._assignment)
+        self.topics.late -= {partition.topic for partition in added}
+        if added or self._membership.is_eager:
+            await self._notify(self._on_assigned, tuple(sorted(added)))
 
     def _start_joining(self) -> None:
         self._membership.set_out()
@@ -194,16 +213,22 @@ class GroupConsumer:
             joining.cancel()
             await asyncio.gather(joining, return_exceptions=True)
 
-    async def _give_up_partitions(self) -> None:
-        """Revoke all partitions. The callback runs once, even if it raises."""
-        await self._finish_callback()
-        revoked, self._assignment = self._assignment, ()
+    async def _revoke(self, revoked: Partitions) -> None:
+        """Give up partitions. The callback runs once, even if it raises."""
+        self._assignment = tuple(sorted(set(self._assignment).difference(revoked)))
+        self._revoking = revoked
         try:
-            if revoked:
-                await self._notify(self._on_revoked, revoked)
+            await self._notify(self._on_revoked if self.group_metadata.member_id else self._on_lost, revoked)
         finally:
             if self._callback is None:  # a running callback may still commit the positions
-                self._fetcher.assign({})
+                self._release()
+
+    def _release(self) -> None:
+        if self._revoking:
+            self.fetcher.remove(self._revoking)
+            self._revoking = ()
+            self._revocations += 1
+            self._membership.own(self._assignment)
 
     async def _notify(self, listener: Listener | None, partitions: Partitions) -> None:
         running = None if listener is None else listener(partitions)
@@ -217,31 +242,32 @@ class GroupConsumer:
         if callback is not None and callback is not asyncio.current_task():
             await asyncio.wait([callback])
             self._callback = None
+            self._release()
             callback.result()
 
-    async def _join(self) -> Positions:
-        """Join the group, and look up the starting position of each assigned partition."""
+    async def _join(self) -> tuple[Partitions, Positions]:
+        """Join the group; return the assignment, and the starting position of each added partition."""
         assigned = await self._membership.join()
+        added = sorted(set(assigned).difference(self._assignment))
         while True:
             try:
-                positions = await self.committed(assigned)
+                positions = await self.committed(added)
             except KafkaError as error:
                 if not error.code.retriable:
                     raise
             else:
                 break
-        positions = {each: Found(0) for each in assigned if each.topic in self._awaited_topics} | positions
-        missing = [partition for partition in assigned if partition not in positions]
-        if missing:
-            try:
-                async with asyncio.timeout(self._fetch_options.stall):
-                    found = await self._lookup.by_time(missing, self.options.reset)
-            except TimeoutError:  # the fetcher looks them up one by one, so that healthy partitions are read
-                return positions | dict.fromkeys(missing, UNRESOLVED)
-            positions |= {partition: Found(each.offset) for partition, each in found.items()}
-        return positions
+        positions = {each: Found(0) for each in added if each.topic in self.topics.late} | positions
+        missing = [partition for partition in added if partition not in positions]
+        return assigned, positions | await self._lookup.starts(missing, self.options.reset)
 
     # -- offsets ----------------------------------------------------------------------------------
+
+    @property
+    def _coordinator(self) -> Coordinator:
+        """The route for offsets. A pending JoinGroup blocks the membership's connection."""
+        is_blocked = isinstance(self._membership.standing, Joining)
+        return self._beside_join if is_blocked else self._membership.coordinator
 
     async def committed(self, partitions: Iterable[TopicPartition]) -> Positions:
         """The group's committed offsets; partitions without an offset are omitted.
@@ -249,33 +275,7 @@ class GroupConsumer:
         Waits while an open transaction has pending offsets. Raises KafkaError, after `commit_timeout` at the
         latest.
         """
-        group_class = OffsetFetchRequest.OffsetFetchRequestGroup
-        topics: dict[str, list[int]] = {}
-        for topic, index in partitions:
-            topics.setdefault(topic, []).append(index)
-        if not topics:
-            return {}
-        group = group_class(
-            group_id=self.options.group_id,
-            member_id=None,
-            member_epoch=-1,
-            topics=[
-                group_class.OffsetFetchRequestTopics(name=name, partition_indexes=each)
-                for name, each in topics.items()
-            ],
-        )
-        request = OffsetFetchRequest(groups=[group], require_stable=True)
-        response = await self._membership.coordinator.ask(
-            ApiKey.OFFSET_FETCH, request, _offset_fetch_error, self.options.commit_timeout
-        )
-        return {
-            TopicPartition(topic.name, each.partition_index): Found(
-                each.committed_offset, each.committed_leader_epoch
-            )
-            for topic in response.groups[0].topics
-            for each in topic.partitions
-            if each.committed_offset >= 0
-        }
+        return await fetch_offsets(self._coordinator, self.options, partitions)
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commit `offsets`, by default the current positions.
@@ -284,12 +284,35 @@ class GroupConsumer:
         UNKNOWN_MEMBER_ID the next poll rejoins. Raises OutcomeUnknownError if some offsets may have been
         committed.
         """
-        positions = self._fetcher.exact_positions
+        positions = self.fetcher.exact_positions
         if offsets is not None:
-            positions = {each: Found(offset) for each, offset in offsets.items()}
-        if not positions:
-            return
-        member = self.group_metadata
+            epochs = {(each, found.offset): found for each, found in positions.items()}
+            positions = {each: epochs.get((each, offset), Found(offset)) for each, offset in offsets.items()}
+        loop, backoff, revocations = asyncio.get_running_loop(), Backoff(), self._revocations
+        deadline = loop.time() + self.options.commit_timeout
+        while positions:
+            member = self.group_metadata
+            try:
+                await self._commit(member, positions)
+                return
+            except KafkaError as error:
+                if not self._is_overtaken(member, error.code):
+                    if member == self.group_metadata:
+                        self._membership.refused(error.code)
+                    raise
+                await backoff.pause()
+                if revocations != self._revocations or loop.time() > deadline:
+                    raise
+
+    def _is_overtaken(self, member: GroupMetadata, code: ErrorCode) -> bool:
+        """Whether a commit failed only because the member keeps its partitions into a new generation."""
+        if code is ErrorCode.ILLEGAL_GENERATION:
+            return member != self.group_metadata or isinstance(self._membership.standing, Joining)
+        if code is ErrorCode.REBALANCE_IN_PROGRESS:
+            return not self._membership.is_eager
+        return code is ErrorCode.STALE_MEMBER_EPOCH
+
+    async def _commit(self, member: GroupMetadata, positions: Positions) -> None:
         if not member.member_id:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "not a member at the moment")
         request = OffsetCommitRequest(
@@ -304,11 +327,8 @@ class GroupConsumer:
             return ErrorCode(next((each.error_code for each in reply.results if each.error_code), 0))
 
         try:
-            await self._membership.coordinator.ask(
-                ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout
-            )
+            await self._coordinator.ask(ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout)
         except KafkaError as error:
-            self._membership.refused(error.code)
             if any(not each.error_code for each in response.results):
                 raise OutcomeUnknownError(error.code, "some offsets are noted, some are not") from error
             raise
@@ -319,16 +339,22 @@ class GroupConsumer:
         By default a static member does not leave: it keeps its partitions until its session expires
         (KIP-345).
         """
-        await self._stop_joining()
-        if self._refreshing is not None:
-            self._refreshing.cancel()
-        try:
-            await self._give_up_partitions()
-        finally:
-            if self._callback is not None and self._callback is not asyncio.current_task():
-                self._callback.cancel()
-            await self._membership.close(leave=self.options.instance_id is None if leave is None else leave)
-            await self._fetcher.close()
+        leave = self.options.instance_id is None if leave is None else leave
+        async with AsyncExitStack() as cleanup:  # runs from the last line up, also after a cancellation
+            cleanup.callback(self._beside_join.close)
+            cleanup.push_async_callback(self.fetcher.close)
+            cleanup.push_async_callback(self._membership.close, leave=leave)
+            cleanup.push_async_callback(self.topics.close)
+            cleanup.push_async_callback(self._stop_joining)
+            cleanup.push_async_callback(self._stop_callback)
+            await self._finish_callback()
+            if self._assignment:
+                await self._revoke(self._assignment)
+
+    async def _stop_callback(self) -> None:
+        if self._callback is not None and self._callback is not asyncio.current_task():
+            self._callback.cancel()
+            await asyncio.gather(self._callback, return_exceptions=True)
 
 
 def _by_topic(positions: Mapping[TopicPartition, Found]) -> list[CommittedTopic]:
@@ -336,11 +362,3 @@ def _by_topic(positions: Mapping[TopicPartition, Found]) -> list[CommittedTopic]
     for (topic, index), found in positions.items():
         topics.setdefault(topic, []).append(CommittedPartition(index, found.offset, found.epoch, ""))
     return [CommittedTopic(topic, None, partitions) for topic, partitions in topics.items()]
-
-
-def _offset_fetch_error(response: OffsetFetchResponse) -> ErrorCode:
-    (group,) = response.groups
-    if group.error_code:
-        return ErrorCode(group.error_code)
-    codes = (each.error_code for topic in group.topics for each in topic.partitions if each.error_code)
-    return ErrorCode(next(codes, 0))

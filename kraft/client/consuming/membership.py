@@ -1,13 +1,15 @@
 """Group membership by the classic protocol: join, sync, send heartbeats, leave.
 
-`Standing` is the member's state. Heartbeats and rejected commits change the state, and `poll` acts on it. A
-member revokes all its partitions before it rejoins (the eager protocol).
+`Standing` is the member's state. Heartbeats and rejected commits change the state, and `poll` acts on it.
+With `range`, a member revokes all its partitions before it rejoins. With `cooperative-sticky`, a member
+rejoins with its partitions, revokes the partitions that it was not assigned again, and rejoins once more.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -23,23 +25,21 @@ from kafkawire.consumer_protocol import (
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import HeartbeatRequest
-from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
-from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
-from kafkawire.protocol.groups.sync_group import SyncGroupRequest
+from kafkawire.protocol.groups.join_group import JoinGroupResponse
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Topic
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.assignor import PROTOCOL, Subscriber, assign_ranges
+from kraft.client.consuming.groups.heartbeat_thread import HeartbeatThread
+from kraft.client.consuming.groups.requests import by_topic, join_group, leave_request, sync_group
+from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY, assign_sticky
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
 
 _Joined = JoinGroupResponse.JoinGroupResponseMember
 
 NO_GENERATION = -1
-_CONSUMER = "consumer"
 _SUBSCRIPTION_VERSION = 3
-_JOIN_GRACE = 5.0
-"""Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client."""
 
 
 class GroupOptions(msgspec.Struct, frozen=True):
@@ -50,6 +50,8 @@ class GroupOptions(msgspec.Struct, frozen=True):
     - `metadata_max_age` is the interval between checks for new partitions.
     - `commit_timeout` bounds the retries of a commit.
     - `reset` (EARLIEST or LATEST) applies to partitions without a committed offset.
+    - `protocols` are tried in order until the group accepts: "consumer", "cooperative-sticky" or "range".
+    - `heartbeat_thread` keeps the session alive while the event loop is blocked.
     """
 
     group_id: str
@@ -60,6 +62,8 @@ class GroupOptions(msgspec.Struct, frozen=True):
     metadata_max_age: float = 300.0
     commit_timeout: float = 60.0
     reset: int = LATEST
+    protocols: tuple[str, ...] = (PROTOCOL,)
+    heartbeat_thread: bool = False
 
 
 class Outside(msgspec.Struct, frozen=True):
@@ -109,16 +113,22 @@ class GroupMetadata(NamedTuple):
 class Membership:
     """Joins a group and sends heartbeats. `bell` rings when `standing` changes in the background."""
 
+    _heartbeat_api = ApiKey.HEARTBEAT
+
     def __init__(self, cluster: Cluster, options: GroupOptions, topics: Sequence[str], bell: Bell) -> None:
         self.standing: Standing = Outside()
         self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self.polled_at = 0.0
         """The loop's time of the last poll; infinite while a poll waits for records."""
+        self.is_eager = options.protocols[0] == PROTOCOL
         self._cluster = cluster
         self._options = options
         self._topics = tuple(sorted(set(topics)))
         self._bell = bell
+        self._owned: tuple[TopicPartition, ...] = ()
         self._last_generation = NO_GENERATION
+        self._interval = options.heartbeat_interval
+        self._pulse = Bell()
         self._heartbeats: asyncio.Task[None] | None = None
 
     @property
@@ -128,15 +138,25 @@ class Membership:
         An expired member has no id but keeps its last generation, so the coordinator rejects its offsets.
         The coordinator does not fence a transactional commit that names neither.
         """
-        options = self._options
-        match self.standing:
-            case Member() as member:
-                pass
-            case Summoned(member):
-                pass
-            case Outside() | Joining() | Fenced():
-                return GroupMetadata(options.group_id, self._last_generation, instance_id=options.instance_id)
-        return GroupMetadata(options.group_id, member.generation, member.member_id, options.instance_id)
+        options, standing = self._options, self.standing
+        is_member = isinstance(standing, Member | Summoned) or (isinstance(standing, Joining) and self._owned)
+        member_id = self._member_id if is_member else ""
+        return GroupMetadata(options.group_id, self._last_generation, member_id, options.instance_id)
+
+    def own(self, partitions: tuple[TopicPartition, ...]) -> None:
+        """Set the partitions that the consumer reads. The group is notified of released partitions."""
+        released, self._owned = set(self._owned).difference(partitions), partitions
+        if released:
+            self._announce()
+
+    def subscribe(self, topics: tuple[str, ...]) -> None:
+        """Change the subscription to `topics`, which are sorted. Has no effect during a join."""
+        if topics != self._topics and not isinstance(self.standing, Joining):
+            self._topics = topics
+            self._announce()
+
+    def _announce(self) -> None:
+        self.refused(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def refused(self, code: ErrorCode) -> None:
         """Update the member's state after a rejected heartbeat or commit."""
@@ -146,11 +166,11 @@ class Membership:
         member = standing.member if isinstance(standing, Summoned) else standing
         if code is ErrorCode.REBALANCE_IN_PROGRESS:
             self.standing = Summoned(member)
-        elif code is ErrorCode.ILLEGAL_GENERATION:
+        elif code in (ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_MEMBER_EPOCH):
             self.standing = Outside(member.member_id)
-        elif code is ErrorCode.UNKNOWN_MEMBER_ID:
+        elif code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND):
             self.standing = Outside()
-        elif code is ErrorCode.FENCED_INSTANCE_ID:
+        elif code in (ErrorCode.FENCED_INSTANCE_ID, ErrorCode.GROUP_AUTHORIZATION_FAILED):
             self.standing = Fenced(KafkaError(code, self._options.group_id))
         self._bell.ring()
 
@@ -165,7 +185,7 @@ class Membership:
     # -- joining ----------------------------------------------------------------------------------
 
     def set_out(self) -> None:
-        """Enter the joining state. All partitions must have been revoked."""
+        """Enter the joining state. An eager member must have revoked all partitions."""
         self.standing = Joining(self._member_id)
 
     @property
@@ -179,7 +199,7 @@ class Membership:
     async def join(self) -> tuple[TopicPartition, ...]:
         """Join with retries, and return the assigned partitions.
 
-        Call `set_out` first. Fatal errors raise KafkaError.
+        Call `set_out` first. Fatal errors raise KafkaError. An expelled owner of partitions ends `Outside`.
         """
         await self._stop_heartbeats()
         member_id = self._member_id
@@ -191,6 +211,7 @@ class Membership:
                 self.standing = Joining(member_id)
                 if reply.error_code == ErrorCode.MEMBER_ID_REQUIRED:
                     continue
+                self._last_generation = reply.generation_id
                 led = await self._partitions_of(reply) if reply.leader == member_id else None
                 assigned = await self._sync_group(reply, led)
             except KafkaError as error:
@@ -199,55 +220,27 @@ class Membership:
                 elif not _is_passing(error):
                     self.standing = Fenced(error)
                     raise
+                if self._owned and (not member_id or error.code is ErrorCode.ILLEGAL_GENERATION):
+                    self.standing = Outside(member_id)
+                    return ()
                 await backoff.pause()
             else:
                 self.standing = Member(member_id, reply.generation_id, led)
-                self._last_generation = reply.generation_id
-                self._heartbeats = asyncio.create_task(self._beat(member_id, reply.generation_id))
+                self._start_heartbeats()
                 return assigned
 
     async def _join_group(self, member_id: str) -> JoinGroupResponse:
-        options = self._options
-        subscription = write_subscription(Subscription(_SUBSCRIPTION_VERSION, self._topics))
-        request = JoinGroupRequest(
-            group_id=options.group_id,
-            session_timeout_ms=int(options.session_timeout * 1000),
-            rebalance_timeout_ms=int(options.rebalance_timeout * 1000),
-            member_id=member_id,
-            group_instance_id=options.instance_id,
-            protocol_type=_CONSUMER,
-            protocols=[JoinGroupRequest.JoinGroupRequestProtocol(name=PROTOCOL, metadata=subscription)],
-            reason=None,
-        )
-        patience = options.rebalance_timeout + _JOIN_GRACE
-        response: JoinGroupResponse = await self.coordinator.ask(
-            ApiKey.JOIN_GROUP, request, _join_error, patience, reply_timeout=patience
-        )
-        return response
+        generation = self._last_generation if self._owned else NO_GENERATION
+        wish = Subscription(_SUBSCRIPTION_VERSION, self._topics, by_topic(self._owned), None, generation)
+        return await join_group(self.coordinator, self._options, member_id, write_subscription(wish))
 
     async def _sync_group(
         self, reply: JoinGroupResponse, led: Mapping[str, int] | None
     ) -> tuple[TopicPartition, ...]:
-        assignments = []
+        assignments = {}
         if led is not None and not reply.skip_assignment:
-            assignments = [
-                SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
-                for member_id, assignment in assign(reply.members, led).items()
-            ]
-        request = SyncGroupRequest(
-            group_id=self._options.group_id,
-            generation_id=reply.generation_id,
-            member_id=reply.member_id,
-            group_instance_id=self._options.instance_id,
-            protocol_type=_CONSUMER,
-            protocol_name=reply.protocol_name,
-            assignments=assignments,
-        )
-        patience = self._options.rebalance_timeout + _JOIN_GRACE
-        response = await self.coordinator.ask(
-            ApiKey.SYNC_GROUP, request, top_error, patience, reply_timeout=patience
-        )
-        owned = read_assignment(bytes(response.assignment)).owned
+            assignments = assign(reply.members, led, self._options.protocols[0])
+        owned = read_assignment(await sync_group(self.coordinator, self._options, reply, assignments)).owned
         return tuple(TopicPartition(topic, index) for topic, indexes in owned for index in indexes)
 
     async def _partitions_of(self, reply: JoinGroupResponse) -> dict[str, int]:
@@ -264,41 +257,55 @@ class Membership:
 
     # -- being a member ---------------------------------------------------------------------------
 
-    async def _beat(self, member_id: str, generation: int) -> None:
-        options = self._options
-        request = HeartbeatRequest(options.group_id, generation, member_id, options.instance_id)
-        loop = asyncio.get_running_loop()
-        pause = options.heartbeat_interval
+    def _start_heartbeats(self) -> None:
+        thread = HeartbeatThread(self._cluster, self._options, self._heartbeat)
+        self._heartbeats = asyncio.create_task(self._beat(self._member_id, thread))
+        self._heartbeats.add_done_callback(lambda _: thread.stop())
+
+    async def _beat(self, member_id: str, thread: HeartbeatThread) -> None:
+        options, loop, pause = self._options, asyncio.get_running_loop(), self._interval
         while True:
-            await asyncio.sleep(pause)
+            await self._pulse.wait(loop.time() + pause)
             if loop.time() - self.polled_at > options.rebalance_timeout:
                 self.standing = Outside()
                 self._bell.ring()
                 if options.instance_id is None:  # a static member keeps its place for its session (KIP-345)
                     await self._leave(member_id)
                 return
-            pause = options.heartbeat_interval
-            code = await self._heartbeat(request)
-            if code in MOVED or code is ErrorCode.NETWORK_EXCEPTION:
-                self.coordinator.forget()
-                pause = min(pause, 0.1)
-            elif code is not ErrorCode.NONE:
+            thread.postpone()
+            generation = self._last_generation
+            code = await self._heartbeat(self.coordinator)
+            pause = min(self._interval, 0.1) if code.retriable else self._interval
+            if code is not ErrorCode.NONE and generation == self._last_generation:
                 self.refused(code)
-                if isinstance(self.standing, Outside | Fenced):
-                    return
+            if isinstance(self.standing, Outside | Fenced):
+                return
 
-    async def _heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Send a heartbeat and return its error code; NETWORK_EXCEPTION if no response came."""
+    async def _heartbeat(self, coordinator: Coordinator) -> ErrorCode:
+        """Send a heartbeat and return its error code. The heartbeat thread passes its own `coordinator`."""
         patience = max(self._options.heartbeat_interval, self._options.session_timeout / 3)
         try:
             async with asyncio.timeout(patience):
-                connection = self.coordinator.connected() or await self.coordinator.connection()
-            response = await self.coordinator.answer(connection, ApiKey.HEARTBEAT, request, patience)
+                connection = coordinator.connected() or await coordinator.connection()
+            reply = await coordinator.answer(
+                connection, self._heartbeat_api, self._heartbeat_request(), patience
+            )
         except CONNECTION_FAILURES:
+            coordinator.forget()
             return ErrorCode.NETWORK_EXCEPTION
         except KafkaError as error:
             return error.code
-        return ErrorCode(response.error_code)
+        if (code := top_error(reply)) in MOVED:
+            coordinator.forget()
+        elif code is ErrorCode.NONE:
+            self._answered(reply, coordinator)
+        return code
+
+    def _heartbeat_request(self) -> object:
+        return HeartbeatRequest(*self.metadata)
+
+    def _answered(self, response: object, coordinator: Coordinator) -> None:
+        """Take in a successful heartbeat's response, which is empty in the classic protocol."""
 
     async def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:
@@ -312,32 +319,35 @@ class Membership:
         if isinstance(self.standing, Joining):
             self.coordinator.forget()  # LeaveGroup would queue behind the pending JoinGroup
         member_id, self.standing = self._member_id, Outside()
-        if leave and member_id:
-            await self._leave(member_id)
-        self.coordinator.close()
+        try:
+            if leave and member_id:
+                await self._leave(member_id)
+        finally:
+            self.coordinator.close()
 
     async def _leave(self, member_id: str) -> None:
-        """Send LeaveGroup once, and ignore failures."""
-        member = LeaveGroupRequest.MemberIdentity(
-            member_id=member_id, group_instance_id=self._options.instance_id, reason=None
-        )
-        request = LeaveGroupRequest(group_id=self._options.group_id, members=[member])
+        await self._send_once(ApiKey.LEAVE_GROUP, leave_request(self._options, member_id))
+
+    async def _send_once(self, key: ApiKey, request: object) -> None:
         patience = self._cluster.options.metadata_timeout
-        try:
+        with suppress(KafkaError, *CONNECTION_FAILURES):
             async with asyncio.timeout(patience):
                 connection = self.coordinator.connected() or await self.coordinator.connection()
-            await connection.call(ApiKey.LEAVE_GROUP, request, patience)
-        except (KafkaError, *CONNECTION_FAILURES):
-            return
+            await connection.call(key, request, patience)
 
 
-def assign(members: Sequence[_Joined], partitions: Mapping[str, int]) -> dict[str, bytes]:
+def assign(
+    members: Sequence[_Joined], partitions: Mapping[str, int], protocol: str = PROTOCOL
+) -> dict[str, bytes]:
     """Encode the SyncGroup assignment of each member that the JoinGroup response lists."""
-    versions = {each.member_id: _subscription(each).version for each in members}
-    assigned = assign_ranges([_subscriber(each) for each in members], partitions)
+    wishes = {each.member_id: _subscription(each) for each in members}
+    if protocol == COOPERATIVE_STICKY:
+        assigned = assign_sticky(wishes, partitions)
+    else:
+        assigned = assign_ranges([_subscriber(each) for each in members], partitions)
     return {
         member_id: write_assignment(
-            tuple((topic, tuple(indexes)) for topic, indexes in topics.items()), versions[member_id]
+            tuple((topic, tuple(indexes)) for topic, indexes in topics.items()), wishes[member_id].version
         )
         for member_id, topics in assigned.items()
     }
@@ -353,11 +363,6 @@ def _subscription(member: _Joined) -> Subscription:
         return read_subscription(bytes(member.metadata))
     except MalformedProtocolError:
         return Subscription(0, ())
-
-
-def _join_error(response: JoinGroupResponse) -> ErrorCode:
-    code = top_error(response)
-    return ErrorCode.NONE if code is ErrorCode.MEMBER_ID_REQUIRED else code
 
 
 def _is_passing(error: KafkaError) -> bool:

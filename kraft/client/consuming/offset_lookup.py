@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kafkawire.apis import ApiKey
@@ -84,6 +85,18 @@ class OffsetLookup:
                     yield TopicPartition(topic.name, each.partition_index), each.error_code, found
 
         return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, answers)
+
+    async def starts(self, partitions: Sequence[TopicPartition], reset: int) -> dict[TopicPartition, Found]:
+        """The EARLIEST or LATEST positions, or UNRESOLVED if a leader does not respond in time.
+
+        The fetcher resolves such positions one by one, so that healthy partitions are read.
+        """
+        try:
+            async with asyncio.timeout(self._timeout):
+                found = await self.by_time(partitions, reset)
+        except TimeoutError:
+            return dict.fromkeys(partitions, UNRESOLVED)
+        return {partition: Found(each.offset) for partition, each in found.items()}
 
     async def epoch_ends(self, epochs: Mapping[TopicPartition, int]) -> dict[TopicPartition, Found]:
         """Each partition's largest epoch up to the given epoch, with its end offset (KIP-320).

@@ -1,0 +1,115 @@
+"""Decodes the records of a batch in bulk, into one list for each field.
+
+The loops inline the common varints and check each record's length. `reader.parse_records` decodes a batch
+that fails a check, and names the fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from kafkawire.batches.header import BatchHeader
+from kafkawire.batches.reader import parse_records, read_headers
+from kafkawire.codec.varints import read_varint, read_varlong
+
+RecordHeaders = Sequence[tuple[str, bytes | None]]
+
+_NULL = 1
+"""The length -1 as a zigzag varint."""
+
+_ONE_BYTE = tuple((byte >> 1) ^ -(byte & 1) for byte in range(128))
+"""The number that a varint of one byte stands for."""
+
+_LOW_BITS = tuple(-(1 << 20) if byte & 1 else (byte & 127) >> 1 for byte in range(256))
+"""The first byte's share of a length of two bytes. A negative length stays negative in the sum."""
+
+
+class Columns(NamedTuple):
+    """The fields of consecutive records, in the order of the fields of `Record`."""
+
+    offsets: Sequence[int]
+    timestamps: Sequence[int]
+    keys: Sequence[bytes | None]
+    values: Sequence[bytes | None]
+    headers: Sequence[RecordHeaders]
+
+    def part(self, cut: slice) -> Columns:
+        """The same slice of each field."""
+        offsets, timestamps, keys, values, headers = self
+        return Columns(offsets[cut], timestamps[cut], keys[cut], values[cut], headers[cut])
+
+
+def has_every_offset(header: BatchHeader) -> bool:
+    """Whether the batch's offsets are consecutive. Compaction leaves gaps."""
+    return header.record_count == header.last_offset_delta + 1
+
+
+def read_columns(payload: bytes, header: BatchHeader) -> Columns:
+    """Decode a batch's decompressed records section, which has passed `check_record_count`.
+
+    Raises KafkaError(INVALID_RECORD).
+    """
+    if has_every_offset(header):
+        with suppress(IndexError):
+            if (columns := _columns(payload, header)) is not None:
+                return columns
+    rows = [(*record[:4], tuple(record.headers)) for record in parse_records(payload, header)]
+    return Columns(*zip(*rows, strict=True)) if rows else Columns((), (), (), (), ())
+
+
+def _columns(payload: bytes, header: BatchHeader) -> Columns | None:
+    count, base = header.record_count, header.base_timestamp
+    timestamps = [base] * count
+    keys: list[bytes | None] = [None] * count
+    values = keys.copy()
+    headers: list[RecordHeaders] = [()] * count
+    end = 0
+    for index in range(count):
+        if (size := payload[end]) < 128:
+            at, size = end + 1, _ONE_BYTE[size]
+        elif (high := payload[end + 1]) < 128:
+            at, size = end + 2, _LOW_BITS[size] + high * 64
+        else:
+            size, at = read_varint(payload, end)
+        end = at + size
+        if (delta := payload[at + 1]) < 128:
+            at += 2
+            if delta:
+                timestamps[index] = base + _ONE_BYTE[delta]
+        else:
+            delta, at = read_varlong(payload, at + 1)
+            timestamps[index] = base + delta
+        while payload[at] > 127:  # the offset delta is the index
+            at += 1
+        if (size := payload[at + 1]) == _NULL:
+            at += 2
+        else:
+            size, at = (_ONE_BYTE[size], at + 2) if size < 128 else read_varint(payload, at + 1)
+            if size < 0:
+                return None
+            keys[index] = payload[at : (at := at + size)]
+        if (size := payload[at]) < 128:
+            at, size = at + 1, _ONE_BYTE[size]
+        elif (high := payload[at + 1]) < 128:
+            at, size = at + 2, _LOW_BITS[size] + high * 64
+        else:
+            size, at = read_varint(payload, at)
+        if size >= 0:
+            values[index] = payload[at : (at := at + size)]
+        if payload[at]:
+            headers[index], at = _headers(payload, at, end)
+        if at + 1 != end or size < -1:
+            return None
+    if header.log_append_time:
+        timestamps = [header.max_timestamp] * count
+    offsets = range(header.base_offset, header.base_offset + count)
+    return Columns(offsets, timestamps, keys, values, headers) if end == len(payload) else None
+
+
+def _headers(payload: bytes, at: int, end: int) -> tuple[RecordHeaders, int]:
+    """A record's headers, and the position of their last byte."""
+    found: list[tuple[str, bytes | None]] = []
+    after = read_headers(payload, at, end, found)
+    return tuple(found), after - 1

@@ -1,0 +1,68 @@
+"""Keeps a member's session alive while a handler blocks the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from kraft.client.cluster import Cluster
+from kraft.client.coordinators import Coordinator, CoordinatorType
+
+if TYPE_CHECKING:
+    from kraft.client.consuming.membership import GroupOptions
+
+_REAL_LOOPS = ("asyncio.", "uvloop")
+"""Modules of event loops that run in real time. A simulated loop gets no thread."""
+
+_EXIT_WAIT = 0.05
+"""Seconds that `stop` waits for the thread. A thread that is sending a heartbeat ends afterwards."""
+
+
+class HeartbeatThread:
+    """Calls `beat` with a connection of its own while the event loop's heartbeats are overdue.
+
+    The thread gives up after the rebalance timeout, so a handler that hangs loses its partitions.
+    """
+
+    def __init__(
+        self, cluster: Cluster, options: GroupOptions, beat: Callable[[Coordinator], Awaitable[object]]
+    ) -> None:
+        self._cluster = cluster
+        self._options = options
+        self._beat = beat
+        self._loop = asyncio.get_running_loop()
+        self._alive_at = time.monotonic()
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="kraft-heartbeat", daemon=True)
+        if options.heartbeat_thread and type(self._loop).__module__.startswith(_REAL_LOOPS):
+            self._thread.start()
+
+    def postpone(self) -> None:
+        """Note that the event loop has sent a heartbeat."""
+        self._alive_at = time.monotonic()
+
+    def stop(self) -> None:
+        """End the thread."""
+        self._stopped.set()
+        if self._thread.is_alive() and self._thread is not threading.current_thread():
+            self._thread.join(_EXIT_WAIT)
+
+    def _run(self) -> None:
+        while not self._stopped.wait(self._options.heartbeat_interval / 2) and not self._loop.is_closed():
+            if self._is_needed():
+                asyncio.run(self._stand_in())
+
+    def _is_needed(self) -> bool:
+        silence = time.monotonic() - self._alive_at
+        is_overdue = 1.25 * self._options.heartbeat_interval < silence < self._options.rebalance_timeout
+        return is_overdue and not self._stopped.is_set() and not self._loop.is_closed()
+
+    async def _stand_in(self) -> None:
+        async with self._cluster.twin() as cluster:
+            coordinator = Coordinator(cluster, CoordinatorType.GROUP, self._options.group_id)
+            while self._is_needed():
+                await self._beat(coordinator)
+                self._stopped.wait(self._options.heartbeat_interval)  # this loop has no other work

@@ -1,0 +1,124 @@
+"""Requests of a group member that need no state beyond their arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from kafkawire.apis import ApiKey
+from kafkawire.consumer_protocol import Owned
+from kafkawire.errors import ErrorCode
+from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
+from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
+from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
+from kafkawire.protocol.groups.sync_group import SyncGroupRequest
+from kraft.client.consuming.offset_lookup import Found, TopicPartition
+from kraft.client.coordinators import Coordinator, top_error
+
+if TYPE_CHECKING:
+    from kraft.client.consuming.membership import GroupOptions
+
+_CONSUMER = "consumer"
+_JOIN_GRACE = 5.0
+"""Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client."""
+
+
+def by_topic(partitions: Iterable[TopicPartition]) -> Owned:
+    """Group partition indexes by topic."""
+    topics: dict[str, list[int]] = {}
+    for topic, index in partitions:
+        topics.setdefault(topic, []).append(index)
+    return tuple((topic, tuple(indexes)) for topic, indexes in topics.items())
+
+
+async def join_group(
+    coordinator: Coordinator, options: GroupOptions, member_id: str, subscription: bytes
+) -> JoinGroupResponse:
+    """Send JoinGroup. Errors other than MEMBER_ID_REQUIRED raise KafkaError."""
+    protocol = JoinGroupRequest.JoinGroupRequestProtocol(name=options.protocols[0], metadata=subscription)
+    request = JoinGroupRequest(
+        group_id=options.group_id,
+        session_timeout_ms=int(options.session_timeout * 1000),
+        rebalance_timeout_ms=int(options.rebalance_timeout * 1000),
+        member_id=member_id,
+        group_instance_id=options.instance_id,
+        protocol_type=_CONSUMER,
+        protocols=[protocol],
+        reason=None,
+    )
+    patience = options.rebalance_timeout + _JOIN_GRACE
+    response: JoinGroupResponse = await coordinator.ask(
+        ApiKey.JOIN_GROUP, request, _join_error, patience, reply_timeout=patience
+    )
+    return response
+
+
+def _join_error(response: JoinGroupResponse) -> ErrorCode:
+    code = top_error(response)
+    return ErrorCode.NONE if code is ErrorCode.MEMBER_ID_REQUIRED else code
+
+
+async def sync_group(
+    coordinator: Coordinator,
+    options: GroupOptions,
+    joined: JoinGroupResponse,
+    assignments: Mapping[str, bytes],
+) -> bytes:
+    """Send SyncGroup with the leader's `assignments`, and return the member's own assignment."""
+    request = SyncGroupRequest(
+        group_id=options.group_id,
+        generation_id=joined.generation_id,
+        member_id=joined.member_id,
+        group_instance_id=options.instance_id,
+        protocol_type=_CONSUMER,
+        protocol_name=joined.protocol_name,
+        assignments=[
+            SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
+            for member_id, assignment in assignments.items()
+        ],
+    )
+    patience = options.rebalance_timeout + _JOIN_GRACE
+    response = await coordinator.ask(ApiKey.SYNC_GROUP, request, top_error, patience, reply_timeout=patience)
+    return bytes(response.assignment)
+
+
+def leave_request(options: GroupOptions, member_id: str) -> LeaveGroupRequest:
+    """The LeaveGroup request of one member."""
+    member = LeaveGroupRequest.MemberIdentity(
+        member_id=member_id, group_instance_id=options.instance_id, reason=None
+    )
+    return LeaveGroupRequest(group_id=options.group_id, members=[member])
+
+
+async def fetch_offsets(
+    coordinator: Coordinator, options: GroupOptions, partitions: Iterable[TopicPartition]
+) -> dict[TopicPartition, Found]:
+    """The group's stable committed offsets. Partitions without an offset are omitted."""
+    group_class = OffsetFetchRequest.OffsetFetchRequestGroup
+    topics = [
+        group_class.OffsetFetchRequestTopics(name=name, partition_indexes=list(indexes))
+        for name, indexes in by_topic(partitions)
+    ]
+    if not topics:
+        return {}
+    group = group_class(group_id=options.group_id, member_id=None, member_epoch=-1, topics=topics)
+    request = OffsetFetchRequest(groups=[group], require_stable=True)
+    response = await coordinator.ask(
+        ApiKey.OFFSET_FETCH, request, _offset_fetch_error, options.commit_timeout
+    )
+    return {
+        TopicPartition(topic.name, each.partition_index): Found(
+            each.committed_offset, each.committed_leader_epoch
+        )
+        for topic in response.groups[0].topics
+        for each in topic.partitions
+        if each.committed_offset >= 0
+    }
+
+
+def _offset_fetch_error(response: OffsetFetchResponse) -> ErrorCode:
+    (group,) = response.groups
+    if group.error_code:
+        return ErrorCode(group.error_code)
+    codes = (each.error_code for topic in group.topics for each in topic.partitions if each.error_code)
+    return ErrorCode(next(codes, 0))

@@ -1,0 +1,104 @@
+"""A sequence of fetched records that decodes a batch when a record of that batch is looked at."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from typing import overload
+
+from kafkawire.batches.columns import Columns, has_every_offset, read_columns
+from kafkawire.errors import KafkaError
+from kafkawire.records import BatchHeader, Record
+
+
+class FetchedBatch:
+    """A decompressed batch with a valid checksum. `first` numbers its first record within the response."""
+
+    __slots__ = ("_columns", "first", "header", "offsets", "payload")
+
+    def __init__(self, header: BatchHeader, payload: bytes, first: int) -> None:
+        self.header = header
+        self.payload = payload
+        self.first = first
+        self._columns: Columns | None = None
+        self.offsets: Sequence[int] = range(header.base_offset, header.next_offset)
+        if not has_every_offset(header):
+            self.offsets = self.columns().offsets
+
+    def columns(self) -> Columns:
+        """Decode the batch once; raises KafkaError(INVALID_RECORD)."""
+        if self._columns is None:
+            self._columns = read_columns(self.payload, self.header)
+        return self._columns
+
+
+def batch_error(header: BatchHeader, error: KafkaError) -> KafkaError:
+    """Add a batch's offset to the reason why the batch cannot be decoded."""
+    return KafkaError(error.code, f"the batch at offset {header.base_offset}: {error.message}")
+
+
+class LazyRecords(Sequence[Record]):
+    """The records of `batches` that have the given `numbers`. Length, slices and offsets decode nothing."""
+
+    __slots__ = ("_batches", "_numbers")
+
+    def __init__(self, batches: Sequence[FetchedBatch], numbers: range) -> None:
+        self._batches = batches
+        self._numbers = numbers
+
+    @classmethod
+    def from_offset(cls, batches: Sequence[FetchedBatch], offset: int) -> LazyRecords:
+        """All records from `offset` on. Only the first batch may have earlier records."""
+        if not batches:
+            return cls(batches, range(0))
+        last = batches[-1]
+        return cls(batches, range(bisect_left(batches[0].offsets, offset), last.first + len(last.offsets)))
+
+    def __len__(self) -> int:
+        return len(self._numbers)
+
+    @overload
+    def __getitem__(self, index: int) -> Record: ...
+    @overload
+    def __getitem__(self, index: slice) -> Sequence[Record]: ...
+    def __getitem__(self, index: int | slice) -> Record | Sequence[Record]:
+        if isinstance(index, slice):
+            return self.part(index.start, index.stop) if index.step is None else list(self)[index]
+        number = self._numbers[index]
+        return next(iter(LazyRecords(self._batches, range(number, number + 1))))
+
+    def __iter__(self) -> Iterator[Record]:
+        for offsets, timestamps, keys, values, headers in self.columns():
+            yield from map(Record, offsets, timestamps, keys, values, map(list, headers))
+
+    @property
+    def size(self) -> int:
+        """Decompressed bytes of all batches that this sequence keeps in memory."""
+        return sum(len(batch.payload) for batch in self._batches)
+
+    def part(self, start: int | None, stop: int | None = None) -> LazyRecords:
+        """The slice `[start:stop]`."""
+        return LazyRecords(self._batches, self._numbers[start:stop])
+
+    def offset(self, index: int) -> int:
+        """The offset of the record at `index`."""
+        number = self._numbers[index]
+        batch = self._batches[self._place(number)]
+        return batch.offsets[number - batch.first]
+
+    def columns(self) -> Iterator[Columns]:
+        """Decode batch after batch. A malformed batch raises KafkaError with its offset."""
+        start, stop = self._numbers.start, self._numbers.stop
+        if start >= stop:
+            return
+        for batch in self._batches[self._place(start) : self._place(stop - 1) + 1]:
+            try:
+                columns = batch.columns()
+            except KafkaError as error:
+                raise batch_error(batch.header, error) from error
+            if batch.first < start or batch.first + len(batch.offsets) > stop:
+                columns = columns.part(slice(max(0, start - batch.first), stop - batch.first))
+            yield columns
+
+    def _place(self, number: int) -> int:
+        return bisect_right(self._batches, number, key=lambda batch: batch.first) - 1

@@ -1,0 +1,64 @@
+"""The fetcher's state of one assigned partition: its position, and the records fetched ahead."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+
+import msgspec
+
+from kafkawire.errors import KafkaError
+from kraft.client.cluster import Leader
+from kraft.client.consuming.decoding import Decoded
+from kraft.client.consuming.lazy_records import LazyRecords
+from kraft.client.consuming.offset_lookup import NO_EPOCH, Found
+
+
+class BufferedResponse(msgspec.Struct):
+    """A partition's part of a response. `left` are the records that were not taken yet."""
+
+    decoded: Decoded
+    left: LazyRecords
+    high_watermark: int
+
+
+class PartitionBuffer(msgspec.Struct):
+    """An assigned partition. `take` continues at `position`, the next fetch starts at `ahead`."""
+
+    position: Found
+    ahead: Found
+    chunks: deque[BufferedResponse] = msgspec.field(default_factory=deque)
+    asking: asyncio.Task[None] | None = None
+    """Validates or resets the position at the leader. The partition is not fetched meanwhile."""
+    checked_epoch: int = NO_EPOCH
+    failed: Leader | None = None
+    error: KafkaError | None = None
+    size: int = 0
+    """Decompressed bytes of `chunks`."""
+
+    def go_to(self, position: Found) -> None:
+        """Discard buffered records and continue at `position`."""
+        self.position = self.ahead = position
+        self.chunks.clear()
+        self.size = 0
+
+    def add(self, decoded: Decoded, high_watermark: int) -> None:
+        """Buffer the records that follow `ahead`."""
+        assert isinstance(decoded.records, LazyRecords)
+        if decoded.next_offset > self.ahead.offset:
+            self.ahead = decoded.end
+            self.chunks.append(BufferedResponse(decoded, decoded.records, high_watermark))
+            self.size += decoded.records.size
+
+    def take(self, most: int | None) -> tuple[LazyRecords, int]:
+        """Take up to `most` records of the oldest response, and return them with the high watermark."""
+        chunk = self.chunks[0]
+        records = chunk.left
+        if most is None or most >= len(records):
+            self.chunks.popleft()
+            self.size -= records.size
+            self.position = chunk.decoded.end
+        else:
+            records, chunk.left = records.part(0, most), records.part(most)
+            self.position = chunk.decoded.after(records.offset(-1))
+        return records, chunk.high_watermark

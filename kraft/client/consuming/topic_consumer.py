@@ -1,0 +1,63 @@
+"""A consumer of whole topics, without a group."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+
+from kraft.client.cluster import Cluster
+from kraft.client.consuming.consumer import Consumer
+from kraft.client.consuming.fetcher import FetchOptions
+from kraft.client.consuming.offset_lookup import EARLIEST, Found, TopicPartition
+from kraft.client.consuming.watched_topics import TopicSelection, WatchedTopics
+
+
+class TopicConsumer(Consumer):
+    """Reads all partitions of its topics, or the partitions with the given `indexes`.
+
+    Partitions that appear after `start` are read from their first record.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        topics: TopicSelection,
+        options: FetchOptions,
+        metadata_max_age: float,
+        indexes: Collection[int] | None = None,
+    ) -> None:
+        super().__init__(cluster, options)
+        self.topics = WatchedTopics(cluster, topics, metadata_max_age, self._bell)
+        self._indexes = indexes
+        self._counts: dict[str, int] = {}
+
+    async def start(self) -> None:
+        """Position the partitions that the metadata list, by the options' `reset`."""
+        reset = EARLIEST if self.options.reset is None else self.options.reset
+        self.fetcher.add(await self._lookup.starts(self._new_partitions(), reset))
+
+    async def close(self) -> None:
+        """Stop fetching records and metadata."""
+        try:
+            await self.topics.close()
+        finally:
+            await super().close()
+
+    def _before_fetching(self) -> None:
+        self.topics.look(asyncio.get_running_loop().time())
+        for topic in self.topics.missing:
+            self.fetcher.remove(TopicPartition(topic, index) for index in range(self._counts.pop(topic, 0)))
+        if new := self._new_partitions():
+            self.fetcher.add(dict.fromkeys(new, Found(0)))
+
+    def _new_partitions(self) -> list[TopicPartition]:
+        new: list[TopicPartition] = []
+        for name in self.topics.names:
+            topic, known = self.cluster.topics.get(name), self._counts.get(name, 0)
+            if topic is not None and len(topic.partitions) > known:
+                self._counts[name] = len(topic.partitions)
+                indexes = range(known, len(topic.partitions))
+                new += (
+                    TopicPartition(name, n) for n in indexes if self._indexes is None or n in self._indexes
+                )
+        return new

@@ -1,0 +1,91 @@
+"""Keeps the metadata of a consumer's topics fresh, and matches a pattern against the cluster's topics."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Sequence
+
+from kraft.client.bell import Bell
+from kraft.client.cluster import Cluster, describe_topics
+from kraft.client.connections import CONNECTION_FAILURES
+
+TopicSelection = Sequence[str] | re.Pattern[str]
+"""Topic names, or a pattern that matches whole names. A pattern never selects internal topics."""
+
+_MISSES = 3
+"""Consecutive metadata responses without a topic before the topic counts as missing. A broker may lag."""
+
+
+class WatchedTopics:
+    """The topics of a subscription. `bell` rings after each refresh, at most `max_age` seconds apart."""
+
+    def __init__(self, cluster: Cluster, topics: TopicSelection, max_age: float, bell: Bell) -> None:
+        self.names: tuple[str, ...] = () if isinstance(topics, re.Pattern) else tuple(sorted(set(topics)))
+        self.late: set[str] = set()
+        """Topics that were created after the subscription. Reading starts at their first record."""
+        self._pattern = topics if isinstance(topics, re.Pattern) else None
+        self._cluster = cluster
+        self._max_age = max_age
+        self._bell = bell
+        self._due = -math.inf if self._pattern else cluster.refreshed_at + max_age
+        self._has_matched = False
+        self._misses: dict[str, int] = {}
+        self._refreshing: asyncio.Task[None] | None = None
+
+    @property
+    def missing(self) -> list[str]:
+        """Subscribed topics that do not exist."""
+        known = self._cluster.topics
+        return [topic for topic, misses in self._misses.items() if misses >= _MISSES and topic not in known]
+
+    def expire(self) -> None:
+        """Make the next `look` refresh the metadata."""
+        self._due = -math.inf
+
+    def look(self, now: float) -> None:
+        """Start a refresh if one is due. Raises the KafkaError of a failed refresh."""
+        if self._refreshing is not None and self._refreshing.done():
+            finished, self._refreshing = self._refreshing, None
+            finished.result()
+        if self._refreshing is None and (now > self._due or self._misses or self._unknown()):
+            self._refreshing = asyncio.create_task(self._refresh_and_back_off())
+            self._refreshing.add_done_callback(lambda _: self._bell.ring())
+
+    async def refresh(self) -> None:
+        """Update `names` and the topics' metadata; raises one of CONNECTION_FAILURES."""
+        names = set(self.names)
+        if self._pattern is not None:
+            listed = describe_topics(await self._cluster.metadata(None))
+            names -= set(self.missing)
+            names |= {
+                each.name for each in listed if not each.internal and self._pattern.fullmatch(each.name)
+            }
+        await self._cluster.refresh(names)
+        if self._has_matched:
+            self.late |= names - set(self.names)
+        self.names, self._has_matched = tuple(sorted(names)), True
+        self._misses = {topic: self._misses.get(topic, 0) + 1 for topic in self._unknown()}
+        self.late = (self.late | set(self._misses)) & names
+        self._due = asyncio.get_running_loop().time() + self._max_age
+
+    async def close(self) -> None:
+        """Cancel a running refresh."""
+        refreshing, self._refreshing = self._refreshing, None
+        if refreshing is not None:
+            refreshing.cancel()
+            await asyncio.gather(refreshing, return_exceptions=True)
+
+    def _unknown(self) -> list[str]:
+        return [topic for topic in self.names if topic not in self._cluster.topics]
+
+    async def _refresh_and_back_off(self) -> None:
+        try:
+            await self.refresh()
+            if not self._misses:
+                return
+            self._bell.ring()
+        except CONNECTION_FAILURES:
+            pass
+        await asyncio.sleep(self._cluster.options.metadata_timeout)
