@@ -10,6 +10,11 @@ _EXPORTS = {
     "Client": "kraft.sdk.client",
     "Topic": "kraft.sdk.topic",
     "RecordMetadata": "kraft.sdk.sender",
+    "Reader": "kraft.sdk.reading.reader",
+    "ReadOptions": "kraft.sdk.reading.options",
+    "Record": "kraft.sdk.reading.records",
+    "Batch": "kraft.sdk.reading.records",
+    "TopicPartition": "kraft.client.consuming.offset_lookup",
     "Serializer": "kraft.sdk.serializers",
     "JSON": "kraft.sdk.serializers",
     "JsonValue": "kraft.sdk.serializers",
@@ -17,6 +22,7 @@ _EXPORTS = {
     "ErrorCode": "kafkawire.errors",
     "KafkaError": "kafkawire.errors",
     "ClientClosedError": "kraft.sdk.errors",
+    "CommitFailedError": "kraft.sdk.errors",
     "DeserializationError": "kraft.sdk.errors",
     "OutcomeUnknownError": "kraft.client.errors",
     "RecordTooLargeError": "kraft.sdk.errors",
@@ -34,10 +40,12 @@ if TYPE_CHECKING:
     from kafkawire.errors import ErrorCode as ErrorCode
     from kafkawire.errors import KafkaError as KafkaError
     from kraft import testing as testing
+    from kraft.client.consuming.offset_lookup import TopicPartition as TopicPartition
     from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
     from kraft.sdk.client import Client as Client
     from kraft.sdk.client import connect as connect
     from kraft.sdk.errors import ClientClosedError as ClientClosedError
+    from kraft.sdk.errors import CommitFailedError as CommitFailedError
     from kraft.sdk.errors import DeserializationError as DeserializationError
     from kraft.sdk.errors import RecordTooLargeError as RecordTooLargeError
     from kraft.sdk.errors import SerializationError as SerializationError
@@ -45,6 +53,10 @@ if TYPE_CHECKING:
     from kraft.sdk.errors import UnknownTopicError as UnknownTopicError
     from kraft.sdk.errors import UnreachableError as UnreachableError
     from kraft.sdk.errors import UsageError as UsageError
+    from kraft.sdk.reading.options import ReadOptions as ReadOptions
+    from kraft.sdk.reading.reader import Reader as Reader
+    from kraft.sdk.reading.records import Batch as Batch
+    from kraft.sdk.reading.records import Record as Record
     from kraft.sdk.sender import RecordMetadata as RecordMetadata
     from kraft.sdk.serializers import JSON as JSON
     from kraft.sdk.serializers import JsonValue as JsonValue

@@ -156,6 +156,12 @@ class Cluster:
             key, request, self.options.request_timeout if timeout is None else timeout
         )
 
+    def twin(self) -> Cluster:
+        """Make a view of the same cluster with connections of its own, for another thread."""
+        twin = Cluster(",".join(f"{host}:{port}" for host, port in self._seeds), self.options, self._dial)
+        twin.brokers = self.brokers.copy()
+        return twin
+
     def new_purpose(self, name: str) -> str:
         """Make a unique purpose, which gives its caller dedicated connections (see `connection`)."""
         self._purposes += 1

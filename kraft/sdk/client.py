@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any, Self, Unpack, overload
+import re
+from collections.abc import Generator, Iterable
+from typing import TYPE_CHECKING, Any, Self, Unpack, overload
 
 from kraft.client.cluster import describe_topics
 from kraft.sdk.errors import explained
@@ -12,6 +13,12 @@ from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, Serializer, serial
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
 from kraft.sdk.topic import Topic
 from kraft.sdk.typed_topic import K, V
+
+if TYPE_CHECKING:
+    from kraft.sdk.reading.options import ReadOptions
+    from kraft.sdk.reading.reader import Reader
+
+TopicNames = str | Iterable[str] | re.Pattern[str]
 
 
 class AsyncClient:
@@ -48,6 +55,39 @@ class AsyncClient:
         and are read as bytes.
         """
         return Topic(self.runtime, name, serializer_for(key), serializer_for(value))
+
+    @overload
+    def read(self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
+    @overload
+    def read(self, topics: TopicNames, **options: Unpack[ReadOptions]) -> Reader[PlainKey, bytes]: ...
+    @overload
+    def read(
+        self, topics: TopicNames, *, value: type[V] | Serializer[V], **options: Unpack[ReadOptions]
+    ) -> Reader[PlainKey, V]: ...
+    @overload
+    def read(
+        self, topics: TopicNames, *, key: type[K] | Serializer[K], **options: Unpack[ReadOptions]
+    ) -> Reader[K, bytes]: ...
+    @overload
+    def read(
+        self,
+        topics: TopicNames,
+        *,
+        value: type[V] | Serializer[V],
+        key: type[K] | Serializer[K],
+        **options: Unpack[ReadOptions],
+    ) -> Reader[K, V]: ...
+    def read(
+        self, topics: Any, *, value: Any = BYTES, key: Any = PLAIN_KEY, **options: Unpack[ReadOptions]
+    ) -> Reader[Any, Any]:
+        """Like `Topic.read`, for a list of topics or names, or for a pattern from `re.compile`.
+
+        A pattern must match the whole name, and also finds topics that are created later. `value` and `key`
+        are the types of topics that are given by name or pattern.
+        """
+        from kraft.sdk.reading.selection import reader_of
+
+        return reader_of(self.runtime, topics, lambda name: self.topic(name, value=value, key=key), options)
 
     async def topics(self) -> list[str]:
         """List the names of the cluster's topics, without internal topics."""

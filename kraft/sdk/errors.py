@@ -63,6 +63,12 @@ class TopicExistsError(ClientError):
     CODE = ErrorCode.TOPIC_ALREADY_EXISTS
 
 
+class CommitFailedError(ClientError):
+    """The offsets were not committed, because the reader has lost the partitions in a rebalance."""
+
+    CODE = ErrorCode.ILLEGAL_GENERATION
+
+
 class UnreachableError(ClientError):
     """No broker responded in time."""
 

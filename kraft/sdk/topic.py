@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
+from typing import TYPE_CHECKING, Unpack
 
 from kraft.sdk.errors import TopicExistsError, explained
 from kraft.sdk.sender import RecordMetadata
 from kraft.sdk.typed_topic import HeadersLike, K, TypedTopic, V
+
+if TYPE_CHECKING:
+    from kraft.sdk.reading.options import ReadOptions
+    from kraft.sdk.reading.reader import Reader
 
 
 class AsyncTopic(TypedTopic[K, V]):
@@ -62,6 +67,16 @@ class AsyncTopic(TypedTopic[K, V]):
             count += 1
         await self.runtime.sender.flush()
         return count
+
+    def read(self, **options: Unpack[ReadOptions]) -> Reader[K, V]:
+        """Make a reader: `async with topic.read(group="billing") as records`.
+
+        A group continues at its committed offsets. Otherwise reading starts at the first record, unless
+        `auto_offset_reset="latest"`. Leaving the block commits the handled records and leaves the group.
+        """
+        from kraft.sdk.reading.reader import Reader
+
+        return Reader(self.runtime, [self.name], lambda _: self, options)
 
     async def create(
         self,

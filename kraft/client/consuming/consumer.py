@@ -24,10 +24,12 @@ class Consumer:
         self.cluster = cluster
         self.options = options or ConsumerOptions()
         self._bell = Bell()
+        self._closed = False
         self.fetcher = Fetcher(cluster, self.options, self._bell)
         self._lookup = OffsetLookup(cluster, self.options.stall, committed_only=self.options.committed_only)
 
     async def __aenter__(self) -> Self:
+        self._closed = False
         return self
 
     async def __aexit__(
@@ -39,7 +41,9 @@ class Consumer:
         await self.close()
 
     async def close(self) -> None:
-        """Stop fetching."""
+        """Stop fetching, and end a waiting `poll`."""
+        self._closed = True
+        self._bell.ring()
         await self.fetcher.close()
 
     @property
@@ -65,7 +69,7 @@ class Consumer:
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
         until = asyncio.get_running_loop().time() + (self.options.max_wait if max_wait is None else max_wait)
         fetcher = self.fetcher
-        while True:
+        while not self._closed:
             self._before_fetching()
             fetcher.start()
             fetched = fetcher.take(max_records)
@@ -73,7 +77,8 @@ class Consumer:
                 fetcher.start()
                 return fetched
             if not await self._bell.wait(until):
-                return []
+                break
+        return []
 
     def _before_fetching(self) -> None:
         """Let a subclass change the assignment."""

@@ -46,8 +46,8 @@ class FetchOptions(msgspec.Struct, frozen=True):
     """Fetch settings. Sizes are bytes, times are seconds.
 
     A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
-    is out of range; with None, the consumer raises an error instead. Fetching pauses while unpaused partitions
-    have `buffer_bytes` buffered. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
+    is out of range; with None, the consumer raises an error instead. Fetching pauses while more than
+    `buffer_bytes` wait to be taken. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
     """
 
     max_bytes: int = 8 * 1024 * 1024
@@ -334,7 +334,9 @@ class Fetcher:
         tracked.asking = None
 
     async def _reset(self, partition: TopicPartition) -> Found:
-        assert self._options.reset is not None
+        if self._options.reset is None:
+            where = f"{partition.topic}-{partition.partition}"
+            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{where} has no offset to start from")
         found = await self.lookup.by_time([partition], self._options.reset)
         return Found(found[partition].offset)
 

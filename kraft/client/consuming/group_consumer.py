@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AsyncExitStack
@@ -51,6 +52,9 @@ _PROTOCOL_REFUSED = (
 )
 """Errors of a join after which the next protocol is tried."""
 
+_TOPIC_MISSES = 20
+"""Attempts of a commit, about a second, in which the coordinator may not know a new topic yet."""
+
 
 class GroupConsumer:
     """A member of a consumer group; an async context manager that leaves the group on exit.
@@ -76,6 +80,7 @@ class GroupConsumer:
         self.cluster = cluster
         self.options = options
         self._bell = Bell()
+        self._closed = False
         fetch_options = replace(fetch_options or FetchOptions(), reset=options.reset)
         self.fetcher = Fetcher(cluster, fetch_options, self._bell)
         self._lookup = OffsetLookup(cluster, fetch_options.stall, committed_only=fetch_options.committed_only)
@@ -93,6 +98,7 @@ class GroupConsumer:
         self._callback: asyncio.Future[None] | None = None
 
     async def __aenter__(self) -> Self:
+        self._closed = False
         return self
 
     async def __aexit__(
@@ -133,11 +139,13 @@ class GroupConsumer:
         self._membership.polled_at = loop.time()
         until = loop.time() + max_wait
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
-        while True:
+        while not self._closed:
             self.topics.look(loop.time())
             await self._finish_callback()
-            while await self._rebalance():
+            while not self._closed and await self._rebalance():
                 pass
+            if self._closed:
+                break
             fetcher.start()
             fetched = fetcher.take(max_records)
             if fetched:
@@ -146,9 +154,10 @@ class GroupConsumer:
             self._membership.polled_at = math.inf
             try:
                 if not await self._bell.wait(until):
-                    return []
+                    break
             finally:
                 self._membership.polled_at = loop.time()
+        return []
 
     # -- the group --------------------------------------------------------------------------------
 
@@ -241,9 +250,10 @@ class GroupConsumer:
         callback = self._callback
         if callback is not None and callback is not asyncio.current_task():
             await asyncio.wait([callback])
-            self._callback = None
-            self._release()
-            callback.result()
+            if self._callback is callback:  # `poll` and `close` may both have waited
+                self._callback = None
+                self._release()
+                callback.result()
 
     async def _join(self) -> tuple[Partitions, Positions]:
         """Join the group; return the assignment, and the starting position of each added partition."""
@@ -320,11 +330,15 @@ class GroupConsumer:
             _by_topic(positions),
         )
         response = OffsetCommitResponse([])
+        misses = itertools.count(1)
 
         def check(reply: OffsetCommitResponse) -> ErrorCode:
             nonlocal response
             response = reply
-            return ErrorCode(next((each.error_code for each in reply.results if each.error_code), 0))
+            code = ErrorCode(next((each.error_code for each in reply.results if each.error_code), 0))
+            if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and next(misses) == _TOPIC_MISSES:
+                raise OutcomeUnknownError(code, "a topic was deleted before its offsets were committed")
+            return code
 
         try:
             await self._coordinator.ask(ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout)
@@ -339,6 +353,8 @@ class GroupConsumer:
         By default a static member does not leave: it keeps its partitions until its session expires
         (KIP-345).
         """
+        self._closed = True
+        self._bell.ring()
         leave = self.options.instance_id is None if leave is None else leave
         async with AsyncExitStack() as cleanup:  # runs from the last line up, also after a cancellation
             cleanup.callback(self._beside_join.close)

@@ -49,7 +49,7 @@ class GroupOptions(msgspec.Struct, frozen=True):
       for the member.
     - `metadata_max_age` is the interval between checks for new partitions.
     - `commit_timeout` bounds the retries of a commit.
-    - `reset` (EARLIEST or LATEST) applies to partitions without a committed offset.
+    - `reset` (EARLIEST or LATEST) applies to partitions without a committed offset. With None, `poll` raises.
     - `protocols` are tried in order until the group accepts: "consumer", "cooperative-sticky" or "range".
     - `heartbeat_thread` keeps the session alive while the event loop is blocked.
     """
@@ -61,7 +61,7 @@ class GroupOptions(msgspec.Struct, frozen=True):
     heartbeat_interval: float = 3.0
     metadata_max_age: float = 300.0
     commit_timeout: float = 60.0
-    reset: int = LATEST
+    reset: int | None = LATEST
     protocols: tuple[str, ...] = (PROTOCOL,)
     heartbeat_thread: bool = False
 

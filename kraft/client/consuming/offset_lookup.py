@@ -86,11 +86,15 @@ class OffsetLookup:
 
         return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, answers)
 
-    async def starts(self, partitions: Sequence[TopicPartition], reset: int) -> dict[TopicPartition, Found]:
-        """The EARLIEST or LATEST positions, or UNRESOLVED if a leader does not respond in time.
+    async def starts(
+        self, partitions: Sequence[TopicPartition], reset: int | None
+    ) -> dict[TopicPartition, Found]:
+        """The EARLIEST or LATEST positions, or UNRESOLVED without `reset` or if a leader is silent.
 
         The fetcher resolves such positions one by one, so that healthy partitions are read.
         """
+        if reset is None:
+            return dict.fromkeys(partitions, UNRESOLVED)
         try:
             async with asyncio.timeout(self._timeout):
                 found = await self.by_time(partitions, reset)

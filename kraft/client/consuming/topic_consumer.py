@@ -8,7 +8,7 @@ from collections.abc import Collection
 from kraft.client.cluster import Cluster
 from kraft.client.consuming.consumer import Consumer
 from kraft.client.consuming.fetcher import FetchOptions
-from kraft.client.consuming.offset_lookup import EARLIEST, Found, TopicPartition
+from kraft.client.consuming.offset_lookup import Found, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection, WatchedTopics
 
 
@@ -33,15 +33,14 @@ class TopicConsumer(Consumer):
 
     async def start(self) -> None:
         """Position the partitions that the metadata list, by the options' `reset`."""
-        reset = EARLIEST if self.options.reset is None else self.options.reset
-        self.fetcher.add(await self._lookup.starts(self._new_partitions(), reset))
+        self.fetcher.add(await self.fetcher.lookup.starts(self._new_partitions(), self.options.reset))
 
     async def close(self) -> None:
         """Stop fetching records and metadata."""
         try:
-            await self.topics.close()
-        finally:
             await super().close()
+        finally:
+            await self.topics.close()
 
     def _before_fetching(self) -> None:
         self.topics.look(asyncio.get_running_loop().time())

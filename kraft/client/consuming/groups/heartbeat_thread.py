@@ -14,9 +14,6 @@ from kraft.client.coordinators import Coordinator, CoordinatorType
 if TYPE_CHECKING:
     from kraft.client.consuming.membership import GroupOptions
 
-_REAL_LOOPS = ("asyncio.", "uvloop")
-"""Modules of event loops that run in real time. A simulated loop gets no thread."""
-
 _EXIT_WAIT = 0.05
 """Seconds that `stop` waits for the thread. A thread that is sending a heartbeat ends afterwards."""
 
@@ -24,7 +21,8 @@ _EXIT_WAIT = 0.05
 class HeartbeatThread:
     """Calls `beat` with a connection of its own while the event loop's heartbeats are overdue.
 
-    The thread gives up after the rebalance timeout, so a handler that hangs loses its partitions.
+    The thread gives up after the rebalance timeout, so a handler that hangs loses its partitions. A
+    simulated event loop gets no thread.
     """
 
     def __init__(
@@ -37,7 +35,7 @@ class HeartbeatThread:
         self._alive_at = time.monotonic()
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="kraft-heartbeat", daemon=True)
-        if options.heartbeat_thread and type(self._loop).__module__.startswith(_REAL_LOOPS):
+        if options.heartbeat_thread and not getattr(self._loop, "virtual_time", False):
             self._thread.start()
 
     def postpone(self) -> None:

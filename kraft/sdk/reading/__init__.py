@@ -1,0 +1,1 @@
+"""Reading: `Topic.read` and `Client.read`, on the consumers of `kraft.client`."""

@@ -1,0 +1,180 @@
+"""Drives a reader's consumer: opens and closes the consumer, and moves fetched records to the handout."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+import time
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Generic
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.consuming.group_consumer import GroupConsumer
+from kraft.client.consuming.topic_consumer import TopicConsumer
+from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.sdk.errors import ClientClosedError, UnknownTopicError, UsageError, explained
+from kraft.sdk.reading.handout import Handout
+from kraft.sdk.reading.member import ReadingMember
+from kraft.sdk.reading.options import ReadOptions, reader_fetch_options, reader_settings
+from kraft.sdk.runtime import CLOSED, ClientRuntime
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+_TURN = 0.01
+"""Seconds for which ready records are handed out before the event loop and the group get a turn."""
+
+_SLOW_HANDLER = 0.25
+_BREATHER = 0.005
+"""Seconds that the event loop gets after a slow handler, which may have blocked a commit or a join."""
+
+_LONGEST_POLL = 1.0
+"""Seconds between checks for missing topics."""
+
+_SAME_INSTANCE = "Another reader has this group_instance_id. Use another id, or wait until its session ends."
+_ADVICE = {
+    ErrorCode.FENCED_INSTANCE_ID: _SAME_INSTANCE,
+    ErrorCode.UNRELEASED_INSTANCE_ID: _SAME_INSTANCE,
+    ErrorCode.INCONSISTENT_GROUP_PROTOCOL: "Let the other members offer cooperative-sticky or range.",
+    ErrorCode.INVALID_SESSION_TIMEOUT: "Keep session_timeout_ms within the broker's limits for groups.",
+    ErrorCode.UNSUPPORTED_VERSION: "Leave out group_protocol, or upgrade the brokers.",
+    ErrorCode.OFFSET_OUT_OF_RANGE: "Call seek(), or set auto_offset_reset.",
+    ErrorCode.CORRUPT_MESSAGE: "Call seek() to skip the batch.",
+}
+
+
+class _State(Enum):
+    NEW = auto()
+    OPEN = auto()
+    CLOSING = auto()
+    """Rebalance callbacks may still use the reader."""
+    CLOSED = auto()
+
+
+class RecordFeed(Generic[K, V]):
+    """The consumer of one reader, with or without a group."""
+
+    def __init__(
+        self,
+        runtime: ClientRuntime,
+        topics: TopicSelection,
+        topic_named: Callable[[str], TypedTopic[K, V]],
+        options: ReadOptions,
+    ) -> None:
+        self.settings = settings = reader_settings(runtime.settings, options)
+        self.member: ReadingMember[K, V] | None = None
+        self.consumer: GroupConsumer | TopicConsumer
+        self._indexes = options.get("partitions")
+        if "group_id" in settings:
+            self.member = ReadingMember(runtime.cluster, topics, settings, topic_named)
+            self.consumer, self.handout = self.member.consumer, self.member.handout
+        else:
+            fetching, max_age = reader_fetch_options(settings), settings["metadata_max_age_ms"] / 1000
+            self.consumer = TopicConsumer(runtime.cluster, topics, fetching, max_age, self._indexes)
+            self.handout = Handout(self.consumer.fetcher, topic_named)
+        self.turn_ends = math.inf
+        """The `time.monotonic` at which `fill` is due. uvloop's clock stands still while a handler blocks."""
+        self.is_filling = False
+        self._runtime = runtime
+        self._needs_topics = not isinstance(topics, re.Pattern) and not options.get("wait_for_topics")
+        self._longest_poll = min(_LONGEST_POLL, settings["metadata_max_age_ms"] / 1000)
+        self._state = _State.NEW
+        self._closed = asyncio.Event()
+        self._closed_by_client = False
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the application has closed the reader. Raises ClientClosedError if the client has."""
+        if self._closed_by_client:
+            raise ClientClosedError(CLOSED)
+        return self._state in (_State.CLOSING, _State.CLOSED)
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the last revocation is under way."""
+        return self._state is _State.CLOSING
+
+    def check(self) -> None:
+        """Raise UsageError or ClientClosedError unless the reader can be used."""
+        self._runtime.check()
+        if self._state in (_State.NEW, _State.CLOSED):
+            raise UsageError("The reader is not open. Use the reader inside `with topic.read() as records:`.")
+
+    async def open(self) -> None:
+        """Look up the topics. Without a group, fix the starting positions."""
+        self._runtime.check()
+        if self._state is not _State.NEW:
+            raise UsageError("A reader can be opened only once. Call read() again.")
+        for name in self.consumer.topics.names if self._needs_topics else ():
+            count = await self._runtime.partition_count(name)
+            if max(self._indexes or (0,)) >= count:
+                raise UnknownTopicError(
+                    f"Topic {name!r} has partitions 0 to {count - 1}. Correct partitions=."
+                )
+        with explained():
+            await self.consumer.topics.refresh()
+            if isinstance(self.consumer, TopicConsumer):
+                await self.consumer.start()
+        self._runtime.check()
+        self._state = _State.OPEN
+        self._runtime.on_close(self._close_with_client)
+        if self.member is not None:
+            self.member.start()
+
+    async def close(self, *, failing: bool) -> None:
+        """Commit, leave the group, and stop fetching. A second call waits for the first."""
+        if self._state is _State.CLOSING:
+            await self._closed.wait()
+        if self._state is not _State.OPEN:
+            return
+        self._runtime.check()
+        self._state, self.turn_ends = _State.CLOSING, -math.inf
+        try:
+            await (self.consumer.close() if self.member is None else self.member.close(failing=failing))
+        finally:
+            self._state = _State.CLOSED
+            self._closed.set()
+            self._runtime.forget(self._close_with_client)
+
+    async def _close_with_client(self) -> None:
+        self._closed_by_client = self._state is _State.OPEN
+        await self.close(failing=True)
+
+    async def fill(self, max_wait: float, max_records: int) -> bool:
+        """Serve the group, and poll once if the handout is empty. Returns False if the reader has ended.
+
+        May return before `max_wait` without records. A cancellation loses no record.
+        """
+        if self.has_ended:
+            return False
+        self.check()
+        if self.is_filling:
+            raise UsageError("Another task is waiting on this reader. Give each task a reader of its own.")
+        handout, self.is_filling = self.handout, True
+        try:
+            if time.monotonic() > self.turn_ends + _SLOW_HANDLER:
+                await asyncio.sleep(_BREATHER)
+            if max_records and (handout.waiting or handout.ready):
+                max_wait, max_records = 0, 0
+            await self._poll(min(max_wait, self._longest_poll), max_records)
+            await handout.prepare()
+        finally:
+            self.is_filling = False
+        if self.has_ended:
+            return False
+        self.turn_ends = time.monotonic() + _TURN
+        return True
+
+    async def _poll(self, max_wait: float, max_records: int) -> None:
+        for name in self.consumer.topics.missing if self._needs_topics else ():
+            self.consumer.topics.look(asyncio.get_running_loop().time())
+            raise UnknownTopicError(
+                f"Topic {name!r} was deleted. Create the topic, or pass wait_for_topics=True."
+            )
+        try:
+            fetched = await self.consumer.poll(max_wait, max_records)
+        except KafkaError as error:
+            if type(error) is not KafkaError or error.code not in _ADVICE:
+                raise
+            raise KafkaError(error.code, f"{error.message}. {_ADVICE[error.code]}") from error
+        self.handout.add(fetched)

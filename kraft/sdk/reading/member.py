@@ -1,0 +1,152 @@
+"""A reader's part in its group: commits, and the callbacks of rebalances."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from typing import Generic
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.cluster import Cluster
+from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.sdk.errors import CommitFailedError, explained
+from kraft.sdk.reading.handout import Handout
+from kraft.sdk.reading.options import RebalanceCallback, reader_fetch_options, reader_group_options
+from kraft.sdk.settings import ClientSettings
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+_log = logging.getLogger(__name__)
+
+_LAST_COMMIT_TIMEOUT = 5.0
+"""Seconds that the last commit may delay an exception or a cancellation."""
+
+_SHORTEST_INTERVAL = 0.01
+"""Seconds between automatic commits, at least."""
+
+_NOT_OWNER = (
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.REBALANCE_IN_PROGRESS,
+    ErrorCode.STALE_MEMBER_EPOCH,
+)
+_ADVICE = "The partitions' next owner reads the records again. Read on, or raise max_poll_interval_ms."
+
+
+class ReadingMember(Generic[K, V]):
+    """Owns a group consumer. With `auto_commit`, commits at intervals and before each revocation."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        topics: TopicSelection,
+        settings: ClientSettings,
+        topic_named: Callable[[str], TypedTopic[K, V]],
+    ) -> None:
+        self.consumer = GroupConsumer(
+            cluster,
+            topics,
+            reader_group_options(settings),
+            reader_fetch_options(settings),
+            on_assigned=self._assigned,
+            on_revoked=self._revoked,
+            on_lost=self._lost,
+        )
+        self.handout = Handout(self.consumer.fetcher, topic_named)
+        self.auto_commit = settings["enable_auto_commit"]
+        self.on_assigned: list[RebalanceCallback] = []
+        self.on_revoked: list[RebalanceCallback] = []
+        self.on_lost: list[RebalanceCallback] = []
+        self._group = settings["group_id"]
+        self._interval = max(settings["auto_commit_interval_ms"] / 1000, _SHORTEST_INTERVAL)
+        self._committed: dict[TopicPartition, int] = {}
+        self._in_order = asyncio.Lock()
+        self._timer: asyncio.Task[None] | None = None
+        self._commit_on_revoke = self._try_commit
+
+    def start(self) -> None:
+        """Start the automatic commits."""
+        self._timer = asyncio.create_task(self._commit_at_intervals())
+
+    async def close(self, *, failing: bool) -> None:
+        """Revoke all partitions and leave. With `failing`, the commit is brief and only logs its failure."""
+        assert self._timer is not None
+        self._timer.cancel()
+        self._commit_on_revoke = self._try_commit_briefly if failing else self.commit
+        try:
+            await self.consumer.close()
+        finally:
+            await asyncio.gather(self._timer, return_exceptions=True)
+
+    async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+        """Commit `offsets`, by default the progress since the last commit."""
+        async with self._in_order:
+            offsets = self._progress() if offsets is None else dict(offsets)
+            for topic, index in sorted(offsets.keys() - self.consumer.fetcher.partitions):
+                raise CommitFailedError(f"Cannot commit: {topic}-{index} is not assigned. {_ADVICE}")
+            self._forget(tuple(offsets))  # a failed commit may have been stored
+            try:
+                with explained():
+                    await self.consumer.commit(offsets)
+            except KafkaError as error:
+                if type(error) is KafkaError and error.code in _NOT_OWNER:
+                    reason = f"group {self._group!r} has rebalanced without this reader"
+                    raise CommitFailedError(f"Cannot commit: {reason}. {_ADVICE}") from error
+                raise
+            self._committed.update(offsets)
+
+    def _progress(self) -> dict[TopicPartition, int]:
+        missing = self.consumer.topics.missing
+        return {
+            partition: offset
+            for partition, offset in self.handout.handled().items()
+            if offset != self._committed.get(partition) and partition.topic not in missing
+        }
+
+    def _forget(self, partitions: Partitions) -> None:
+        for partition in partitions:
+            self._committed.pop(partition, None)
+
+    async def _commit_at_intervals(self) -> None:
+        while True:
+            await asyncio.sleep(self._interval)
+            if self.auto_commit and self.consumer.group_metadata.member_id:
+                await self._try_commit()
+
+    async def _try_commit(self) -> None:
+        try:
+            await self.commit()
+        except KafkaError as error:
+            _log.warning("the automatic commit of group %s failed: %s", self._group, error)
+
+    async def _try_commit_briefly(self) -> None:
+        try:
+            async with asyncio.timeout(_LAST_COMMIT_TIMEOUT):
+                await self._try_commit()
+        except TimeoutError:
+            _log.warning("the last commit of group %s timed out", self._group)
+
+    async def _assigned(self, partitions: Partitions) -> None:
+        self._forget(partitions)
+        self.handout.restart(partitions)
+        await _call(self.on_assigned, partitions)
+
+    async def _revoked(self, partitions: Partitions) -> None:
+        self.handout.put_back(set(partitions))
+        await _call(self.on_revoked, partitions)
+        if self.auto_commit:
+            await self._commit_on_revoke()
+
+    async def _lost(self, partitions: Partitions) -> None:
+        _log.warning("group %s has expelled this reader; uncommitted records are read again", self._group)
+        self.handout.put_back(set(partitions))
+        await _call(self.on_lost, partitions)
+
+
+async def _call(callbacks: Sequence[RebalanceCallback], partitions: Partitions) -> None:
+    for callback in list(callbacks):
+        if partitions and inspect.isawaitable(running := callback(partitions)):
+            await running

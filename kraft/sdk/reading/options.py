@@ -1,0 +1,94 @@
+"""The keywords of `read`, and their translation into the options of `kraft.client`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from typing import TypeAlias
+
+from msgspec.structs import replace
+
+from kraft.client.consuming.assignor import PROTOCOL as RANGE
+from kraft.client.consuming.fetcher import FetchOptions
+from kraft.client.consuming.groups.consumer_membership import CONSUMER_PROTOCOL
+from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY
+from kraft.client.consuming.membership import GroupOptions
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.sdk.errors import UsageError
+from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
+from kraft.sdk.settings.options import fetch_options, group_options
+
+RebalanceCallback: TypeAlias = Callable[[tuple[TopicPartition, ...]], Awaitable[object] | None]
+"""A plain or async function that gets the partitions which a rebalance has changed."""
+
+
+class ReadOptions(ConsumerSettings, total=False):
+    """The keywords of `read`, beside the settings for reading.
+
+    - `group` shares the partitions with other readers, and stores the progress.
+    - `partitions` selects partition numbers, without a group.
+    - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError.
+    - `on_assigned` runs before the first record of new partitions, and may seek.
+    - `on_revoked` runs before the reader gives up partitions, and may commit.
+    - `on_lost` runs instead of `on_revoked` if the group has expelled the reader.
+    """
+
+    group: str | None
+    partitions: Collection[int]
+    wait_for_topics: bool
+    on_assigned: RebalanceCallback
+    on_revoked: RebalanceCallback
+    on_lost: RebalanceCallback
+
+
+_DEFAULTS = ClientSettings(
+    auto_offset_reset="earliest",
+    isolation_level="read_committed",
+    enable_auto_commit=True,
+    auto_commit_interval_ms=5000,
+    max_poll_records=500,
+    metadata_max_age_ms=30_000,
+)
+_RESETS = {"earliest": EARLIEST, "latest": LATEST, "none": None}
+_PROTOCOLS = {
+    None: (CONSUMER_PROTOCOL, COOPERATIVE_STICKY, RANGE),
+    "consumer": (CONSUMER_PROTOCOL,),
+    "classic": (COOPERATIVE_STICKY, RANGE),
+}
+
+
+def reader_settings(of_client: ClientSettings, options: ReadOptions) -> ClientSettings:
+    """Merge the defaults, the client's settings and a reader's keywords, and check the result."""
+    own = ReadOptions.__annotations__.keys() - ConsumerSettings.__annotations__.keys()
+    overrides = {name: value for name, value in options.items() if name not in own}
+    if options.get("group") is not None:
+        overrides["group_id"] = options["group"]
+    settings = with_overrides(_DEFAULTS | of_client, overrides)
+    if options.get("group", "") is None:
+        settings.pop("group_id", None)
+    if "partitions" in options:
+        if "group_id" in settings:
+            raise UsageError("A group assigns the partitions itself. Leave out either group= or partitions=.")
+        numbers = options["partitions"]
+        if not isinstance(numbers, Collection) or not all(isinstance(n, int) and n >= 0 for n in numbers):
+            raise UsageError(f"partitions={numbers!r} is wrong. Pass partition numbers, such as [0, 2].")
+    for name in ("on_assigned", "on_revoked", "on_lost"):
+        if name in options and not (callable(options.get(name)) and "group_id" in settings):
+            raise UsageError(f"{name} cannot be called. Pass a function, together with group=.")
+    return settings
+
+
+def reader_fetch_options(settings: ClientSettings) -> FetchOptions:
+    """The options of a reader's fetcher."""
+    return replace(fetch_options(settings), reset=_RESETS[settings["auto_offset_reset"]], lazy=True)
+
+
+def reader_group_options(settings: ClientSettings) -> GroupOptions:
+    """The options of a reader's membership. A session has room for at least three heartbeats."""
+    options = group_options(settings, settings["group_id"])
+    return replace(
+        options,
+        heartbeat_interval=min(options.heartbeat_interval, options.session_timeout / 3),
+        reset=_RESETS[settings["auto_offset_reset"]],
+        protocols=_PROTOCOLS[settings.get("group_protocol")],
+        heartbeat_thread=True,
+    )

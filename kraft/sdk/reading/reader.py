@@ -1,0 +1,299 @@
+"""The reader of `Topic.read` and `Client.read`."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from datetime import datetime
+from time import monotonic
+from typing import Generic, Literal, Self
+
+from kraft.client.consuming.membership import GroupMetadata
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
+from kraft.client.consuming.watched_topics import TopicSelection
+from kraft.sdk.errors import UsageError, explained
+from kraft.sdk.reading.feed import RecordFeed
+from kraft.sdk.reading.member import ReadingMember
+from kraft.sdk.reading.options import ReadOptions, RebalanceCallback
+from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.typed_topic import K, TypedTopic, V, epoch_ms
+
+_ASSIGNMENT_CHECK = 0.02
+"""Seconds between checks for an assignment."""
+
+
+class TopicReader(Generic[K, V]):
+    """The records of some topics: `async with topic.read() as records`, then `async for record in records`.
+
+    A record counts as handled when the application asks for more, calls `commit`, or leaves the block without
+    an exception. Only handled records are committed. Methods take partitions as `TopicPartition` or as
+    numbers, and apply to all assigned partitions if none is given.
+    """
+
+    def __init__(
+        self,
+        runtime: ClientRuntime,
+        topics: TopicSelection,
+        topic_named: Callable[[str], TypedTopic[K, V]],
+        options: ReadOptions,
+    ) -> None:
+        self.runtime = runtime
+        self.options = options
+        self._feed = RecordFeed(runtime, topics, topic_named, options)
+        self._handout = self._feed.handout
+        self._fetcher = self._feed.consumer.fetcher
+        self.settings = self._feed.settings
+        self.add_callbacks(
+            on_assigned=options.get("on_assigned"),
+            on_revoked=options.get("on_revoked"),
+            on_lost=options.get("on_lost"),
+        )
+
+    async def __aenter__(self) -> Self:
+        await self._feed.open()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is None:
+            self._handout.in_hand = ()
+        await self._feed.close(failing=error is not None)
+
+    async def close(self) -> None:
+        """Commit the handled records, leave the group, and end the iteration. Any task may call this."""
+        await self._feed.close(failing=False)
+
+    # -- records ----------------------------------------------------------------------------------
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> ConsumerRecord[K, V]:
+        handout = self._handout
+        if not handout.ready or monotonic() > self._feed.turn_ends:
+            if not await self._wait(math.inf, self.settings["max_poll_records"]):
+                raise StopAsyncIteration
+            handout.unpack()
+        record = handout.ready.popleft()
+        handout.in_hand = (record,)
+        return record
+
+    def batches(self, max_records: int | None = None) -> AsyncIterator[ConsumerRecords[K, V]]:
+        """Iterate over batches of up to `max_records` records, each from one partition.
+
+        The default is `max_poll_records`. A batch counts as handled as a whole.
+        """
+        most = self._limit(max_records, least=1)
+
+        async def next_batch() -> ConsumerRecords[K, V]:
+            if self._handout.ready:
+                self._handout.put_back(set(self.assignment))
+            if not await self._wait(math.inf, most):
+                raise StopAsyncIteration
+            return self._handout.take_batch(most)
+
+        return _Batches(next_batch)
+
+    async def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
+        """Return up to `max_records` records, or an empty list after `max_wait` seconds without any.
+
+        With `max_records=0`, the reader only takes part in its group.
+        """
+        self._feed.check()
+        handout, most = self._handout, self._limit(max_records, least=0)
+        if not await self._wait(max_wait, most):
+            return []
+        handout.unpack()
+        records = [handout.ready.popleft() for _ in range(min(most, len(handout.ready)))]
+        handout.in_hand = tuple(records)
+        return records
+
+    async def _wait(self, max_wait: float, most: int) -> bool:
+        """Count the records in hand as handled, and wait for more. False means a timeout or the end."""
+        handout, clock = self._handout, asyncio.get_running_loop().time
+        handout.in_hand = ()
+        deadline = clock() + max_wait
+        while await self._feed.fill(deadline - clock(), most):
+            if most and (handout.ready or handout.waiting):
+                return True
+            if clock() >= deadline:
+                break
+        return False
+
+    def _limit(self, max_records: int | None, *, least: int) -> int:
+        if max_records is None:
+            return self.settings["max_poll_records"]
+        if not isinstance(max_records, int) or max_records < least:
+            raise UsageError(f"max_records={max_records!r} is wrong. Pass an int from {least}.")
+        return max_records
+
+    # -- partitions -------------------------------------------------------------------------------
+
+    @property
+    def assignment(self) -> tuple[TopicPartition, ...]:
+        """The partitions that this reader reads."""
+        return self._fetcher.partitions
+
+    @property
+    def positions(self) -> dict[TopicPartition, int]:
+        """The next offset of each assigned partition."""
+        return self._handout.positions()
+
+    @property
+    def paused(self) -> tuple[TopicPartition, ...]:
+        """The paused partitions."""
+        return tuple(sorted(self._fetcher.paused))
+
+    async def assigned(self) -> tuple[TopicPartition, ...]:
+        """Wait until the reader has at least one partition, and return the assignment."""
+        self._feed.check()
+        while not self.assignment:
+            if self._feed.is_filling or not await self._feed.fill(_ASSIGNMENT_CHECK, 0):
+                await asyncio.sleep(_ASSIGNMENT_CHECK)
+            self._feed.check()
+        return self.assignment
+
+    def pause(self, *partitions: TopicPartition | int) -> None:
+        """Hand out no records of these partitions until `resume`, or until the group takes them away."""
+        chosen = set(self._choose(partitions))
+        self._handout.put_back(chosen)
+        self._fetcher.paused |= chosen
+
+    def resume(self, *partitions: TopicPartition | int) -> None:
+        """Continue paused partitions. Other partitions are ignored."""
+        self._fetcher.resume(_matching(self.paused, partitions))
+
+    async def seek(
+        self, offset: int | Literal["earliest", "latest"], *partitions: TopicPartition | int
+    ) -> None:
+        """Continue at `offset`. Waits for the first assignment."""
+        if offset not in ("earliest", "latest"):
+            _check_offset(offset)
+        await self.assigned()
+        chosen = self._choose(partitions)
+        if isinstance(offset, int):
+            self._move(dict.fromkeys(chosen, offset))
+        else:
+            self._move(await self._offsets(chosen, EARLIEST if offset == "earliest" else LATEST))
+
+    async def seek_time(self, moment: datetime | int, *partitions: TopicPartition | int) -> None:
+        """Continue at the first record from `moment` on, or else at the end. An int is milliseconds."""
+        timestamp = epoch_ms(moment)
+        await self.assigned()
+        chosen = self._choose(partitions)
+        ends = await self._offsets(chosen, LATEST)  # first, so that a record written meanwhile is not skipped
+        self._move(ends | await self._offsets(chosen, timestamp))
+
+    async def end_offsets(self, *partitions: TopicPartition | int) -> dict[TopicPartition, int]:
+        """Ask for the offset after the last readable record of each partition."""
+        self._feed.check()
+        return await self._offsets(self._choose(partitions), LATEST)
+
+    def _choose(self, wanted: Sequence[TopicPartition | int]) -> list[TopicPartition]:
+        chosen = _matching(self.assignment, wanted)
+        for each in set(wanted).difference(chosen, (partition.partition for partition in chosen)):
+            raise UsageError(f"Partition {each!r} is not assigned to this reader. Check `assignment`.")
+        return chosen
+
+    async def _offsets(
+        self, partitions: Sequence[TopicPartition], timestamp: int
+    ) -> dict[TopicPartition, int]:
+        with explained():
+            async with asyncio.timeout(self.runtime.cluster.options.request_timeout):
+                found = await self._fetcher.lookup.by_time(partitions, timestamp)
+        return {partition: each.offset for partition, each in found.items() if each.offset >= 0}
+
+    def _move(self, offsets: Mapping[TopicPartition, int]) -> None:
+        self._handout.discard(offsets)
+        for partition in self.assignment:
+            if partition in offsets:
+                self._fetcher.seek(partition, offsets[partition])
+
+    # -- the group --------------------------------------------------------------------------------
+
+    @property
+    def group(self) -> str | None:
+        """The name of the reader's group, or None."""
+        return self.settings.get("group_id")
+
+    @property
+    def auto_commit(self) -> bool:
+        """Whether the reader commits by itself: at intervals, before a revocation, and at the end."""
+        return self._feed.member is not None and self._feed.member.auto_commit
+
+    @auto_commit.setter
+    def auto_commit(self, enabled: bool) -> None:
+        if self._feed.member is not None:
+            self._feed.member.auto_commit = enabled
+
+    def add_callbacks(
+        self,
+        *,
+        on_assigned: RebalanceCallback | None = None,
+        on_revoked: RebalanceCallback | None = None,
+        on_lost: RebalanceCallback | None = None,
+    ) -> None:
+        """Add rebalance callbacks, which run between two records. A revocation calls the newest first."""
+        if (member := self._feed.member) is not None:
+            member.on_assigned += [on_assigned] if on_assigned else []
+            member.on_revoked[:0] = [on_revoked] if on_revoked else []
+            member.on_lost[:0] = [on_lost] if on_lost else []
+
+    async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+        """Commit all records that were handed out, or `offsets`: the next offset to read in each partition.
+
+        Raises CommitFailedError if the partitions have gone to another member.
+        """
+        member = self._member()
+        if offsets is not None:
+            for offset in offsets.values():
+                _check_offset(offset)
+        elif not self._feed.is_closing:  # `on_revoked` must not commit a record whose handler has failed
+            self._handout.in_hand = ()
+        await member.commit(offsets)
+
+    async def committed(self, *partitions: TopicPartition | int) -> dict[TopicPartition, int]:
+        """Ask for the group's committed offsets. Partitions without an offset are omitted."""
+        with explained():
+            found = await self._member().consumer.committed(self._choose(partitions))
+        return {partition: each.offset for partition, each in found.items()}
+
+    async def rewind(self) -> None:
+        """Go back to the committed offsets. Without an offset, go back to the first record that was read."""
+        self._move(self._handout.first_offsets | await self.committed())
+
+    async def group_metadata(self) -> GroupMetadata:
+        """The member's identity, with which a transaction commits offsets."""
+        return self._member().consumer.group_metadata
+
+    def _member(self) -> ReadingMember[K, V]:
+        self._feed.check()
+        if self._feed.member is None:
+            raise UsageError("This reader has no group to store offsets in. Pass group= to read().")
+        return self._feed.member
+
+
+class _Batches(AsyncIterator[ConsumerRecords[K, V]]):
+    """Unlike a generator, this iterator survives a cancelled wait and needs no finalizer."""
+
+    def __init__(self, next_batch: Callable[[], Awaitable[ConsumerRecords[K, V]]]) -> None:
+        self._next_batch = next_batch
+
+    async def __anext__(self) -> ConsumerRecords[K, V]:
+        return await self._next_batch()
+
+
+def _matching(
+    known: Sequence[TopicPartition], wanted: Sequence[TopicPartition | int]
+) -> list[TopicPartition]:
+    names = set(wanted)
+    return [each for each in known if not names or each in names or each.partition in names]
+
+
+def _check_offset(offset: object) -> None:
+    if not isinstance(offset, int) or not 0 <= offset < 1 << 63:
+        raise UsageError(f"{offset!r} is not an offset. Pass an int from 0.")
+
+
+Reader = TopicReader

@@ -1,0 +1,133 @@
+"""Records as a reader hands them out. Keys and values are deserialized when they are looked at."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, repeat
+from typing import Generic, cast, overload
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from kafkawire.batches.columns import Columns
+from kafkawire.errors import KafkaError
+from kraft.client.consuming.lazy_records import LazyRecords
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.sdk.errors import DeserializationError
+from kraft.sdk.serializers import BYTES
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+
+class ConsumerRecord(msgspec.Struct, Generic[K, V], eq=False):
+    """A record that was read. `timestamp` is milliseconds since 1970; `headers` are (name, bytes) pairs.
+
+    `raw_key` and `raw_value` are the stored bytes.
+    """
+
+    _source: TypedTopic[K, V]
+    topic_partition: TopicPartition
+    offset: int
+    timestamp: int
+    raw_key: bytes | None
+    raw_value: bytes | None
+    headers: Sequence[tuple[str, bytes | None]]
+    _value: V | UnsetType = UNSET
+
+    def __repr__(self) -> str:
+        return f"<Record {self.topic}-{self.partition} at offset {self.offset}>"
+
+    @property
+    def topic(self) -> str:
+        """The name of the record's topic."""
+        return self.topic_partition.topic
+
+    @property
+    def partition(self) -> int:
+        """The number of the record's partition."""
+        return self.topic_partition.partition
+
+    @property
+    def key(self) -> K | None:
+        """The key, or None without a key; raises DeserializationError."""
+        return self._source.decode_key(self.raw_key, self.partition, self.offset)
+
+    @property
+    def value(self) -> V:
+        """The value, deserialized on first use; raises DeserializationError."""
+        if self._value is UNSET:
+            self._value = self._source.decode_value(self.raw_value, self.topic_partition[1], self.offset)
+        return self._value
+
+    def header(self, name: str) -> bytes | None:
+        """The content of the last header with this name, or None."""
+        return dict(self.headers).get(name)
+
+
+class ConsumerRecords(Sequence[ConsumerRecord[K, V]]):
+    """Consecutive records of `topic_partition`, whose log ended at `high_watermark` when they were fetched.
+
+    `len` decodes nothing, and `values` makes no record objects.
+    """
+
+    def __init__(
+        self, source: TypedTopic[K, V], partition: TopicPartition, records: LazyRecords, high_watermark: int
+    ) -> None:
+        self.topic_partition = partition
+        self.high_watermark = high_watermark
+        self._source = source
+        self._records = records
+
+    def __repr__(self) -> str:
+        topic, partition = self.topic_partition
+        return f"<Batch of {len(self)} records from {topic}-{partition}>"
+
+    def __len__(self) -> int:
+        return len(self._records)
+
+    def __iter__(self) -> Iterator[ConsumerRecord[K, V]]:
+        return chain.from_iterable(map(self._rows, self._columns()))
+
+    @overload
+    def __getitem__(self, index: int) -> ConsumerRecord[K, V]: ...
+    @overload
+    def __getitem__(self, index: slice) -> Sequence[ConsumerRecord[K, V]]: ...
+    def __getitem__(self, index: int | slice) -> ConsumerRecord[K, V] | Sequence[ConsumerRecord[K, V]]:
+        if isinstance(index, slice):
+            return list(self)[index]
+        record = self._records[index]
+        return ConsumerRecord(self._source, self.topic_partition, *record[:4], tuple(record.headers))
+
+    @property
+    def offset(self) -> int:
+        """The offset of the first record."""
+        return self._records.offset(0)
+
+    def values(self) -> list[V]:
+        """Deserialize all values; raises DeserializationError."""
+        source, values = self._source, list[V]()
+        for columns in self._columns():
+            if source.value_serializer is BYTES and all(columns.values):
+                values += cast("list[V]", columns.values)
+            else:
+                partitions = repeat(self.topic_partition.partition)
+                values += map(source.decode_value, columns.values, partitions, columns.offsets)
+        return values
+
+    def _columns(self) -> Iterator[Columns]:
+        try:
+            yield from self._records.columns()
+        except KafkaError as error:
+            topic, partition = self.topic_partition
+            raise DeserializationError(
+                f"Cannot decode {topic}-{partition}: {error.message}. Call seek() to skip the batch."
+            ) from error
+
+    def _rows(self, columns: Columns) -> Iterator[ConsumerRecord[K, V]]:
+        fields: list[Sequence[object]] = list(columns)
+        if self._source.value_serializer is BYTES and all(columns.values):
+            fields.append(columns.values)  # bytes need no deserializing
+        return map(ConsumerRecord, repeat(self._source), repeat(self.topic_partition), *fields)
+
+
+Record = ConsumerRecord
+Batch = ConsumerRecords
