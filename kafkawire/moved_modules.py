@@ -5,9 +5,14 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import ModuleType
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from importlib.abc import Loader, MetaPathFinder
+else:  # importing `importlib.abc` takes 15 ms, and the import system needs no base classes
+    Loader = MetaPathFinder = object
 
 
 def keep_importable(moved: Mapping[str, str]) -> None:

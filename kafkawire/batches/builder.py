@@ -50,14 +50,8 @@ def build_batch(
     """
     if not records:
         raise ValueError("a batch holds one record at least")
-    base_timestamp = max_timestamp = records[0][0]
-    parts = bytearray()
-    for delta, record in enumerate(records):
-        timestamp = record[0]
-        max_timestamp = max(max_timestamp, timestamp)
-        body = _encode_record(delta, timestamp - base_timestamp, record)
-        parts += zigzag(len(body))
-        parts += body
+    base_timestamp = records[0][0]
+    section, max_timestamp = _encode_records(records)
     attributes = int(compression)
     if transactional:
         attributes |= TRANSACTIONAL
@@ -76,37 +70,60 @@ def build_batch(
         producer_epoch,
         base_sequence,
         count,
-    ) + compress(compression, parts)
-    length = UP_TO_CRC.size - LOG_OVERHEAD + len(covered)
-    return UP_TO_CRC.pack(base_offset, length, leader_epoch, MAGIC, crc32c(covered)) + covered
+    )
+    payload = compress(compression, section)
+    length = UP_TO_CRC.size - LOG_OVERHEAD + len(covered) + len(payload)
+    crc = crc32c(payload, crc32c(covered))
+    return UP_TO_CRC.pack(base_offset, length, leader_epoch, MAGIC, crc) + covered + payload
 
 
-def _encode_record(offset_delta: int, timestamp_delta: int, record: NewRecord) -> bytearray:
-    key, value = record[1], record[2]
-    body = bytearray(1)
-    body += zigzag(timestamp_delta)
-    body += zigzag(offset_delta)
-    if key is None:
-        body += b"\x01"
-    else:
-        body += zigzag(len(key))
-        body += key
-    if value is None:
-        body += b"\x01"
-    else:
-        body += zigzag(len(value))
-        body += value
-    if len(record) == 3:
-        body += b"\x00"
-        return body
-    body += zigzag(len(record[3]))
-    for name, content in record[3]:
-        encoded = name.encode()
-        body += zigzag(len(encoded))
-        body += encoded
-        if content is None:
-            body += b"\x01"
+class _Varints(dict[int, bytes]):
+    """Encodes lengths and offset deltas, and remembers those of up to two bytes."""
+
+    def __missing__(self, number: int) -> bytes:
+        encoded = zigzag(number)
+        if len(encoded) <= 2:
+            self[number] = encoded
+        return encoded
+
+
+_VARINTS = _Varints()
+_NULL = zigzag(-1)
+_NO_HEADERS = zigzag(0)
+
+
+def _encode_records(records: Sequence[NewRecord]) -> tuple[bytes, int]:
+    """The records section and its highest timestamp. Neighbours share the work for equal fields."""
+    varints = _VARINTS
+    base_timestamp = max_timestamp = last_timestamp = records[0][0]
+    stamp = bytes(2)  # attributes and timestamp delta
+    last_headers: Headers = ()
+    encoded_headers = _NO_HEADERS
+    parts: list[bytes] = []
+    for delta, record in enumerate(records):
+        if len(record) == 3:
+            timestamp, key, value = record
+            tail = _NO_HEADERS
         else:
-            body += zigzag(len(content))
-            body += content
-    return body
+            timestamp, key, value, headers = record
+            if headers != last_headers:
+                last_headers, encoded_headers = headers, _encode_headers(headers)
+            tail = encoded_headers
+        if timestamp != last_timestamp:
+            last_timestamp, max_timestamp = timestamp, max(max_timestamp, timestamp)
+            stamp = b"\x00" + zigzag(timestamp - base_timestamp)
+        if value is None:
+            value, length = b"", _NULL
+        else:
+            length = varints[len(value)]
+        head = stamp + varints[delta] + (_NULL if key is None else varints[len(key)] + key) + length
+        parts += (varints[len(head) + len(value) + len(tail)], head, value, tail)
+    return b"".join(parts), max_timestamp
+
+
+def _encode_headers(headers: Headers) -> bytes:
+    parts = [zigzag(len(headers))]
+    for name, content in headers:
+        encoded = name.encode()
+        parts += (zigzag(len(encoded)), encoded, _NULL if content is None else zigzag(len(content)) + content)
+    return b"".join(parts)

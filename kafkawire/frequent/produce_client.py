@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import groupby
+from operator import itemgetter
 from struct import Struct
 from struct import error as struct_error
 from typing import NamedTuple
@@ -42,28 +44,22 @@ def encode_produce_request(
     """Encode the whole frame. Consecutive partitions of a topic share one topic entry."""
     compact = _API.is_flexible(version)
     string = compact_string if compact else plain_string
-    parts = [
+    parts: list[bytes | memoryview] = [
         encode_request_header(ApiKey.PRODUCE, version, correlation_id, client_id),
         (compact_nullable if compact else plain_nullable)(request.transactional_id),
         _ACKS_TIMEOUT.pack(request.acks, request.timeout_ms),
     ]
-    runs: list[tuple[TopicRef, list[bytes]]] = []
-    for topic, partition, records in request.partitions:
-        if not runs or runs[-1][0] != topic:
-            runs.append((topic, []))
-        length = -1 if records is None else len(records)
-        encoded = _INT32.pack(partition) + _count(compact, length) + (records or b"")
-        runs[-1][1].append(encoded + b"\x00" if compact else encoded)
+    tags = b"\x00" if compact else b""
+    runs = [(topic, list(run)) for topic, run in groupby(request.partitions, itemgetter(0))]
     parts.append(_count(compact, len(runs)))
-    for topic, partitions in runs:
-        name = string(topic) if isinstance(topic, str) else topic
-        parts += (name, _count(compact, len(partitions)), *partitions)
-        if compact:
-            parts.append(b"\x00")
-    if compact:
-        parts.append(b"\x00")
-    payload = b"".join(parts)
-    return _INT32.pack(len(payload)) + payload
+    for topic, run in runs:
+        parts += (string(topic) if isinstance(topic, str) else topic, _count(compact, len(run)))
+        for _, partition, records in run:
+            length = -1 if records is None else len(records)
+            parts += (_INT32.pack(partition), _count(compact, length), records or b"", tags)
+        parts.append(tags)
+    parts.append(tags)
+    return b"".join((_INT32.pack(sum(map(len, parts))), *parts))
 
 
 def _count(compact: bool, count: int) -> bytes:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Any, NamedTuple
 
 from kafkawire.compression import Compression
 from kafkawire.errors import KafkaError
-from kafkawire.records import NewRecord, build_batch
+from kafkawire.records import Headers, NewRecord, build_batch
 
 RECORD_OVERHEAD = 24
 """Upper bound of a record's bytes besides key and value, in a batch of usual size."""
@@ -26,15 +26,37 @@ class Producer(NamedTuple):
 
 
 class PendingBatch:
-    """A batch that grows until it is full or its linger time ends."""
+    """A batch that grows until it is full or its linger time ends.
 
-    __slots__ = ("acknowledged", "attempts", "encoded", "records", "size")
+    - `attempts` counts the requests that may have stored the batch.
+    - `awaited` has the indexes of the records whose senders wait for the outcome.
+    - A batch that was split is `acknowledged` at -1, and its `parts` have the outcomes.
+    """
+
+    __slots__ = (
+        "_waiters",
+        "acknowledged",
+        "attempts",
+        "awaited",
+        "encoded",
+        "error",
+        "parts",
+        "records",
+        "sequence",
+        "size",
+    )
 
     def __init__(self) -> None:
         self.records: list[NewRecord] = []
         self.size = BATCH_OVERHEAD
         self.attempts = 0
         self.encoded = b""
+        self.sequence = -1
+        self.awaited: list[range] = []
+        self.parts: dict[int, PendingBatch] = {}
+        """The batches that replace this batch, by the index of their first record."""
+        self.error: KafkaError | None = None
+        self._waiters: list[asyncio.Future[None]] = []
         self.acknowledged: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     def add(self, record: NewRecord, size: int) -> Delivery:
@@ -43,11 +65,59 @@ class PendingBatch:
         self.size += size
         return Delivery(self, len(self.records) - 1)
 
+    def succeed(self, base_offset: int) -> None:
+        """Complete the deliveries of all records in the batch."""
+        if not self.acknowledged.done():
+            self.acknowledged.set_result(base_offset)
+            self._wake()
+
     def fail(self, error: KafkaError) -> None:
         """Fail the deliveries of all records in the batch."""
         if not self.acknowledged.done():
             self.acknowledged.set_exception(error)
             self.acknowledged.exception()  # avoids asyncio's warning; `flush` and `send` raise the error too
+            self.error = error
+            self._wake()
+
+    def _wake(self) -> None:
+        for waiter in self._waiters:
+            if not waiter.done():
+                waiter.set_result(None)
+        self._waiters.clear()
+
+    async def settled(self, indexes: range) -> KafkaError | None:
+        """Wait until these records are stored or have failed, and return the first error."""
+        if not self.acknowledged.done():
+            # A future for each caller wakes one turn of the loop earlier than `asyncio.shield`.
+            self._waiters.append(waiter := self.acknowledged.get_loop().create_future())
+            await waiter
+        error = self.error
+        if self.parts:
+            for part, within in self.parts_with(indexes):
+                failure = await part.settled(within)
+                error = error or failure
+        return error
+
+    def parts_with(self, indexes: range) -> Iterator[tuple[PendingBatch, range]]:
+        """The parts that hold some of these records, with the records' indexes in each part."""
+        for start, part in self.parts.items():
+            if within := range(max(indexes.start - start, 0), min(indexes.stop - start, len(part.records))):
+                yield part, within
+
+    def split(self, limit: int) -> list[PendingBatch]:
+        """Hand the records over to new batches of up to `limit` bytes."""
+        part = None
+        for index, record in enumerate(self.records):
+            size = record_size(record[1], record[2]) + (headers_size(record[3]) if len(record) == 4 else 0)
+            if part is None or not part.fits(size, limit):
+                part = self.parts[index] = PendingBatch()
+                part.attempts = self.attempts
+            part.add(record, size)
+        for indexes in self.awaited:
+            for part, within in self.parts_with(indexes):
+                part.awaited.append(within)
+        self.succeed(-1)
+        return list(self.parts.values())
 
     def fits(self, size: int, limit: int) -> bool:
         """Whether a record of `size` bytes fits. The first record always fits."""
@@ -60,6 +130,7 @@ class PendingBatch:
 
         Retries send the same bytes.
         """
+        self.sequence = sequence
         self.encoded = build_batch(
             self.records,
             compression=compression,
@@ -84,12 +155,16 @@ class Delivery:
         self._index = index
 
     def __await__(self) -> Generator[Any, None, int]:
-        acknowledged = self._batch.acknowledged
-        if acknowledged.done():
-            base = acknowledged.result()
-        else:
-            base = yield from asyncio.shield(acknowledged).__await__()
-        return base + self._index if base >= 0 else -1
+        yield from self._batch.settled(range(self._index, self._index + 1)).__await__()
+        batch, index = self._place()
+        base = batch.acknowledged.result()
+        return base + index if base >= 0 else -1
+
+    def _place(self) -> tuple[PendingBatch, int]:
+        batch, index = self._batch, self._index
+        while batch.parts:
+            batch, (index,) = next(batch.parts_with(range(index, index + 1)))
+        return batch, index
 
     @property
     def begins_batch(self) -> bool:
@@ -99,7 +174,12 @@ class Delivery:
     @property
     def done(self) -> bool:
         """True once the record is acknowledged or has failed."""
-        return self._batch.acknowledged.done()
+        return self._place()[0].acknowledged.done()
+
+
+def headers_size(headers: Headers) -> int:
+    """Estimate the bytes of a record's headers."""
+    return sum(record_size(name.encode(), content) for name, content in headers)
 
 
 def record_size(key: bytes | None, value: bytes | None) -> int:

@@ -3,6 +3,9 @@
 Up to `MAX_IN_FLIGHT` batches are in flight, because a leader remembers five batches per producer. Responses
 are handled in order. After a retriable error the lane looks up the leader and resends all unacknowledged
 batches, with the same order and sequence numbers. The leader drops duplicates (KIP-98, KIP-360).
+
+A leader accepts any sequence number from a producer that it does not know. A lane that was idle therefore
+sends its first batch alone: otherwise the second batch could overtake a refused first batch.
 """
 
 from __future__ import annotations
@@ -22,11 +25,16 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
-from kraft.client.errors import OutcomeUnknownError
+from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError  # noqa: PLC0414
+from kraft.client.producing.batch_queue import BatchQueue
 from kraft.client.producing.batches import Delivery, PendingBatch, Producer
 
 MAX_IN_FLIGHT = 5
 _MAX_EPOCH = 0x7FFF
+
+_TOO_LARGE = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+_BAD_RECORDS = (*_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP)
+_BAD_SEQUENCE = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID)
 
 
 class Acknowledged(msgspec.Struct, frozen=True):
@@ -45,7 +53,7 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     """Producer settings. Sizes are bytes, times are seconds.
 
     After `stall_check` without a response, the producer checks whether the partition has a new leader. A
-    paused broker keeps its connections open.
+    paused broker keeps its connections open. New partitions are noticed after `metadata_max_age`.
     """
 
     batch_size: int = 256 * 1024
@@ -54,6 +62,7 @@ class ProducerOptions(msgspec.Struct, frozen=True):
     compression: Compression = Compression.NONE
     delivery_timeout: float = 120.0
     stall_check: float = 1.0
+    metadata_max_age: float = 300.0
 
 
 class LaneContext(msgspec.Struct, frozen=True):
@@ -63,6 +72,7 @@ class LaneContext(msgspec.Struct, frozen=True):
     - `released` is called for every batch that leaves a lane, stored or not.
     - `failed` is called with the error that failed the batches of a lane.
     - With a `transactional_id`, batches are transactional. `newest` is the highest Produce version to use.
+    - An `isolating` lane serves independent senders: see `Outbox.isolate_failures`.
     """
 
     cluster: Cluster
@@ -73,6 +83,7 @@ class LaneContext(msgspec.Struct, frozen=True):
     failed: Callable[[KafkaError], None]
     transactional_id: str | None = None
     newest: int | None = None
+    isolating: bool = False
 
 
 def closed() -> KafkaError:
@@ -95,18 +106,24 @@ class Lane:
         self.topic = topic
         self.partition = partition
         self._context = context
-        self._waiting: deque[PendingBatch] = deque()
-        self._unacknowledged: deque[PendingBatch] = deque()
-        self._identity: Producer | None = None
-        self._next_sequence = 0
+        options, transactional = context.options, context.transactional_id is not None
+        self.queue = BatchQueue(
+            options.batch_size, options.compression, context.released, transactional=transactional
+        )
+        self._waiting, self._sealed = self.queue.waiting, self.queue.sealed
+        self._window = 1
         self._epoch_bumps = 0
         self._failure: KafkaError | None = None
         self._due = asyncio.Event()
         self._empty = asyncio.Event()
         self._linger: asyncio.Handle | None = None
         self._last_progress = 0.0
-        self.task = asyncio.create_task(self._run())
-        self.task.add_done_callback(self._ended)
+        self.task = self._start()
+
+    def _start(self) -> asyncio.Task[None]:
+        task = asyncio.create_task(self._run())
+        task.add_done_callback(self._ended)
+        return task
 
     @property
     def batch_is_full(self) -> bool:
@@ -121,30 +138,35 @@ class Lane:
     @property
     def pending_records(self) -> int:
         """The number of records that are waiting or in flight."""
-        return sum(len(batch.records) for batch in (*self._waiting, *self._unacknowledged))
+        return sum(len(batch.records) for batch in self.queue)
 
     @property
     def is_empty(self) -> bool:
         """True if every added record is acknowledged or has failed."""
-        return not self._waiting and not self._unacknowledged
+        return not self._waiting and not self._sealed
 
     def add(self, record: NewRecord, size: int) -> Delivery:
-        """Append a record of `size` bytes to the newest batch or a new batch.
+        """Append a record of `size` bytes. A failed lane raises its error."""
+        return self.batch_for(size).add(record, size)
 
-        A failed lane raises its error.
-        """
+    def batch_for(self, size: int) -> PendingBatch:
+        """The newest batch if `size` more bytes fit, else a new batch. A failed lane raises its error."""
         if self._failure is not None:
             raise self._report(self._failure)
-        options = self._context.options
-        waiting = self._waiting
-        if not waiting or not waiting[-1].fits(size, options.batch_size):
-            waiting.append(PendingBatch())
-            if len(waiting) > 1:
+        if size > self.queue.room:
+            self._waiting.append(PendingBatch())
+            self._revive()
+            if len(self._waiting) > 1:
                 self._due.set()
             elif self._linger is None:
-                loop, linger = asyncio.get_running_loop(), options.linger
+                loop, linger = asyncio.get_running_loop(), self._context.options.linger
                 self._linger = loop.call_later(linger, self._ripe) if linger else loop.call_soon(self._ripe)
-        return waiting[-1].add(record, size)
+        return self._waiting[-1]
+
+    def _revive(self) -> None:
+        """Restart the task of an isolating lane: many programs cancel all tasks before they flush."""
+        if self._context.isolating and self.task.cancelled() and not self.is_empty:
+            self.task = self._start()
 
     def _ripe(self) -> None:
         self._linger = None
@@ -172,14 +194,20 @@ class Lane:
     async def abandon(self, error: KafkaError, patience: float) -> None:
         """End the lane. Unsent batches fail with `error`; batches in flight get `patience` seconds."""
         self._failure = error
-        self._drop_waiting(error)
+        self.queue.fail_waiting(error)
         try:
             async with asyncio.timeout(patience):
-                while self._unacknowledged and patience > 0:
+                while self._sealed and patience > 0:
                     self._empty.clear()
                     await self._empty.wait()
         except TimeoutError:
             pass
+        self.stop(error)
+
+    def stop(self, error: KafkaError) -> None:
+        """End the lane at once, and fail all its batches."""
+        if self._linger is not None:
+            self._linger.cancel()
         self.task.cancel()
         self._fail(error)
 
@@ -191,14 +219,19 @@ class Lane:
             except KafkaError as error:
                 self._fail(error)
                 self._context.failed(error)
-                if self._context.transactional_id is not None or self._epoch_bumps == _MAX_EPOCH:
+                if self._context.transactional_id is not None or self._epoch_bumps >= _MAX_EPOCH:
                     return
+                if self._context.isolating:
+                    self._failure = None
                 # A new epoch restarts the partition's sequence numbers and fences late batches (KIP-360).
                 self._epoch_bumps += 1
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         """Fail all pending batches when the lane's task ends, so that no caller waits forever."""
         if self._failure is not None:
+            return
+        if task.cancelled() and self._context.isolating:
+            self._revive()
             return
         mistake = None if task.cancelled() else task.exception()
         error = closed() if mistake is None else KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, repr(mistake))
@@ -213,8 +246,8 @@ class Lane:
         identity = await self._context.identity()
         if self._epoch_bumps:
             identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
-        if identity != self._identity:
-            self._identity, self._next_sequence = identity, 0
+        self.queue.identify(identity)
+        self._window = 1
         self._last_progress = asyncio.get_running_loop().time()
         leader = cluster.known_leader(self.topic, self.partition)
         failed: Leader | None = None
@@ -223,7 +256,7 @@ class Lane:
             if leader is None:
                 leader = await self._find_leader(failed)
             try:
-                return await self._send_to(leader, identity)
+                return await self._send_to(leader)
             except (_RetryError, *CONNECTION_FAILURES) as failure:
                 if isinstance(failure, _RetryError) and failure.same_leader and not self._is_late:
                     await backoff.pause()
@@ -242,39 +275,39 @@ class Lane:
             async with asyncio.timeout_at(self._last_progress + limit):
                 return await self._context.cluster.leader(self.topic, self.partition, not_before=failed)
         except TimeoutError:
-            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no success within {limit} s") from None
+            if self._context.isolating and self.topic not in self._context.cluster.topics:
+                raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic} was deleted") from None
+            message = f"no success within {limit} s for {self.topic}-{self.partition}"
+            raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, message) from None
 
     async def _work(self) -> None:
         while self.is_empty:
             self._due.clear()
             self._empty.set()
             await self._due.wait()
-        if not self._unacknowledged and len(self._waiting) == 1:
+        if not self._sealed and len(self._waiting) == 1:
             await self._due.wait()
 
-    async def _send_to(self, leader: Leader, identity: Producer) -> None:
-        """Send batches to one leader and handle its responses, until the lane is empty."""
-        cluster, context = self._context.cluster, self._context
+    async def _send_to(self, leader: Leader) -> None:
+        """Send batches to one leader and handle its responses, until the lane is empty or has a new epoch."""
+        cluster, sealed, bumps = self._context.cluster, self._sealed, self._epoch_bumps
         connection = cluster.connected(leader.node_id) or await cluster.connection(leader.node_id)
-        replies: deque[asyncio.Future[Any]] = deque(
-            self._send(connection, batch) for batch in self._unacknowledged
-        )
-        while True:
-            # A partial batch is sent only when nothing is in flight, so a busy lane fills its batches.
-            while len(self._waiting) > bool(replies) and len(replies) < MAX_IN_FLIGHT:
-                batch = self._waiting[0]
-                self._next_sequence = batch.encode(
-                    identity,
-                    self._next_sequence,
-                    context.options.compression,
-                    transactional=context.transactional_id is not None,
-                )
-                self._unacknowledged.append(self._waiting.popleft())
-                replies.append(self._send(connection, batch))
-            if not replies:
-                return
-            response = await self._reply(connection, replies.popleft(), leader)
-            self._take(response)
+        replies: deque[asyncio.Future[Any]] = deque()
+        while not self.is_empty and bumps == self._epoch_bumps:
+            while len(replies) < self._window:
+                if len(replies) == len(sealed):
+                    # A partial batch is sent only when nothing is in flight, so a busy lane fills batches.
+                    if len(self._waiting) <= bool(replies):
+                        break
+                    self.queue.seal()
+                replies.append(self._send(connection, sealed[len(replies)]))
+            error = self._take(await self._reply(connection, replies.popleft(), leader))
+            if error is not None:
+                while replies and error.code in _BAD_RECORDS + _BAD_SEQUENCE:
+                    (result,) = (await self._reply(connection, replies.pop(), leader)).results
+                    if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
+                        sealed[len(replies) + 1].attempts -= 1
+                self._recover(error)
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
         context = self._context
@@ -301,48 +334,46 @@ class Lane:
                 return _RetryError()
             await refresh_if_possible(cluster, self.topic)
             is_moved = cluster.known_leader(self.topic, self.partition) != leader
-            return _RetryError() if is_moved else None
+            return _RetryError() if is_moved or self._is_late else None
 
         response: ProduceResponse = await watched(reply, self._context.options.stall_check, look)
         return response
 
-    def _take(self, response: ProduceResponse) -> None:
-        """Handle the response to the oldest batch; raises _RetryError, or KafkaError for a fatal error."""
+    def _take(self, response: ProduceResponse) -> KafkaError | None:
+        """Handle the response to the oldest batch; raises _RetryError, or returns a final refusal."""
         (result,) = response.results
-        batch = self._unacknowledged[0]
         if result.error_code not in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):
             code = ErrorCode(result.error_code)
             if code.retriable:
                 # CONCURRENT_TRANSACTIONS means that markers are being written; the leader has not changed.
                 raise _RetryError(same_leader=code is ErrorCode.CONCURRENT_TRANSACTIONS)
-            error = KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or code.name}")
-            if batch.attempts == 1:  # after a retry, an earlier attempt may have been stored
-                self._unacknowledged.popleft()
-                batch.fail(error)
-                self._context.released(batch)
-            raise error
-        self._unacknowledged.popleft()
+            self._sealed[0].attempts -= 1
+            return KafkaError(code, f"{self.topic}-{self.partition}: {result.error_message or code.name}")
         base_offset = -1 if result.error_code else result.base_offset
-        self._last_progress = asyncio.get_running_loop().time()
-        if not batch.acknowledged.done():
-            batch.acknowledged.set_result(base_offset)
-        self._context.released(batch)
+        self._last_progress, self._window = asyncio.get_running_loop().time(), MAX_IN_FLIGHT
+        batch = self.queue.acknowledge_oldest(base_offset)
         self._context.acknowledged(Acknowledged(self.topic, self.partition, base_offset, len(batch.records)))
+        return None
+
+    def _recover(self, error: KafkaError) -> None:
+        """Continue after the oldest batch was refused, or raise the error to fail all batches."""
+        refused, self._window = self._sealed[0], 1
+        can_renumber = self._context.isolating and not any(batch.attempts for batch in self._sealed)
+        if error.code in _TOO_LARGE and len(refused.records) > 1:
+            self.queue.split_oldest()
+        elif can_renumber and error.code in _BAD_RECORDS:
+            self.queue.fail_oldest(error)
+            self.queue.unseal(refused.sequence)
+        elif can_renumber and error.code in _BAD_SEQUENCE and refused.sequence:
+            self.queue.unseal(0)  # the leader has lost the producer's state
+            self._epoch_bumps += 1
+        else:
+            raise error
 
     def _fail(self, error: KafkaError) -> None:
         self._failure = error
-        for batch in self._unacknowledged:
-            batch.fail(OutcomeUnknownError(error.code, error.message))
-            self._context.released(batch)
-        self._unacknowledged.clear()
-        self._drop_waiting(error)
+        self.queue.fail_all(error)
         self._empty.set()
-
-    def _drop_waiting(self, error: KafkaError) -> None:
-        for batch in self._waiting:
-            batch.fail(error)
-            self._context.released(batch)
-        self._waiting.clear()
 
 
 async def refresh_if_possible(cluster: Cluster, topic: str) -> None:

@@ -5,13 +5,24 @@ from __future__ import annotations
 import asyncio
 import operator
 import time
-from collections.abc import Awaitable, Callable
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import accumulate
 
 from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
+from kafkawire.records import NewRecord
 from kraft.client.cluster import Cluster
-from kraft.client.producing.batches import BATCH_OVERHEAD, Delivery, PendingBatch, Producer, record_size
+from kraft.client.producing.batches import (
+    BATCH_OVERHEAD,
+    MAX_RECORDS,
+    Delivery,
+    PendingBatch,
+    Producer,
+    headers_size,
+    record_size,
+)
 from kraft.client.producing.lanes import (
     Acknowledged,
     Lane,
@@ -24,9 +35,6 @@ from kraft.client.producing.partitioning import partition_for_key
 
 Headers = list[tuple[str, bytes | None]]
 ClockMs = Callable[[], int]
-
-_METADATA_MAX_AGE = 300.0
-"""Seconds between checks for new partitions (`metadata.max.age.ms`)."""
 
 
 def wall_clock_ms() -> int:
@@ -55,7 +63,9 @@ class Outbox:
         self._context = LaneContext(cluster, options, identity, on_acknowledged, self._released, on_failed)
         self._clock_ms = clock_ms
         self._lanes: dict[tuple[str, int], Lane] = {}
-        self._rotation: dict[str, int] = {}
+        self.rotation: dict[str, int] = {}
+        """The partition of each topic that takes records without a key."""
+        self._on_lost: Callable[[KafkaError, int], None] | None = None
         self._refreshing: asyncio.Task[None] | None = None
         self._buffered = 0
         self._closed = False
@@ -71,6 +81,19 @@ class Outbox:
     def pending_records(self) -> int:
         """The number of records that are waiting or in flight."""
         return sum(lane.pending_records for lane in self._lanes.values())
+
+    @property
+    def is_full(self) -> bool:
+        """True while senders must wait for `room`."""
+        return self._buffered > self._options.buffer_size
+
+    def isolate_failures(self, on_lost: Callable[[KafkaError, int], None]) -> None:
+        """Serve independent senders: a refused batch fails alone, and later calls do not raise its error.
+
+        `on_lost` gets the error and the number of the failed records that no sender awaits.
+        """
+        self._context = replace(self._context, isolating=True, failed=ignore)
+        self._on_lost = on_lost
 
     def write_transactions(self, transactional_id: str, newest: int) -> None:
         """Make later records transactional, and send them with Produce versions up to `newest`."""
@@ -88,18 +111,13 @@ class Outbox:
         """Add a record to its lane, waiting while the buffer is full. A failed lane raises its error."""
         if timestamp_ms is not None:
             timestamp_ms = operator.index(timestamp_ms)  # TypeError for a float, before it spoils a batch
-        lane = self._lanes.get((topic, partition))
-        if lane is None:
-            if self._closed:
-                raise closed()
-            lane = self._lanes[topic, partition] = Lane(self._context, topic, partition)
-        while self._buffered > self._options.buffer_size:
-            self._room.clear()
-            await self._room.wait()
+        lane = self._lane(topic, partition)
+        if self.is_full:
+            await self.room()
         size = record_size(key, value)
         timestamp = self._clock_ms() if timestamp_ms is None else timestamp_ms
         if headers:
-            size += sum(record_size(name.encode(), content) for name, content in headers)
+            size += headers_size(headers)
             delivery = lane.add((timestamp, key, value, headers), size)
         else:
             delivery = lane.add((timestamp, key, value), size)
@@ -109,30 +127,100 @@ class Outbox:
             await asyncio.sleep(0)  # lets the previous batch be sent, even if the caller never yields
         return delivery
 
+    async def room(self) -> None:
+        """Wait until the buffer has room. Lingering batches leave at once."""
+        while self.is_full:
+            if self._room.is_set():
+                self._room.clear()
+                self.hurry()
+            await self._room.wait()
+
+    def append(self, topic: str, partition: int | None, record: NewRecord, size: int) -> bool:
+        """Add a record only if a waiting batch and the buffer have room. None is the rotating partition."""
+        lane = self._lanes.get((topic, self.rotation.get(topic, 0) if partition is None else partition))
+        if lane is None or not (queue := lane.queue).waiting or self._buffered > self._options.buffer_size:
+            return False
+        batch = queue.waiting[-1]
+        if batch.size + size > queue.batch_size or len(batch.records) >= MAX_RECORDS:
+            return False
+        batch.records.append(record)
+        batch.size += size
+        self._buffered += size
+        return True
+
+    def extend(
+        self, topic: str, partition: int, records: Sequence[NewRecord], sizes: Sequence[int]
+    ) -> list[tuple[PendingBatch, range]]:
+        """Add records without waiting for `room`. Returns their batches, and their indexes in each batch."""
+        lane = self._lane(topic, partition)
+        totals = [0, *accumulate(sizes)]
+        places, start = [], 0
+        while start < len(records):
+            batch = lane.batch_for(sizes[start])
+            first = len(batch.records)
+            fitting = bisect_right(totals, totals[start] + lane.queue.room) - 1
+            stop = min(max(fitting, start + 1), start + MAX_RECORDS - first)
+            batch.records += records[start:stop]
+            batch.size += totals[stop] - totals[start]
+            places.append((batch, range(first, len(batch.records))))
+            start = stop
+        self._buffered += totals[-1]
+        self._refresh_if_old(topic)
+        return places
+
+    def _lane(self, topic: str, partition: int) -> Lane:
+        lane = self._lanes.get((topic, partition))
+        if lane is None:
+            if self._closed:
+                raise closed()
+            lane = self._lanes[topic, partition] = Lane(self._context, topic, partition)
+        return lane
+
+    def hurry(self, *partitions: tuple[str, int]) -> None:
+        """Send the waiting batches of these partitions, or of all partitions, without lingering."""
+        for partition in partitions or self._lanes:
+            self._lanes[partition].hurry()
+
+    def batches(self) -> list[PendingBatch]:
+        """All batches that are waiting or in flight."""
+        return [batch for lane in self._lanes.values() for batch in lane.queue]
+
     def _refresh_if_old(self, topic: str) -> None:
         age = asyncio.get_running_loop().time() - self._cluster.refreshed_at
-        is_old = age > _METADATA_MAX_AGE and topic in self._cluster.topics
+        is_old = age > self._options.metadata_max_age and topic in self._cluster.topics
         if is_old and (self._refreshing is None or self._refreshing.done()):
             self._refreshing = asyncio.create_task(refresh_if_possible(self._cluster, topic))
 
-    async def partition_for(self, topic: str, key: bytes | None) -> int:
-        """Choose a partition by key, as Kafka's clients do. Without a key, rotate batch by batch."""
+    async def partition_for(self, topic: str, key: bytes | None, size: int | None = None) -> int:
+        """Choose a partition by key, as Kafka's clients do. Without a key, rotate batch by batch.
+
+        With the `size` of the record, the rotation continues as soon as the record would begin a batch.
+        """
         known = self._cluster.topics.get(topic)
         count = len(known.partitions) if known is not None else await self._cluster.partition_count(topic)
         if key is not None:
             return partition_for_key(key, count)
-        current = self._rotation.get(topic, 0) % count
+        current = self.rotation[topic] = self.rotation.get(topic, 0) % count
         lane = self._lanes.get((topic, current))
-        if lane is not None and not lane.is_filling:
+        stays = lane is None or (lane.is_filling if size is None else size <= lane.queue.room)
+        if stays and (count == 1 or self._cluster.known_leader(topic, current) is not None):
+            return current
+        return self.rotate(topic, count)
+
+    def rotate(self, topic: str, count: int) -> int:
+        """Move the rotation to the next of `count` partitions that has a leader, and return the partition."""
+        current = self.rotation.get(topic, 0)
+        for _ in range(count):
             current = (current + 1) % count
-        self._rotation[topic] = current
+            if self._cluster.known_leader(topic, current) is not None:
+                break
+        self.rotation[topic] = current
         return current
 
     async def flush(self) -> None:
         """Wait until every record is stored or has failed; raises the error of the first failed lane."""
         lanes = list(self._lanes.values())
-        for lane in lanes:
-            lane.hurry()
+        self.hurry()
         failures = []
         for lane in lanes:
             try:
@@ -156,11 +244,16 @@ class Outbox:
         tasks = [lane.task for lane in self._lanes.values()]
         if self._refreshing is not None:
             tasks.append(self._refreshing)
-        for task in tasks:
-            task.cancel()
+            self._refreshing.cancel()
+        for lane in self._lanes.values():
+            lane.stop(closed())
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _released(self, batch: PendingBatch) -> None:
         """Free the buffer space of a batch that has left its lane."""
         self._buffered -= batch.size - BATCH_OVERHEAD
         self._room.set()
+        if batch.error is None or self._on_lost is None:
+            return
+        if lost := len(batch.records) - sum(map(len, batch.awaited)):
+            self._on_lost(batch.error, lost)

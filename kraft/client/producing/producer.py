@@ -41,7 +41,7 @@ class IdempotentProducer:
     ) -> None:
         self.cluster = cluster
         self.options = options or ProducerOptions()
-        self._outbox = Outbox(
+        self.outbox = Outbox(
             cluster, self.options, self.identity, on_acknowledged or ignore, self._failed, clock_ms
         )
         self._identity: asyncio.Task[Producer] | None = None
@@ -61,20 +61,21 @@ class IdempotentProducer:
             if error is None:
                 await self.flush()
         finally:
-            await self._close(wait=not isinstance(error, GeneratorExit))
+            await self.close(wait=not isinstance(error, GeneratorExit))
 
-    async def _close(self, *, wait: bool) -> None:
+    async def close(self, *, wait: bool) -> None:
+        """Stop, and log unacknowledged records. With `wait`, first flush for up to `request_timeout`."""
         try:
-            if wait and not self._outbox.is_empty:
+            if wait and not self.outbox.is_empty:
                 with suppress(KafkaError, TimeoutError):
                     async with asyncio.timeout(self.cluster.options.request_timeout):
-                        await self._outbox.flush()
+                        await self.outbox.flush()
         finally:
             if self._last_failure is not self._flushed_failure:
                 _log.warning("closing the producer after records have failed: %s", self._last_failure)
-            if pending := self._outbox.pending_records:
+            if pending := self.outbox.pending_records:
                 _log.warning("closing the producer with unacknowledged records: %d", pending)
-            await self._outbox.close()
+            await self.outbox.close()
             if self._identity is not None:
                 self._identity.cancel()
                 await asyncio.gather(self._identity, return_exceptions=True)
@@ -98,14 +99,14 @@ class IdempotentProducer:
         batch by batch. Raises KafkaError, once, if an earlier record of the partition has failed.
         """
         if partition is None:
-            partition = await self._outbox.partition_for(topic, key)
-        return await self._outbox.add(topic, partition, key, value, timestamp_ms, headers)
+            partition = await self.outbox.partition_for(topic, key)
+        return await self.outbox.add(topic, partition, key, value, timestamp_ms, headers)
 
     async def flush(self) -> None:
         """Wait for all queued records; raises KafkaError if any record has failed since the last flush."""
         known = self._flushed_failure
         try:
-            await self._outbox.flush()
+            await self.outbox.flush()
         except KafkaError:
             self._flushed_failure = self._last_failure
             raise
@@ -115,14 +116,15 @@ class IdempotentProducer:
 
     async def identity(self) -> Producer:
         """The producer id and epoch, requested once; raises KafkaError after `delivery_timeout`."""
-        if self._identity is None:
-            self._identity = asyncio.create_task(self._init_producer_id())
-        if self._identity.done():
-            return self._identity.result()
+        asked = self._identity
+        if asked is None or (asked.done() and (asked.cancelled() or asked.exception())):
+            asked = self._identity = asyncio.create_task(self._init_producer_id())
+        if asked.done():
+            return asked.result()
         limit = self.options.delivery_timeout
         try:
             async with asyncio.timeout(limit):
-                return await asyncio.shield(self._identity)
+                return await asyncio.shield(asked)
         except TimeoutError:
             raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no producer id within {limit} s") from None
 

@@ -48,6 +48,7 @@ def producer_options(settings: ClientSettings) -> ProducerOptions:
             linger="linger_ms",
             buffer_size="buffer_memory",
             delivery_timeout="delivery_timeout_ms",
+            metadata_max_age="metadata_max_age_ms",
         ),
     )
 

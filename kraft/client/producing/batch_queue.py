@@ -1,0 +1,101 @@
+"""The unacknowledged batches of one partition, in order, and their sequence numbers."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+
+from kafkawire.compression import Compression
+from kafkawire.errors import KafkaError
+from kraft.client.errors import OutcomeUnknownError
+from kraft.client.producing.batches import MAX_RECORDS, PendingBatch, Producer
+
+
+class BatchQueue:
+    """Batches move from `waiting` to `sealed`, where their bytes and sequence numbers are fixed.
+
+    `released` is called for every batch that leaves. `batch_size` shrinks when a batch was too large.
+    """
+
+    def __init__(
+        self,
+        batch_size: int,
+        compression: Compression,
+        released: Callable[[PendingBatch], None],
+        *,
+        transactional: bool,
+    ) -> None:
+        self.waiting: deque[PendingBatch] = deque()
+        self.sealed: deque[PendingBatch] = deque()
+        self.batch_size = batch_size
+        self._compression = compression
+        self._released = released
+        self._transactional = transactional
+        self._identity = Producer(-1, -1)
+        self._next_sequence = 0
+
+    def __iter__(self) -> Iterator[PendingBatch]:
+        return iter((*self.sealed, *self.waiting))
+
+    @property
+    def room(self) -> int:
+        """Bytes that the newest waiting batch can still take."""
+        if not self.waiting or len(self.waiting[-1].records) >= MAX_RECORDS:
+            return 0
+        return self.batch_size - self.waiting[-1].size
+
+    def identify(self, identity: Producer) -> None:
+        """Seal later batches as `identity`. Sequence numbers restart when the identity changes."""
+        if identity != self._identity:
+            self._identity, self._next_sequence = identity, 0
+
+    def seal(self) -> None:
+        """Encode the oldest waiting batch."""
+        self._next_sequence = self._encode(self.waiting[0], self._next_sequence)
+        self.sealed.append(self.waiting.popleft())
+
+    def _encode(self, batch: PendingBatch, sequence: int) -> int:
+        return batch.encode(self._identity, sequence, self._compression, transactional=self._transactional)
+
+    def unseal(self, sequence: int) -> None:
+        """Let the sealed batches wait again, and continue at `sequence`. None of them may be stored."""
+        self.waiting.extendleft(reversed(self.sealed))
+        self.sealed.clear()
+        self._next_sequence = sequence
+
+    def split_oldest(self) -> None:
+        """Replace the oldest batch by smaller batches. Each record keeps its sequence number (KIP-126)."""
+        batch = self.sealed.popleft()
+        self.batch_size = min(self.batch_size, batch.size // 2)
+        parts = batch.split(self.batch_size)
+        self.sealed.extendleft(reversed(parts))
+        sequence = batch.sequence
+        for part in parts:
+            sequence = self._encode(part, sequence)
+
+    def acknowledge_oldest(self, base_offset: int) -> PendingBatch:
+        """Remove and return the oldest batch, which is stored at `base_offset`."""
+        batch = self.sealed.popleft()
+        batch.succeed(base_offset)
+        self._released(batch)
+        return batch
+
+    def fail_oldest(self, error: KafkaError) -> None:
+        """Fail the oldest sealed batch."""
+        self._fail(self.sealed.popleft(), error)
+
+    def fail_waiting(self, error: KafkaError) -> None:
+        """Fail the batches that were not sent."""
+        while self.waiting:
+            self._fail(self.waiting.popleft(), error)
+
+    def fail_all(self, error: KafkaError) -> None:
+        """Fail all batches. A batch that may be stored gets OutcomeUnknownError."""
+        unknown = OutcomeUnknownError(error.code, error.message)
+        while self.sealed:
+            self.fail_oldest(unknown if self.sealed[0].attempts else error)
+        self.fail_waiting(error)
+
+    def _fail(self, batch: PendingBatch, error: KafkaError) -> None:
+        batch.fail(error)
+        self._released(batch)
