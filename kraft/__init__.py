@@ -9,18 +9,19 @@ _EXPORTS = {
     "connect": "kraft.sdk.client",
     "Client": "kraft.sdk.client",
     "Topic": "kraft.sdk.topic",
-    "RecordMetadata": "kraft.sdk.sender",
     "Reader": "kraft.sdk.reading.reader",
     "ReadOptions": "kraft.sdk.reading.options",
     "Record": "kraft.sdk.reading.records",
     "Batch": "kraft.sdk.reading.records",
     "TopicPartition": "kraft.client.consuming.offset_lookup",
+    "RecordMetadata": "kraft.sdk.outgoing",
     "Serializer": "kraft.sdk.serializers",
     "JSON": "kraft.sdk.serializers",
     "JsonValue": "kraft.sdk.serializers",
     "optional": "kraft.sdk.serializers",
     "ErrorCode": "kafkawire.errors",
     "KafkaError": "kafkawire.errors",
+    "BufferFullError": "kraft.sdk.errors",
     "ClientClosedError": "kraft.sdk.errors",
     "CommitFailedError": "kraft.sdk.errors",
     "DeserializationError": "kraft.sdk.errors",
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
     from kraft.sdk.client import Client as Client
     from kraft.sdk.client import connect as connect
+    from kraft.sdk.errors import BufferFullError as BufferFullError
     from kraft.sdk.errors import ClientClosedError as ClientClosedError
     from kraft.sdk.errors import CommitFailedError as CommitFailedError
     from kraft.sdk.errors import DeserializationError as DeserializationError
@@ -53,11 +55,11 @@ if TYPE_CHECKING:
     from kraft.sdk.errors import UnknownTopicError as UnknownTopicError
     from kraft.sdk.errors import UnreachableError as UnreachableError
     from kraft.sdk.errors import UsageError as UsageError
+    from kraft.sdk.outgoing import RecordMetadata as RecordMetadata
     from kraft.sdk.reading.options import ReadOptions as ReadOptions
     from kraft.sdk.reading.reader import Reader as Reader
     from kraft.sdk.reading.records import Batch as Batch
     from kraft.sdk.reading.records import Record as Record
-    from kraft.sdk.sender import RecordMetadata as RecordMetadata
     from kraft.sdk.serializers import JSON as JSON
     from kraft.sdk.serializers import JsonValue as JsonValue
     from kraft.sdk.serializers import Serializer as Serializer

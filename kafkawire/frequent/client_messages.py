@@ -1,67 +1,55 @@
 """Encodes requests and decodes responses for clients.
 
-The tables list the frequent APIs, which use this package's hand-written codecs and types. Other APIs use the
+The table lists the frequent APIs, which use this package's hand-written codecs and types. Other APIs use the
 classes from `messages.request_class` and `messages.response_class`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from types import MappingProxyType
+from functools import cache, partial
+from importlib import import_module
 from typing import Any
 
-from kafkawire import messages
 from kafkawire.apis import ApiKey
-from kafkawire.frequent.client_versions import decode_versions_response, encode_versions_request
-from kafkawire.frequent.fetch_client import decode_fetch_response, encode_fetch_request
-from kafkawire.frequent.group_client import (
-    decode_heartbeat_response,
-    decode_offset_commit_response,
-    encode_heartbeat_request,
-    encode_offset_commit_request,
-)
-from kafkawire.frequent.metadata_client import decode_metadata_response, encode_metadata_request
-from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
-from kafkawire.frequent.transaction_client import (
-    decode_end_txn_response,
-    decode_txn_offsets_response,
-    encode_end_txn_request,
-    encode_txn_offsets_request,
-)
 
-_ENCODERS: Mapping[int, Callable[[int, int, Any, str | None], bytes]] = MappingProxyType(
-    {
-        ApiKey.PRODUCE: encode_produce_request,
-        ApiKey.FETCH: encode_fetch_request,
-        ApiKey.METADATA: encode_metadata_request,
-        ApiKey.OFFSET_COMMIT: encode_offset_commit_request,
-        ApiKey.HEARTBEAT: encode_heartbeat_request,
-        ApiKey.API_VERSIONS: encode_versions_request,
-        ApiKey.END_TXN: encode_end_txn_request,
-        ApiKey.TXN_OFFSET_COMMIT: encode_txn_offsets_request,
-    }
-)
-_DECODERS: Mapping[int, Callable[[int, memoryview], Any]] = MappingProxyType(
-    {
-        ApiKey.PRODUCE: decode_produce_response,
-        ApiKey.FETCH: decode_fetch_response,
-        ApiKey.METADATA: decode_metadata_response,
-        ApiKey.OFFSET_COMMIT: decode_offset_commit_response,
-        ApiKey.HEARTBEAT: decode_heartbeat_response,
-        ApiKey.API_VERSIONS: decode_versions_response,
-        ApiKey.END_TXN: decode_end_txn_response,
-        ApiKey.TXN_OFFSET_COMMIT: decode_txn_offsets_response,
-    }
-)
+_Encoder = Callable[[int, int, Any, str | None], bytes]
+_Decoder = Callable[[int, memoryview], Any]
+
+_FREQUENT: Mapping[int, tuple[str, str, str]] = {
+    ApiKey.PRODUCE: ("produce_client", "encode_produce_request", "decode_produce_response"),
+    ApiKey.FETCH: ("fetch_client", "encode_fetch_request", "decode_fetch_response"),
+    ApiKey.METADATA: ("metadata_client", "encode_metadata_request", "decode_metadata_response"),
+    ApiKey.OFFSET_COMMIT: ("group_client", "encode_offset_commit_request", "decode_offset_commit_response"),
+    ApiKey.HEARTBEAT: ("group_client", "encode_heartbeat_request", "decode_heartbeat_response"),
+    ApiKey.API_VERSIONS: ("client_versions", "encode_versions_request", "decode_versions_response"),
+    ApiKey.END_TXN: ("transaction_client", "encode_end_txn_request", "decode_end_txn_response"),
+    ApiKey.TXN_OFFSET_COMMIT: (
+        "transaction_client",
+        "encode_txn_offsets_request",
+        "decode_txn_offsets_response",
+    ),
+}
+"""Module, encoder and decoder of each frequent API."""
+
+
+@cache
+def _codec(key: int) -> tuple[_Encoder, _Decoder]:
+    """Load an API's codec on first use, so that a client connects without the cost of the others."""
+    if key not in _FREQUENT:
+        from kafkawire import messages
+
+        return partial(messages.encode_request, key), partial(messages.decode_response, key)
+    name, encoder, decoder = _FREQUENT[key]
+    module = import_module(f"kafkawire.frequent.{name}")
+    return getattr(module, encoder), getattr(module, decoder)
 
 
 def encode_client_request(
     key: int, version: int, correlation_id: int, request: Any, client_id: str | None
 ) -> bytes:
     """Encode the whole request frame."""
-    encode = _ENCODERS.get(key)
-    if encode is None:
-        return messages.encode_request(key, version, correlation_id, request, client_id)
+    encode, _ = _codec(key)
     return encode(version, correlation_id, request, client_id)
 
 
@@ -70,7 +58,5 @@ def decode_client_response(key: int, version: int, payload: memoryview) -> Any:
 
     Raises KafkaError(INVALID_REQUEST) for malformed bytes.
     """
-    decode = _DECODERS.get(key)
-    if decode is None:
-        return messages.decode_response(key, version, payload)
-    return decode(version, memoryview(bytes(payload)))
+    _, decode = _codec(key)
+    return decode(version, memoryview(bytes(payload)) if key in _FREQUENT else payload)

@@ -8,6 +8,10 @@ from typing import ClassVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
+from kraft.client.errors import OutcomeUnknownError
+
+CLOSED = "The client is closed. Use the client inside its `with` block, or connect again."
+FORKED = "The client was opened before this process was forked. Connect again in the child process."
 
 
 class ClientError(KafkaError):
@@ -45,6 +49,12 @@ class RecordTooLargeError(ClientError):
     """A record exceeds the topic's `max.message.bytes` or the client's buffer. The record is not stored."""
 
     CODE = ErrorCode.MESSAGE_TOO_LARGE
+
+
+class BufferFullError(ClientError):
+    """The send buffer stayed full for `max_block_ms`. The record was not sent."""
+
+    CODE = ErrorCode.REQUEST_TIMED_OUT
 
 
 class ClientClosedError(ClientError):
@@ -85,6 +95,21 @@ _ADVICE: dict[ErrorCode, tuple[type[ClientError], str]] = {
 }
 
 
+def explain(error: KafkaError, preface: str = "") -> KafkaError:
+    """A new exception for a failure of the producer, which many callers may share."""
+    if isinstance(error, ClientError):
+        return type(error)(preface + error.message)
+    if isinstance(error, OutcomeUnknownError):
+        advice = "The record may be stored: sending the record again may duplicate it."
+        return OutcomeUnknownError(error.code, f"{preface}{error.message.rstrip('.')}. {advice}")
+    if type(error) is not KafkaError:
+        return error
+    if error.code not in _ADVICE:
+        return KafkaError(error.code, preface + error.message)
+    kind, advice = _ADVICE[error.code]
+    return kind(f"{preface}{str(error).rstrip('.')}. {advice}")
+
+
 @contextmanager
 def explained() -> Iterator[None]:
     """Turn failures of `kraft.client` into the SDK's exceptions. Keep user code out of the block."""
@@ -93,8 +118,7 @@ def explained() -> Iterator[None]:
     except KafkaError as error:
         if type(error) is not KafkaError or error.code not in _ADVICE:
             raise
-        kind, advice = _ADVICE[error.code]
-        raise kind(f"{str(error).rstrip('.')}. {advice}") from None
+        raise explain(error) from None
     except CONNECTION_FAILURES as error:
         advice = "Check the address and security_protocol, and that the brokers are running."
         raise UnreachableError(f"{failure_reason(error).rstrip('.')}. {advice}") from error

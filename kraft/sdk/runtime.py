@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 from kraft.client.cluster import Cluster
-from kraft.client.producing.outbox import wall_clock_ms
-from kraft.sdk.errors import ClientClosedError, explained
-from kraft.sdk.sender import RecordSender
+from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, explained
 from kraft.sdk.settings import ClientSettings
-from kraft.sdk.settings.options import cluster_options, producer_options
+from kraft.sdk.settings.options import cluster_options
+from kraft.sdk.topic_lookup import TopicLookup
+
+if TYPE_CHECKING:
+    from kraft.sdk.sender import RecordSender
 
 Closer = Callable[[], Awaitable[None]]
-
-FORKED = "The client was opened before this process was forked. Connect again in the child process."
-CLOSED = "The client is closed. Use the client inside its `with` block, or connect again."
 
 
 class ClientRuntime:
@@ -25,14 +27,24 @@ class ClientRuntime:
 
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
-        self.clock_ms = wall_clock_ms
         self.cluster = Cluster(settings["bootstrap_servers"], cluster_options(settings))
-        self.sender = RecordSender(self.cluster, producer_options(settings), self.clock_ms)
+        self.lookup = TopicLookup(self.cluster, settings.get("max_block_ms", 60_000) / 1000)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._process = os.getpid()
         self._closed = False
         self._closers: list[Closer] = []
         self._guard: AsyncGenerator[None, None] | None = None
+
+    @cached_property
+    def sender(self) -> RecordSender:
+        """The producer. Its modules load with the first record."""
+        from kraft.sdk.sender import RecordSender
+
+        return RecordSender(self.cluster, self.lookup, self.settings)
+
+    def clock_ms(self) -> int:
+        """Milliseconds since the epoch."""
+        return time.time_ns() // 1_000_000
 
     def check(self) -> None:
         """Raise ClientClosedError unless the client is open on the running event loop."""
@@ -62,7 +74,7 @@ class ClientRuntime:
     async def partition_count(self, topic: str) -> int:
         """The number of a topic's partitions; raises UnknownTopicError or UnreachableError."""
         self.check()
-        return await self.sender.partition_count(topic)
+        return await self.lookup.partition_count(topic)
 
     async def open(self) -> None:
         """Connect to a broker; raises UnreachableError. After a failure, `open` may be called again."""
@@ -102,6 +114,7 @@ class ClientRuntime:
         closers, self._closers = self._closers, []
         async with AsyncExitStack() as steps:
             steps.push_async_callback(self._disconnect)
+            steps.push_async_callback(self.lookup.close)
             steps.push_async_callback(self._close_sender, failing=failing)
             for closer in closers:
                 steps.push_async_callback(closer)
@@ -110,7 +123,8 @@ class ClientRuntime:
         self._closed = True
         if self._guard is not None:
             await self._guard.aclose()
-        await self.sender.close(failing=failing)
+        if "sender" in vars(self):
+            await self.sender.close(failing=failing)
 
     async def _disconnect(self) -> None:
         await self.cluster.close()

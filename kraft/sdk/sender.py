@@ -1,73 +1,209 @@
-"""Sends encoded records through the client's one idempotent producer."""
+"""Sends encoded records through the client's one idempotent producer.
+
+Each failure is raised once. `send` and `send_many` raise the failures of their own records. The failure of a
+record that nobody awaits is raised by the next `send_soon`, `flush` or `close`.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import asyncio
+import logging
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from itertools import repeat
 
+from msgspec.structs import replace
+
+from kafkawire.errors import KafkaError
+from kafkawire.records import NewRecord
 from kraft.client.cluster import Cluster
-from kraft.client.producing.lanes import ProducerOptions
-from kraft.client.producing.outbox import ClockMs, Headers
+from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
+from kraft.client.producing.outbox import wall_clock_ms
+from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
 from kraft.client.producing.producer import IdempotentProducer
-from kraft.sdk.errors import explained
+from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordTooLargeError, explain
+from kraft.sdk.outgoing import EncodedChunk, EncodedRecord, RecordMetadata
+from kraft.sdk.settings import ClientSettings
+from kraft.sdk.settings.options import producer_options
+from kraft.sdk.topic_lookup import TopicLookup
 
+_log = logging.getLogger(__name__)
 
-class EncodedRecord(NamedTuple):
-    """A checked and serialized record. None leaves partition and timestamp to the producer."""
+_STICKY_BYTES = 16 * 1024
+"""Bytes of a chunk without keys that stay in one partition at least: Java's default `batch.size`."""
 
-    topic: str
-    value: bytes | None
-    key: bytes | None = None
-    headers: Headers | None = None
-    partition: int | None = None
-    timestamp_ms: int | None = None
-
-
-class RecordMetadata(NamedTuple):
-    """The place of an acknowledged record. `offset` is -1 if the broker has forgotten it after a retry."""
-
-    topic: str
-    partition: int
-    offset: int
+Pending = deque[tuple[PendingBatch, range]]
+"""The batches that hold one caller's records, with the indexes of those records."""
 
 
 class RecordSender:
-    """Sends records, and raises the SDK's exceptions."""
+    """The producer of one client, which independent tasks share."""
 
-    def __init__(self, cluster: Cluster, options: ProducerOptions, clock_ms: ClockMs) -> None:
+    def __init__(self, cluster: Cluster, lookup: TopicLookup, settings: ClientSettings) -> None:
+        options = producer_options(settings)
         self._cluster = cluster
-        self._producer = IdempotentProducer(cluster, options, clock_ms=clock_ms)
-
-    async def partition_count(self, topic: str) -> int:
-        """The number of a topic's partitions."""
-        with explained():
-            return await self._cluster.partition_count(topic, 2.0)
+        self._lookup = lookup
+        self._max_size = min(settings.get("max_request_size", options.buffer_size), options.buffer_size)
+        self._max_block = settings["max_block_ms"] / 1000 if "max_block_ms" in settings else None
+        options = replace(options, batch_size=min(options.batch_size, self._max_size))
+        self._producer = IdempotentProducer(cluster, options)
+        self._outbox = self._producer.outbox
+        self._outbox.isolate_failures(self.report_lost)
+        self._lost: tuple[KafkaError, int] | None = None
+        self._yielded_ms = 0
+        self._closed = False
 
     async def send(self, record: EncodedRecord) -> RecordMetadata:
-        """Send a record, and wait for its acknowledgement."""
-        topic, value, key, headers, partition, timestamp_ms = record
-        await self.partition_count(topic)
-        outbox = self._producer._outbox
-        with explained():
-            if partition is None:
-                partition = await outbox.partition_for(topic, key)
-            delivery = await outbox.add(topic, partition, key, value, timestamp_ms, headers)
-            return RecordMetadata(topic, partition, await delivery)
+        """Send a record without lingering, and wait for its acknowledgement."""
+        partition, batch, indexes = await self._queue(record)
+        batch.awaited.append(indexes)
+        self._outbox.hurry((record.topic, partition))
+        try:
+            return RecordMetadata(record.topic, partition, await Delivery(batch, indexes.start))
+        except KafkaError as error:
+            raise explain(error) from error.__cause__
 
     async def send_soon(self, record: EncodedRecord) -> None:
         """Queue a record, waiting while the buffer is full."""
-        topic, value, key, headers, partition, timestamp_ms = record
-        await self.partition_count(topic)
-        with explained():
-            await self._producer.send(
-                topic, value, key=key, partition=partition, timestamp_ms=timestamp_ms, headers=headers
+        self.raise_lost()
+        await self.queue(record)
+
+    async def queue(self, record: EncodedRecord) -> None:
+        """Queue a record that nobody awaits. The loop gets a turn with each batch and each millisecond."""
+        _, _, indexes = await self._queue(record)
+        if indexes.start == 0 or self._yielded_ms != wall_clock_ms():
+            await asyncio.sleep(0)
+            self._yielded_ms = wall_clock_ms()
+
+    def append(self, topic: str, value: bytes | None, key: bytes | None, partition: int | None) -> bool:
+        """The shortcut of `send_soon`: add a record to a waiting batch, or return False."""
+        now = wall_clock_ms()
+        if now != self._yielded_ms or self._lost is not None or value is None:
+            return False
+        size = RECORD_OVERHEAD + len(value)
+        if key is not None:
+            size += len(key)
+            if partition is None:
+                if (known := self._cluster.topics.get(topic)) is None:
+                    return False
+                partition = partition_for_key(key, len(known.partitions))
+        return self._outbox.append(topic, partition, (now, key, value), size)
+
+    async def _queue(self, record: EncodedRecord) -> tuple[int, PendingBatch, range]:
+        topic, value, key, headers, partition, timestamp = record
+        size = record_size(key, value) + (headers_size(headers) if headers else 0)
+        await self._admit(topic, partition, size)
+        if partition is None:
+            partition = await self._outbox.partition_for(topic, key, size)
+        fields = (wall_clock_ms() if timestamp is None else timestamp, key, value)
+        (place,) = self._outbox.extend(topic, partition, [(*fields, headers) if headers else fields], [size])
+        return partition, *place
+
+    async def _admit(self, topic: str, partition: int | None, size: int) -> int:
+        """Wait until a record of `size` bytes may be queued, and return the number of partitions."""
+        if size > self._max_size:
+            raise RecordTooLargeError(
+                f"A record of {size} bytes for topic {topic!r} exceeds the client's limit of "
+                f"{self._max_size}. Send a smaller record, or raise max_request_size and buffer_memory."
             )
+        count = await self._lookup.partition_count(topic, partition, create=True)
+        while self._outbox.is_full:
+            try:
+                async with asyncio.timeout(self._max_block):
+                    await self._outbox.room()
+            except TimeoutError:
+                raise BufferFullError(
+                    f"The send buffer stayed full for {self._max_block} s. "
+                    "Check the brokers, or raise max_block_ms or buffer_memory."
+                ) from None
+            count = await self._lookup.partition_count(topic, partition, create=True)
+        if self._closed:
+            raise ClientClosedError(CLOSED)
+        if topic not in self._outbox.rotation:  # short-lived clients must not all start at partition 0
+            self._outbox.rotation[topic] = wall_clock_ms() % count
+        return count
+
+    async def queue_chunk(self, chunk: EncodedChunk, pending: Pending) -> None:
+        """Queue many records, and add their batches to `pending`. Raises a failure among earlier batches."""
+        while pending and pending[0][0].acknowledged.done():
+            batch, indexes = pending.popleft()
+            if error := await batch.settled(indexes):
+                raise explain(error)
+        topic, values, keys, headers, partition = chunk
+        overhead = RECORD_OVERHEAD + headers_size(headers or ())
+        sizes = [overhead + len(value or b"") for value in values]
+        if keys is not None:
+            sizes = [size + len(key or b"") for size, key in zip(sizes, keys, strict=True)]
+        count = await self._admit(topic, partition, max(sizes))
+        columns = (repeat(wall_clock_ms()), keys or repeat(None), values)
+        records: list[NewRecord] = list(
+            zip(*columns, repeat(headers)) if headers else zip(*columns, strict=False)
+        )
+        for share in self._shares(chunk, count, records, sizes):
+            for batch, indexes in self._outbox.extend(topic, *share):
+                batch.awaited.append(indexes)
+                pending.append((batch, indexes))
+        await asyncio.sleep(0)
+
+    def _shares(
+        self, chunk: EncodedChunk, count: int, records: Sequence[NewRecord], sizes: Sequence[int]
+    ) -> Iterator[tuple[int, Sequence[NewRecord], Sequence[int]]]:
+        """Divide a chunk's records and their sizes among `count` partitions."""
+        if chunk.partition is not None or count == 1:
+            yield chunk.partition or 0, records, sizes
+        elif chunk.keys is None:
+            step = len(records) // min(count, sum(sizes) // _STICKY_BYTES + 1) + 1
+            for start in range(0, len(records), step):
+                run = slice(start, start + step)
+                yield self._outbox.rotate(chunk.topic, count), records[run], sizes[run]
+        else:
+            partitions = partitions_for_keys((key for key in chunk.keys if key is not None), count)
+            keyless = self._outbox.rotate(chunk.topic, count)
+            members = defaultdict(list)
+            for index, key in enumerate(chunk.keys):
+                members[keyless if key is None else partitions[key]].append(index)
+            for partition, indexes in members.items():
+                yield partition, [records[each] for each in indexes], [sizes[each] for each in indexes]
+
+    async def acknowledged(self, pending: Pending) -> None:
+        """Wait for all records in `pending`, and raise the first failure."""
+        self._outbox.hurry()
+        for error in [await batch.settled(indexes) for batch, indexes in pending]:
+            if error is not None:
+                raise explain(error)
 
     async def flush(self) -> None:
-        """Wait for all queued records."""
-        with explained():
-            await self._producer.flush()
+        """Wait for the records that are queued at this moment. Later records do not prolong the wait."""
+        self._outbox.hurry()
+        for batch in self._outbox.batches():
+            await batch.settled(range(len(batch.records)))
+        self.raise_lost()
+
+    def report_lost(self, error: KafkaError, count: int) -> None:
+        """Remember that `count` records have failed which nobody awaits."""
+        first, earlier = self._lost or (error, 0)
+        self._lost = first, earlier + count
+
+    def raise_lost(self) -> None:
+        """Raise the first failure that `report_lost` got since the last call."""
+        if self._lost is not None:
+            (error, count), self._lost = self._lost, None
+            raise explain(error, f"{count} of the earlier records of send_soon failed. ")
 
     async def close(self, *, failing: bool) -> None:
-        """Flush and stop."""
-        with explained():
-            await self._producer.__aexit__(None, Exception() if failing else None, None)
+        """Flush and stop. With `failing`, wait up to the request timeout, and only log failures."""
+        self._closed = True
+        try:
+            if not failing:
+                await self.flush()
+        finally:
+            await self._stop(wait=failing)
+
+    async def _stop(self, *, wait: bool) -> None:
+        try:
+            await self._producer.close(wait=wait)
+        finally:
+            try:
+                self.raise_lost()
+            except KafkaError as error:
+                _log.warning("%s", error)

@@ -66,7 +66,7 @@ def optional(kind: type[T] | Serializer[T]) -> Serializer[T | None]:
 
 
 def _encode_bytes(value: bytes) -> bytes:
-    if not isinstance(value, bytes | bytearray | memoryview):
+    if not isinstance(value, (bytes, bytearray, memoryview)):
         raise wrong_type(bytes, value)
     return bytes(value)
 
@@ -96,6 +96,8 @@ def _encode_uuid(value: UUID) -> bytes:
 
 
 def _encode_plain_key(key: PlainKey) -> bytes:
+    if type(key) is bytes:
+        return key
     if isinstance(key, str):
         return key.encode()
     if isinstance(key, int):

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
-from kraft.sdk.errors import TopicExistsError, explained
-from kraft.sdk.sender import RecordMetadata
-from kraft.sdk.typed_topic import HeadersLike, K, TypedTopic, V
+from kraft.sdk.errors import TopicExistsError, UsageError, explained
+from kraft.sdk.outgoing import EncodedRecord, HeadersLike, RecordMetadata, checked_partition
+from kraft.sdk.typed_topic import K, TypedTopic, V
 
 if TYPE_CHECKING:
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import Reader
+    from kraft.sdk.sender import Pending
 
 
 class AsyncTopic(TypedTopic[K, V]):
@@ -49,8 +51,19 @@ class AsyncTopic(TypedTopic[K, V]):
 
         If the record fails later, the next `send_soon`, `Client.flush` or `Client.close` raises the error.
         """
-        record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
-        await self.runtime.sender.send_soon(record)
+        runtime = self.runtime
+        runtime.check()
+        if not self.is_prepared:
+            await self.prepare_encoding()
+        if headers is not None or timestamp is not None:
+            await runtime.sender.send_soon(self.encode_prepared(value, key, headers, partition, timestamp))
+            return
+        if partition is not None:
+            checked_partition(partition)
+        data: Any = value if self._is_raw and type(value) is bytes else self.encode_value(value)
+        key_data = None if key is None else self.encode_key(key)
+        if not runtime.sender.append(self.name, data, key_data, partition):
+            await runtime.sender.send_soon(EncodedRecord(self.name, data, key_data, None, partition))
 
     async def send_many(
         self,
@@ -60,12 +73,23 @@ class AsyncTopic(TypedTopic[K, V]):
         headers: HeadersLike | None = None,
         partition: int | None = None,
     ) -> int:
-        """Send all values, and return their number when all are acknowledged."""
-        count = 0
-        for value in values:
-            await self.send_soon(value, key=key(value) if key else None, headers=headers, partition=partition)
-            count += 1
-        await self.runtime.sender.flush()
+        """Send all values, and return their number when all are acknowledged. This is the fastest way.
+
+        `key` computes each record's key from its value. `values` is consumed only as fast as the brokers
+        take records. If a value is refused with SerializationError, exactly the values before it are stored.
+        """
+        await self.prepare_encoding()
+        sender, count = self.runtime.sender, 0
+        pending: Pending = deque()
+        try:
+            for chunk in self.encode_chunks(values, key, headers, partition):
+                await sender.queue_chunk(chunk, pending)
+                count += len(chunk.values)
+        except Exception as error:
+            await sender.acknowledged(pending)
+            error.add_note(f"send_many stopped after {count} values.")
+            raise
+        await sender.acknowledged(pending)
         return count
 
     def read(self, **options: Unpack[ReadOptions]) -> Reader[K, V]:
@@ -93,6 +117,9 @@ class AsyncTopic(TypedTopic[K, V]):
         from kraft.client.admin import Admin
 
         self.runtime.check()
+        for word, count, limit in (("partitions", partitions, 1 << 31), ("replicas", replicas, 1 << 15)):
+            if count is not None and not (isinstance(count, int) and 0 < count < limit):
+                raise UsageError(f"{word}={count!r} is wrong. Pass an int from 1 to {limit - 1}.")
         configs = {
             name: value if isinstance(value, str) else str(value).lower()
             for name, value in (config or {}).items()

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from typing import Generic, TypeAlias, TypeVar, cast
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime
+from itertools import islice
+from typing import Any, Generic, TypeVar, cast
 
-from kraft.client.producing.outbox import Headers
 from kraft.sdk.errors import DeserializationError, SerializationError, UsageError
+from kraft.sdk.outgoing import (
+    EncodedChunk,
+    EncodedRecord,
+    HeadersLike,
+    checked_partition,
+    encode_headers,
+    epoch_ms,
+)
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.sender import EncodedRecord
-from kraft.sdk.serializers import Serializer
+from kraft.sdk.serializers import BYTES, Serializer
 
 K = TypeVar("K")
 V = TypeVar("V")
 T = TypeVar("T")
 
-HeadersLike: TypeAlias = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
-"""Headers as a mapping, or as pairs if a name repeats. Text is stored as UTF-8."""
-
-_EPOCH = datetime.fromtimestamp(0, UTC)
+_CHUNK_RECORDS = 2000
+_CHUNK_BYTES = 256 * 1024
+_FIRST_CHUNK_RECORDS = 32
 
 
 class TypedTopic(Generic[K, V]):
@@ -33,7 +39,8 @@ class TypedTopic(Generic[K, V]):
         self.name = name
         self.key_serializer = key.bind(name, is_key=True)
         self.value_serializer = value.bind(name, is_key=False)
-        self._prepared = False
+        self.is_prepared = False
+        self._is_raw = self.value_serializer is BYTES
 
     def __repr__(self) -> str:
         return f"<Topic {self.name}>"
@@ -48,9 +55,18 @@ class TypedTopic(Generic[K, V]):
         timestamp: datetime | int | None = None,
     ) -> EncodedRecord:
         """Check and serialize a record; raises SerializationError, UsageError or ClientClosedError."""
-        self.runtime.check()
-        if not self._prepared:
-            await self._prepare_encoding()
+        await self.prepare_encoding()
+        return self.encode_prepared(value, key, headers, partition, timestamp)
+
+    def encode_prepared(
+        self,
+        value: V,
+        key: K | None,
+        headers: HeadersLike | None,
+        partition: int | None,
+        timestamp: datetime | int | None,
+    ) -> EncodedRecord:
+        """`encode` after `prepare_encoding`. Any thread may call this method."""
         return EncodedRecord(
             self.name,
             self.encode_value(value),
@@ -60,10 +76,45 @@ class TypedTopic(Generic[K, V]):
             None if timestamp is None else epoch_ms(timestamp),
         )
 
-    async def _prepare_encoding(self) -> None:
-        await self.key_serializer.prepare_encoding()
-        await self.value_serializer.prepare_encoding()
-        self._prepared = True
+    async def prepare_encoding(self) -> None:
+        """Check that the client is open, and let the serializers register their schemas once."""
+        self.runtime.check()
+        if not self.is_prepared:
+            await self.key_serializer.prepare_encoding()
+            await self.value_serializer.prepare_encoding()
+            self.is_prepared = True
+            self.runtime.check()
+
+    def encode_chunks(
+        self,
+        values: Iterable[V],
+        key: Callable[[V], K | None] | None,
+        headers: HeadersLike | None,
+        partition: int | None,
+    ) -> Iterator[EncodedChunk]:
+        """Serialize values in chunks of about a batch. An exception follows the values before its cause."""
+        if isinstance(values, str | bytes | Mapping) or not isinstance(values, Iterable):
+            raise UsageError(f"send_many got a single {type(values).__name__}. Pass a list, or call send.")
+        if key is not None and not callable(key):
+            raise UsageError("The key of send_many is a function of the value: key=lambda order: order.id.")
+        shared = None if headers is None else encode_headers(headers), checked_partition(partition)
+        remaining, wanted = iter(values), _FIRST_CHUNK_RECORDS
+        while True:
+            encoded: list[bytes | None] = []
+            keys: list[bytes | None] = []
+            try:
+                for value in islice(remaining, wanted):
+                    data: Any = value if self._is_raw and type(value) is bytes else self.encode_value(value)
+                    if key is not None:
+                        keys.append(self.encode_key(key(value)))
+                    encoded.append(data)
+            finally:
+                if encoded:
+                    yield EncodedChunk(self.name, encoded, keys or None, *shared)
+            if len(encoded) < wanted:
+                return
+            size = sum(map(len, filter(None, encoded)))
+            wanted = min(_CHUNK_RECORDS, wanted * _CHUNK_BYTES // (size + 1) + 1)
 
     def encode_key(self, key: K | None) -> bytes | None:
         """Serialize a key; raises SerializationError."""
@@ -124,36 +175,3 @@ class TypedTopic(Generic[K, V]):
 
 def _reason(error: Exception) -> str:
     return (str(error).rstrip(".") if isinstance(error, TypeError | ValueError) else "") or repr(error)
-
-
-def encode_headers(headers: HeadersLike) -> Headers:
-    """Copy headers into the producer's form; raises UsageError."""
-    try:
-        return [_header(*pair) for pair in (headers.items() if isinstance(headers, Mapping) else headers)]
-    except (TypeError, ValueError):
-        raise UsageError(f"headers={headers!r} is wrong. Map each name to bytes, str or None.") from None
-
-
-def _header(name: str, content: bytes | str | None) -> tuple[str, bytes | None]:
-    str.encode(name)  # a wrong name must fail before it joins a batch
-    if isinstance(content, str):
-        return name, content.encode()
-    return name, None if content is None else bytes(memoryview(content))
-
-
-def checked_partition(partition: int | None) -> int | None:
-    """Return a partition number or None; raises UsageError for anything else."""
-    if partition is not None and (not isinstance(partition, int) or partition < 0):
-        raise UsageError(f"partition={partition!r} is wrong. Pass an int from 0, or leave the argument out.")
-    return partition
-
-
-def epoch_ms(moment: datetime | int) -> int:
-    """A moment in milliseconds since 1970. A naive datetime is local time. Raises UsageError."""
-    if isinstance(moment, datetime):
-        moment = (moment.astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
-    if not isinstance(moment, int) or not 0 <= moment < 1 << 63:
-        raise UsageError(
-            f"{moment!r} is not a timestamp. Pass a datetime, or milliseconds since 1970 as int."
-        )
-    return moment

@@ -13,12 +13,13 @@ from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.sdk.errors import UsageError, explained
+from kraft.sdk.outgoing import epoch_ms
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.member import ReadingMember
 from kraft.sdk.reading.options import ReadOptions, RebalanceCallback
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sdk.typed_topic import K, TypedTopic, V, epoch_ms
+from kraft.sdk.typed_topic import K, TypedTopic, V
 
 _ASSIGNMENT_CHECK = 0.02
 """Seconds between checks for an assignment."""

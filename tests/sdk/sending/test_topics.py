@@ -18,3 +18,17 @@ async def test_the_life_of_a_topic(bootstrap: str, name: str) -> None:
         await topic.delete()
         with pytest.raises(kraft.UnknownTopicError):
             await topic.delete()
+
+
+async def test_a_missing_topic(bootstrap: str, name: str) -> None:
+    async with kraft.connect(bootstrap, max_block_ms=0) as k:
+        topic = k.topic(name)
+        for call in (topic.send(b""), topic.send_soon(b""), topic.send_many([b""]), topic.partitions()):
+            with pytest.raises(kraft.UnknownTopicError, match=f"{name}.*create"):
+                await call
+
+
+@pytest.mark.parametrize("wrong", ["", "..", "a b", "x" * 250, None])
+def test_a_wrong_name(wrong: str) -> None:
+    with pytest.raises(kraft.UsageError, match="not a topic name"):
+        kraft.connect("127.0.0.1:9092").topic(wrong)

@@ -1,0 +1,82 @@
+"""Records on their way out: checks of their arguments, their encoded forms, and their place in the log."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+from kraft.sdk.errors import UsageError
+
+if TYPE_CHECKING:
+    from kraft.client.producing.outbox import Headers
+
+HeadersLike: TypeAlias = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
+"""Headers as a mapping, or as pairs if a name repeats. Text is stored as UTF-8."""
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+
+
+class EncodedRecord(NamedTuple):
+    """A checked and serialized record. None leaves partition and timestamp to the producer."""
+
+    topic: str
+    value: bytes | None
+    key: bytes | None = None
+    headers: Headers | None = None
+    partition: int | None = None
+    timestamp_ms: int | None = None
+
+
+class EncodedChunk(NamedTuple):
+    """Consecutive records of `send_many`, in columns. `keys` is None if no record has a key."""
+
+    topic: str
+    values: Sequence[bytes | None]
+    keys: Sequence[bytes | None] | None
+    headers: Headers | None
+    partition: int | None
+
+
+class RecordMetadata(NamedTuple):
+    """The place of an acknowledged record. `offset` is -1 if the broker has forgotten it after a retry."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+def encode_headers(headers: HeadersLike) -> Headers:
+    """Copy headers into the producer's form; raises UsageError."""
+    try:
+        return [_header(pair) for pair in (headers.items() if isinstance(headers, Mapping) else headers)]
+    except (TypeError, ValueError):
+        raise UsageError(f"headers={headers!r} is wrong. Map each name to bytes, str or None.") from None
+
+
+def _header(pair: tuple[str, bytes | str | None]) -> tuple[str, bytes | None]:
+    if isinstance(pair, str):
+        raise TypeError("not a pair")
+    name, content = pair
+    str.encode(name)  # a wrong name must fail before it joins a batch
+    if isinstance(content, str):
+        return name, content.encode()
+    return name, None if content is None else bytes(memoryview(content))
+
+
+def checked_partition(partition: int | None) -> int | None:
+    """Return a partition number or None; raises UsageError for anything else."""
+    if partition is not None and (not isinstance(partition, int) or partition < 0):
+        raise UsageError(f"partition={partition!r} is wrong. Pass an int from 0, or leave the argument out.")
+    return partition
+
+
+def epoch_ms(moment: datetime | int) -> int:
+    """A moment in milliseconds since 1970. A naive datetime is local time. Raises UsageError."""
+    if isinstance(moment, datetime):
+        moment = (moment.astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
+    if not isinstance(moment, int) or not 0 <= moment < 1 << 63:
+        raise UsageError(
+            f"{moment!r} is not a timestamp. Pass a datetime, or milliseconds since 1970 as int."
+        )
+    return moment

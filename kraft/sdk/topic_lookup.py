@@ -1,0 +1,106 @@
+"""Finds the number of a topic's partitions, and tells a missing topic from a topic that is being created."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.frequent.metadata_client import MetadataRequest
+from kraft.client.cluster import Backoff, Cluster
+from kraft.client.connections import CONNECTION_FAILURES
+from kraft.sdk.errors import CLOSED, ClientClosedError, UnknownTopicError, explained
+
+_PROPAGATION = 5.0
+"""Seconds in which every broker learns of a new topic."""
+
+
+class TopicLookup:
+    """Callers share one lookup for each topic, and continue in the order in which they came.
+
+    A lookup waits up to `max_block` seconds for a broker.
+    """
+
+    def __init__(self, cluster: Cluster, max_block: float) -> None:
+        self._cluster = cluster
+        self._max_block = max_block
+        self._lookups: dict[tuple[str, bool], tuple[asyncio.Task[int], asyncio.Event]] = {}
+        self._callers: Counter[str] = Counter()
+        self._closed = False
+
+    async def partition_count(self, topic: str, partition: int | None = None, *, create: bool = False) -> int:
+        """Count a topic's partitions; raises UnknownTopicError if the topic or its `partition` is missing.
+
+        With `create`, a cluster with `auto.create.topics.enable` creates the topic.
+        """
+        known = self._cluster.topics.get(topic)
+        count = 0 if known is None else len(known.partitions)
+        if count <= (partition or 0) or self._callers.get(topic):
+            self._callers[topic] += 1
+            try:
+                if count <= (partition or 0) or (topic, create) in self._lookups:
+                    count = await self._share(topic, create)
+                else:
+                    await asyncio.sleep(0)  # the earlier callers are about to wake
+            finally:
+                self._callers[topic] -= 1
+        if count <= (partition or 0):
+            raise UnknownTopicError(f"Topic {topic!r} has no partition {partition}. Use 0 to {count - 1}.")
+        return count
+
+    async def _share(self, topic: str, create: bool) -> int:
+        def ended(task: asyncio.Task[int]) -> None:
+            self._lookups.pop((topic, create))[1].set()
+            if not task.cancelled():
+                task.exception()  # avoids asyncio's warning if all callers were cancelled
+
+        while not self._closed:
+            if (topic, create) not in self._lookups:
+                task = asyncio.create_task(self._look_up(topic, create))
+                task.add_done_callback(ended)
+                self._lookups[topic, create] = task, asyncio.Event()
+            lookup, has_ended = self._lookups[topic, create]
+            await has_ended.wait()
+            if not lookup.cancelled():
+                return lookup.result()
+        raise ClientClosedError(CLOSED)
+
+    async def _look_up(self, topic: str, create: bool) -> int:
+        now, backoff = asyncio.get_running_loop().time, Backoff()
+        deadline = now() + self._max_block
+        with explained():
+            while True:
+                is_last = now() >= deadline
+                try:
+                    if count := await self._ask(topic, create):
+                        return count
+                    deadline = min(deadline, now() + _PROPAGATION)
+                except CONNECTION_FAILURES:
+                    if is_last:
+                        raise
+                if is_last:
+                    raise UnknownTopicError(
+                        f"Topic {topic!r} does not exist. Check the name, or call topic.create()."
+                    )
+                await backoff.pause()
+
+    async def _ask(self, topic: str, create: bool) -> int:
+        """The number of partitions, or 0 while the topic is unknown."""
+        response = await self._cluster.call_any(ApiKey.METADATA, MetadataRequest((topic,), create))
+        for each in response.topics:
+            code = ErrorCode(each.error_code)
+            if code is ErrorCode.NONE:
+                await self._cluster.refresh([topic])
+            elif not code.retriable:
+                raise KafkaError(code, f"the cluster refuses topic {topic!r}")
+        known = self._cluster.topics.get(topic)
+        return 0 if known is None else len(known.partitions)
+
+    async def close(self) -> None:
+        """Cancel all lookups. Their callers get ClientClosedError."""
+        self._closed = True
+        lookups = [lookup for lookup, _ in self._lookups.values()]
+        for lookup in lookups:
+            lookup.cancel()
+        await asyncio.gather(*lookups, return_exceptions=True)
