@@ -108,7 +108,9 @@ class ControllerEndpoints:
             self._observe(BrokerConnected(link.peer_id, broker_epoch))
         for link in [each for each in self._links if each not in self._broker_epochs]:
             broker = self._service.image.brokers.get(link.peer_id)
-            if broker is not None and broker.state is not BrokerState.FENCED:
+            if broker is None or broker.state is BrokerState.FENCED:
+                continue
+            if link.session.client.may_be(broker.incarnation.hex):  # not the link of a restarted broker
                 self._associate(link, broker.epoch)
         others = [number for link, number in self._links.items() if link.peer_id != self._service.node_id]
         for broker_id, opened in self._lost.items():

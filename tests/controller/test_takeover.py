@@ -26,8 +26,8 @@ class Standby:
         ControllerEndpoints(node.service, lambda: None).register(self.handlers)  # type: ignore[arg-type,return-value]
         self._numbers = iter(range(1, 100))
 
-    def link(self, peer_id: int) -> Link:
-        identity = Identity(peer_id, CLUSTER, "broker")
+    def link(self, peer_id: int, incarnation: str = "") -> Link:
+        identity = Identity(peer_id, CLUSTER, "broker", incarnation)
         link = Link(PeerSession(next(self._numbers).to_bytes(16), b"", identity), lambda: None)
         for tell in self.handlers.link_opened:
             tell(link)
@@ -88,6 +88,15 @@ async def test_a_broker_that_has_a_new_link_lives() -> None:
         await standby.link(DEAD).ended()
         standby.link(DEAD)
     assert await fenced_after(quorum, 2 * CONFIG.takeover_grace) == set()
+
+
+async def test_the_link_of_a_restarted_broker_does_not_keep_its_dead_process_alive() -> None:
+    """The dead process's session would block the new registration for a whole session timeout."""
+    quorum, others = await standbys()
+    for standby in others:
+        standby.link(ALIVE, standby.node.service.image.brokers[ALIVE].incarnation.hex)
+        standby.link(DEAD, "f" * 32)
+    assert await fenced_after(quorum, 1.1 * CONFIG.takeover_grace) == {DEAD}
 
 
 async def test_a_broker_without_any_link_has_its_grace() -> None:
