@@ -13,7 +13,7 @@ from typing import Self
 
 import msgspec
 
-from kraft.processes import ManagedProcess, all_started, reserve_port
+from kraft.processes import ManagedProcess, Spawn, concurrently, reserve_port, spawn_program
 from kraft.readiness import NodeAddresses
 
 HOST = "127.0.0.1"
@@ -128,11 +128,12 @@ class LocalCluster:
         settings: Mapping[str, str] | None = None,
         program: Callable[[NodePlan], Sequence[str]] = kraft_program,
         secret: str | None = None,
+        spawn: Spawn = spawn_program,
     ) -> None:
         self.plan = plan
         self.secret = secret or secrets.token_hex(32)
         self.processes: dict[int, ManagedProcess] = {
-            node.node_id: _process(plan, node, program(node), self.secret, settings or {})
+            node.node_id: _process(plan, node, program(node), self.secret, settings or {}, spawn)
             for node in plan.nodes
         }
 
@@ -154,7 +155,7 @@ class LocalCluster:
     async def start(self, timeout: float = 30.0) -> dict[int, NodeAddresses]:
         """Start all nodes at once and wait until each is ready; raises StartError."""
         self.plan.directory.mkdir(parents=True, exist_ok=True)
-        addresses = await all_started([process.start(timeout) for process in self.processes.values()])
+        addresses = await concurrently([process.start(timeout) for process in self.processes.values()])
         return dict(zip(self.processes, addresses, strict=True))
 
     async def stop(self, timeout: float = 15.0) -> None:
@@ -169,7 +170,12 @@ class LocalCluster:
 
 
 def _process(
-    plan: ClusterPlan, node: NodePlan, program: Sequence[str], secret: str, settings: Mapping[str, str]
+    plan: ClusterPlan,
+    node: NodePlan,
+    program: Sequence[str],
+    secret: str,
+    settings: Mapping[str, str],
+    spawn: Spawn,
 ) -> ManagedProcess:
     """A node's process. The secret is passed in the environment, since command lines are public."""
     arguments = [*program, "run"]
@@ -192,4 +198,4 @@ def _process(
         name: value for name, value in os.environ.items() if not name.startswith(("KRAFT_", "KAFKA_"))
     }
     environment["KRAFT_CLUSTER_SECRET"] = secret
-    return ManagedProcess(node.name, arguments, plan.directory / f"{node.name}.log", environment)
+    return ManagedProcess(node.name, arguments, plan.directory / f"{node.name}.log", environment, spawn)

@@ -13,12 +13,12 @@ import resource
 import signal
 import socket
 import subprocess
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 from kraft.complaints import complaints_in
-from kraft.process.child_exit import watch_exit
+from kraft.process.child_exit import ChildProcess, watch_exit
 from kraft.readiness import NodeAddresses, parse_ready_line
 
 T = TypeVar("T")
@@ -60,14 +60,33 @@ def limit_files(pid: int, size: int) -> None:
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
 
 
-async def all_started(starts: Sequence[Coroutine[object, None, T]]) -> list[T]:
-    """Run the starts at once. The first failure cancels the other starts, and is raised."""
+async def concurrently(coroutines: Sequence[Coroutine[object, None, T]]) -> list[T]:
+    """Run the coroutines at once. The first failure cancels the others, and is raised."""
     try:
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(start) for start in starts]
+            tasks = [group.create_task(each) for each in coroutines]
     except BaseExceptionGroup as errors:
         raise errors.exceptions[0] from None
     return [task.result() for task in tasks]
+
+
+Spawn = Callable[[Sequence[str], Mapping[str, str], int, int], ChildProcess]
+"""Starts a process, given its arguments, its environment, and the descriptors for its log and readiness."""
+
+
+def spawn_program(
+    arguments: Sequence[str], environment: Mapping[str, str], log: int, ready: int
+) -> ChildProcess:
+    """A `Spawn` that executes the program in a child of this process."""
+    return subprocess.Popen(
+        [*arguments, "--ready-fd", str(ready), "--parent-pid", str(os.getpid())],
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        env=environment,
+        pass_fds=(ready,),
+        start_new_session=True,
+    )
 
 
 class ManagedProcess:
@@ -83,13 +102,15 @@ class ManagedProcess:
         arguments: Sequence[str],
         log_path: Path,
         environment: Mapping[str, str] | None = None,
+        spawn: Spawn = spawn_program,
     ) -> None:
+        self._spawn_child = spawn
         self.name = name
         self.log_path = log_path
         self._log_start = 0
         self._arguments = tuple(arguments)
         self._environment = os.environ if environment is None else environment
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
         self._ended: asyncio.Future[int] | None = None
 
     @property
@@ -137,20 +158,12 @@ class ManagedProcess:
             await self.kill()
             raise
 
-    def _spawn(self) -> tuple[subprocess.Popen[bytes], int]:
+    def _spawn(self) -> tuple[ChildProcess, int]:
         """The child and the end of the pipe that its readiness is read from."""
         read_end, write_end = os.pipe()
         try:
             with open(self.log_path, "ab") as log:
-                child = subprocess.Popen(
-                    [*self._arguments, "--ready-fd", str(write_end), "--parent-pid", str(os.getpid())],
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    env=self._environment,
-                    pass_fds=(write_end,),
-                    start_new_session=True,
-                )
+                child = self._spawn_child(self._arguments, self._environment, log.fileno(), write_end)
         except BaseException:
             os.close(read_end)
             raise

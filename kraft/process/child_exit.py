@@ -5,11 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import subprocess
 import threading
+from typing import Protocol
 
 
-def watch_exit(child: subprocess.Popen[bytes]) -> asyncio.Future[int]:
+class ChildProcess(Protocol):
+    """The part of `subprocess.Popen` that supervisors use."""
+
+    pid: int
+    returncode: int | None
+
+    def kill(self) -> None: ...
+    def wait(self) -> int: ...
+
+
+def watch_exit(child: ChildProcess) -> asyncio.Future[int]:
     """A future of the child's exit status."""
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[int] = loop.create_future()

@@ -13,6 +13,7 @@ from typing import Final
 
 HUGE_PAGE: Final = 2 << 20
 _MADV_COLLAPSE: Final = 25
+_PR_SET_THP_DISABLE: Final = 41
 _MAPPINGS: Final = Path("/proc/self/smaps")
 _MOSTLY: Final = 0.9
 
@@ -33,6 +34,12 @@ def gather_heap() -> int:
             if madvise(ctypes.c_void_p(page), ctypes.c_size_t(HUGE_PAGE), _MADV_COLLAPSE) == 0:
                 gathered += HUGE_PAGE
     return gathered
+
+
+def refuse_huge_pages() -> None:
+    """Keep this process and its children on normal pages. Does nothing where unsupported."""
+    if prctl := getattr(ctypes.CDLL(None), "prctl", None):
+        prctl(_PR_SET_THP_DISABLE, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 
 def _full_ranges(smaps: str) -> Iterator[tuple[int, int]]:

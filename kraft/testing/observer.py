@@ -14,6 +14,7 @@ from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster, Topic, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.processes import concurrently
 
 T = TypeVar("T")
 
@@ -53,9 +54,9 @@ class Observer:
         if not self.client.brokers.keys() >= set(brokers):
             await self.client.metadata([])
         request = MetadataRequest(names)
-        return [
-            await self.client.call(broker, ApiKey.METADATA, request, ANSWER_TIMEOUT) for broker in brokers
-        ]
+        return await concurrently(
+            [self.client.call(broker, ApiKey.METADATA, request, ANSWER_TIMEOUT) for broker in brokers]
+        )
 
     async def all_report_in_sync(self, brokers: Collection[int], min_topics: int = 0) -> bool:
         """Whether each broker lists exactly `brokers`, at least `min_topics` topics, and only full ISRs.

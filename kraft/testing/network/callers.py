@@ -19,28 +19,35 @@ OUTSIDE = "outside"
 """Any other caller: the process that runs the cluster, or an external tool."""
 
 SOCKET_TABLE = Path("/proc/net/tcp")
+_NODE_NAME = "kraft-node-"
 
 Ports = tuple[int, int]
 """The caller's port and the proxy's port. Connections to different ports may share the caller's port."""
 
 
+def name_as_node(node_id: str) -> None:
+    """Name this process for `callers` and for `top`. A forked node has its parent's command line."""
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text(_NODE_NAME + node_id)
+
+
 def callers(connections: Collection[Ports], parent_pid: int) -> dict[Ports, str]:
     """Map each connection to its caller: a node id, CLIENT or OUTSIDE.
 
-    `parent_pid` is the parent of our nodes and clients. Listing the kernel's sockets takes milliseconds,
+    `parent_pid` is an ancestor of our nodes and clients. Listing the kernel's sockets takes milliseconds,
     regardless of the number of connections.
     """
     found = dict.fromkeys(connections, OUTSIDE)
     wanted = _sockets(connections)
-    for pid in children(parent_pid) if wanted else ():
+    for pid in _descendants(parent_pid) if wanted else ():
         held = [wanted.pop(name) for name in _held(pid) if name in wanted]
         if held:
             found.update(dict.fromkeys(held, _role(pid)))
     return found
 
 
-def children(parent_pid: int) -> list[int]:
-    """The running children of `parent_pid`."""
+def _descendants(parent_pid: int) -> list[int]:
+    """The running children of `parent_pid`, then their descendants."""
     found = []
     with contextlib.suppress(OSError):
         for task in os.listdir(f"/proc/{parent_pid}/task"):
@@ -48,7 +55,7 @@ def children(parent_pid: int) -> list[int]:
                 found += [
                     int(pid) for pid in Path(f"/proc/{parent_pid}/task/{task}/children").read_text().split()
                 ]
-    return found
+    return found + [pid for child in found for pid in _descendants(child)]
 
 
 def _sockets(connections: Iterable[Ports]) -> dict[str, Ports]:
@@ -76,8 +83,11 @@ def _held(pid: int) -> Iterator[str]:
 def _role(pid: int) -> str:
     try:
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        name = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
     except OSError:
         return OUTSIDE
+    if name.startswith(_NODE_NAME):
+        return name.removeprefix(_NODE_NAME)
     if b"--node-id" in arguments:
         return arguments[arguments.index(b"--node-id") + 1].decode()
     return CLIENT if b"--parent-pid" in arguments else OUTSIDE

@@ -59,13 +59,9 @@ class Network:
         self._telling = asyncio.Lock()
 
     async def __aenter__(self) -> Self:
-        await self.start()
-        return self
-
-    async def start(self) -> None:
-        """Start the proxy process; raises StartError."""
         addresses = await self._process.start()
         self._streams = await asyncio.open_connection(*addresses.node)
+        return self
 
     async def __aexit__(
         self,

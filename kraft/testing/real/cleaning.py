@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from kafkawire.apis import ApiKey
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.consumer_group_describe import ConsumerGroupDescribeRequest
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest
@@ -15,6 +16,7 @@ from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
 from kraft.client.cluster import Cluster
+from kraft.processes import concurrently
 from kraft.testing.observer import Observer
 from kraft.testing.real.errors import ClusterError
 
@@ -22,49 +24,38 @@ _UNFINISHED = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
 
 
 async def clean(observer: Observer, brokers: Sequence[int]) -> None:
-    """Repeat the removal until no broker lists a leftover. Raises TimeoutError or ClusterError.
+    """Return when no broker has a leftover. Raises TimeoutError or ClusterError.
 
-    Transactions go first, because their pending offsets keep a group alive.
+    Transactions go first, because their pending offsets keep a group alive. Groups go before topics, because
+    the deletion of a topic makes each coordinator write.
     """
-
-    async def is_clean() -> bool:
-        responses = await observer.metadata_of(brokers)
-        topics = {topic.name or "" for each in responses for topic in each.topics if not topic.internal}
-        found = len(topics)
-        for remove in (_abort_transactions, _delete_groups):
-            for broker in brokers:
-                found += await remove(observer.client, broker)
-        if topics:
-            await _delete_topics(observer, sorted(topics))
-        return not found
-
-    await observer.until(is_clean)
+    for remove in (_abort_transactions, _delete_groups):
+        await concurrently([observer.until(partial(remove, observer.client, broker)) for broker in brokers])
+    await observer.until(partial(_delete_topics, observer, brokers))
 
 
-async def _abort_transactions(client: Cluster, broker: int) -> int:
-    """Fence the producer of each unfinished transaction; returns the number of these transactions."""
+async def _abort_transactions(client: Cluster, broker: int) -> bool:
+    """Fence the producer of each unfinished transaction; returns whether there was none."""
     listed = await client.call(
         broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=_UNFINISHED)
     )
-    if listed.error_code:
-        raise KafkaError(ErrorCode(listed.error_code))
     for each in listed.transaction_states:
         request = InitProducerIdRequest(transactional_id=each.transactional_id, transaction_timeout_ms=1)
         await client.call(broker, ApiKey.INIT_PRODUCER_ID, request)
-    return len(listed.transaction_states)
+    return not listed.error_code and not listed.transaction_states
 
 
-async def _delete_groups(client: Cluster, broker: int) -> int:
-    """Try to delete the groups of one coordinator; returns their number."""
+async def _delete_groups(client: Cluster, broker: int) -> bool:
+    """Try to delete the groups of one coordinator; returns whether all are gone."""
     listed: ListGroupsResponse = await client.call(broker, ApiKey.LIST_GROUPS, ListGroupsRequest())
-    if listed.error_code:
-        raise KafkaError(ErrorCode(listed.error_code))
     for group in listed.groups:
         if group.group_state != "Empty":
             await _remove_members(client, broker, group)
-    if names := [group.group_id for group in listed.groups]:
-        await client.call(broker, ApiKey.DELETE_GROUPS, DeleteGroupsRequest(groups_names=names))
-    return len(names)
+    if not listed.groups:
+        return not listed.error_code
+    request = DeleteGroupsRequest(groups_names=[group.group_id for group in listed.groups])
+    deleted = await client.call(broker, ApiKey.DELETE_GROUPS, request)
+    return not any(each.error_code for each in deleted.results)
 
 
 async def _remove_members(client: Cluster, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
@@ -80,7 +71,12 @@ async def _remove_members(client: Cluster, broker: int, group: ListGroupsRespons
     await client.call(broker, ApiKey.LEAVE_GROUP, LeaveGroupRequest(group_id=name, members=members))
 
 
-async def _delete_topics(observer: Observer, names: Sequence[str]) -> None:
+async def _delete_topics(observer: Observer, brokers: Sequence[int]) -> bool:
+    """Delete the topics that any broker lists; returns whether there was none."""
+    responses = await observer.metadata_of(brokers)
+    names = {topic.name for each in responses for topic in each.topics if not topic.internal}
+    if not names:
+        return True
     request = DeleteTopicsRequest(
         topics=[DeleteTopicsRequest.DeleteTopicState(name=name) for name in names],
         timeout_ms=int(observer.timeout * 1000),
@@ -88,3 +84,4 @@ async def _delete_topics(observer: Observer, names: Sequence[str]) -> None:
     response = await observer.client.call_any(ApiKey.DELETE_TOPICS, request, observer.timeout)
     if any(each.error_code == ErrorCode.TOPIC_DELETION_DISABLED for each in response.responses):
         raise ClusterError("cannot delete the topics: delete.topic.enable is false. Start a new cluster.")
+    return False

@@ -15,13 +15,14 @@ from typing import Final
 from kraft.client.cluster import Cluster, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.processes import ManagedProcess, all_started, limit_files
+from kraft.processes import ManagedProcess, concurrently, limit_files
 from kraft.testing.network.callers import CLIENT, OUTSIDE, SOCKET_TABLE
 from kraft.testing.network.forwarding import CUT
 from kraft.testing.network.links import Network, Way, behind_proxies, both_ways
 from kraft.testing.observer import Observer
 from kraft.testing.real.cleaning import clean
 from kraft.testing.real.errors import ClusterError
+from kraft.testing.real.forking import ForkServer
 from kraft.testing.real.layout import ClusterLayout
 
 TIMEOUT: Final = 60.0
@@ -50,10 +51,12 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         directory = Path(tempfile.mkdtemp(prefix="kraft-test-"))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
-        nodes = await stack.enter_async_context(LocalCluster(plan, dict(layout.settings)))
-        network = Network(plan, directory / "proxy.log")
-        stack.push_async_exit(network)
-        await all_started([network.start(), nodes.start(TIMEOUT)])
+        forks = ForkServer(directory / "fork-server.log", TIMEOUT)
+        stack.callback(forks.close)
+        nodes = LocalCluster(plan, dict(layout.settings), lambda _: ["kraft-node"], spawn=forks.spawn)
+        await stack.enter_async_context(nodes)
+        network = await stack.enter_async_context(Network(plan, directory / "proxy.log"))
+        await nodes.start(TIMEOUT)
         supervisor = ClusterSupervisor(nodes, network)
         stack.push_async_callback(supervisor.disconnect)
         await supervisor.until_in_sync()
@@ -239,7 +242,7 @@ class ClusterSupervisor:
 
     async def heal(self, node_ids: Collection[int]) -> None:
         """End the faults of these nodes. If no fault is left, wait until the cluster has recovered."""
-        await all_started([self._revive(node_id) for node_id in node_ids])
+        await concurrently([self._revive(node_id) for node_id in node_ids])
         faulty = any(self._faults[each] or not process.running for each, process in self.processes.items())
         if self._disturbed and not faulty:
             await self._until_caught_up()
