@@ -1,7 +1,7 @@
 """Time until a test cluster is ready, and the kit's cost for each further test.
 
-A further test creates a topic, and commits an offset of a new group. The cost is the creation of the topic
-and the reset, which deletes the topic and the group.
+Each test creates a topic, and commits an offset of a new group. The cost of a further test is the fixture's
+reset, which deletes the topic and the group. The creation of the topic has its own figure.
 """
 
 from __future__ import annotations
@@ -38,23 +38,25 @@ def _figures(bench: Bench, controllers: int, brokers: int) -> list[Figure]:
         for _ in range(bench.rounds(7, 3)):
             cluster.stop()
             starts.append(_seconds(cluster.start))
-        tests = [1000 * _further_test(cluster) for _ in range(bench.rounds(50, 15))]
+        creations, resets = zip(*(_test(cluster) for _ in range(bench.rounds(50, 15))), strict=True)
         cluster.leader(cluster.topic()).kill()
         restart = _seconds(cluster.reset)
     finally:
         cluster.stop()
     return [
         _median(f"test cluster ready, {name}", starts, "s", START_BOUNDS[controllers, brokers]),
-        _median(f"a further test, {name}", tests, "ms", FURTHER_TEST_BOUND),
+        _median(f"a further test, {name}", resets, "ms", FURTHER_TEST_BOUND),
+        _median(f"a topic for a test, {name}", creations, "ms", None),
         Figure(f"a further test after a killed broker, {name}", restart, "s"),
     ]
 
 
-def _further_test(cluster: Cluster) -> float:
+def _test(cluster: Cluster) -> tuple[float, float]:
+    """Milliseconds for the creation of the topic, and for the reset."""
     creation = _seconds(partial(cluster.topic, "orders"))
     with Consumer({**quiet(cluster.bootstrap_servers), "group.id": "billing"}) as consumer:
         consumer.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
-    return creation + _seconds(cluster.reset)
+    return 1000 * creation, 1000 * _seconds(cluster.reset)
 
 
 def _median(name: str, values: Sequence[float], unit: str, bound: float | None) -> Figure:

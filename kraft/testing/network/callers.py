@@ -39,14 +39,14 @@ def callers(connections: Collection[Ports], parent_pid: int) -> dict[Ports, str]
     """
     found = dict.fromkeys(connections, OUTSIDE)
     wanted = _sockets(connections)
-    for pid in _descendants(parent_pid) if wanted else ():
+    for pid in descendants(parent_pid) if wanted else ():
         held = [wanted.pop(name) for name in _held(pid) if name in wanted]
         if held:
             found.update(dict.fromkeys(held, _role(pid)))
     return found
 
 
-def _descendants(parent_pid: int) -> list[int]:
+def descendants(parent_pid: int) -> list[int]:
     """The running children of `parent_pid`, then their descendants."""
     found = []
     with contextlib.suppress(OSError):
@@ -55,7 +55,7 @@ def _descendants(parent_pid: int) -> list[int]:
                 found += [
                     int(pid) for pid in Path(f"/proc/{parent_pid}/task/{task}/children").read_text().split()
                 ]
-    return found + [pid for child in found for pid in _descendants(child)]
+    return found + [pid for child in found for pid in descendants(child)]
 
 
 def _sockets(connections: Iterable[Ports]) -> dict[str, Ports]:

@@ -217,7 +217,8 @@ class ClusterSupervisor:
         if not SOCKET_TABLE.exists():
             raise ClusterError(f"cut() and slow() need Linux's {SOCKET_TABLE}. Use pause() on this system.")
         delays = self._delays.setdefault(node_id, {})
-        for way in both_ways([node_id], set(peers or (*self.processes, *CLIENTS)) - {node_id}):
+        peers = peers or [*self.processes, *CLIENTS]
+        for way in both_ways([node_id], [peer for peer in peers if peer != node_id]):
             if delays.get(way) != CUT:
                 delays[way] = seconds
         await self._apply_delays()

@@ -1,0 +1,17 @@
+"""A client of the fixture's cluster."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from kraft.client.admin import Admin
+from kraft.client.cluster import Cluster as ClientView
+from kraft.testing import Cluster
+
+
+@pytest.fixture
+async def admin(kafka: Cluster) -> AsyncIterator[Admin]:
+    async with ClientView(kafka.bootstrap_servers) as view:
+        yield Admin(view, timeout=60)

@@ -1,0 +1,123 @@
+"""The pytest plugin, in pytest runs of made-up projects."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.cluster
+
+
+def run_pytest(project: Path, files: dict[str, str], *arguments: str) -> str:
+    """The output of pytest, with only our plugin and those of `arguments`. Ours is loaded last."""
+    for name, text in {"pytest.ini": "[pytest]", **files}.items():
+        (project / name).write_text(textwrap.dedent(text))
+    command = [sys.executable, "-m", "pytest", "-q", "-Werror", "--strict-markers", *arguments, "-p", "kraft"]
+    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done = subprocess.run(
+        command, cwd=project, env=environment, capture_output=True, text=True, check=False, timeout=300
+    )
+    return done.stdout + done.stderr
+
+
+OWN_FIXTURE = """
+    import pytest
+
+    @pytest.fixture(scope="session", name="kafka")
+    def own():
+        return "own"
+"""
+
+
+@pytest.mark.parametrize(("home", "arguments"), [("conftest.py", ()), ("earlier.py", ("-p", "earlier"))])
+def test_the_plugin_gives_way_and_imports_nothing(
+    tmp_path: Path, home: str, arguments: tuple[str, ...]
+) -> None:
+    tests = """
+        import sys, pytest
+
+        @pytest.mark.kafka("any", arguments=True)
+        def test_own(kafka):
+            assert kafka == "own"
+            ours = {name for name in sys.modules if name.startswith(("kraft", "kafkawire", "msgspec"))}
+            assert ours == {"kraft", "kraft.testing", "kraft.testing.plugin"}
+    """
+    assert "1 passed in" in run_pytest(tmp_path, {home: OWN_FIXTURE, "test_it.py": tests}, *arguments)
+
+
+@pytest.mark.long
+def test_the_long_names_work_beside_an_own_marker_and_fixture(tmp_path: Path) -> None:
+    tests = """
+        import pytest
+
+        @pytest.mark.kraft_cluster(brokers=1)
+        @pytest.mark.kafka("needs a broker", brokers=7)
+        def test_both(kafka, kraft_cluster):
+            assert (kafka, len(kraft_cluster.brokers)) == ("own", 1)
+    """
+    files = {"pytest.ini": "[pytest]\nmarkers = kafka: ours", "conftest.py": OWN_FIXTURE, "test_it.py": tests}
+    assert "1 passed in" in run_pytest(tmp_path, files)
+
+
+def test_every_kind_of_test_finds_the_same_cluster_healed_and_empty(tmp_path: Path) -> None:
+    tests = """
+        import pytest, kraft
+
+        pytestmark = pytest.mark.kafka(brokers=2, config={"num.partitions": 2})
+        addresses = set()
+
+        async def use(kafka):
+            addresses.add(kafka.bootstrap_servers)
+            assert len(addresses) == len(kafka.brokers) == 1
+            kafka.leader(await kafka.topic("orders"), 1)
+
+        @pytest.mark.kafka(brokers=1)
+        class TestOneNode:
+            def test_plain(self, kafka, kraft_cluster):
+                assert kafka is kraft_cluster
+                addresses.add(kafka.bootstrap_servers)
+                kafka.leader(kafka.topic("orders")).kill()
+                raise LookupError
+
+            @pytest.mark.asyncio
+            async def test_asyncio(self, kafka):
+                await use(kafka)
+
+            @pytest.mark.anyio
+            @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
+            async def test_anyio(self, kafka, anyio_backend):
+                await use(kafka)
+
+        @pytest.mark.kafka(nodes=3)
+        def test_wrong_marker(kafka):
+            pass
+    """
+    files = {"pytest.ini": "[pytest]\nasyncio_default_fixture_loop_scope = function", "test_it.py": tests}
+    output = run_pytest(tmp_path, files, "-p", "asyncio", "-p", "anyio", "--assert=plain")
+    assert "1 failed, 3 passed, 1 error in" in output
+    assert "takes only the keywords brokers, controllers, config, host" in output
+    logs = output.partition("Captured Kafka log call")[2]
+    assert "controller-broker-1 (down):" in logs
+    assert "node.ready" in logs
+
+
+@pytest.mark.long
+def test_each_xdist_worker_has_its_own_cluster_and_reports_its_logs(tmp_path: Path) -> None:
+    tests = """
+        import pathlib, pytest
+
+        @pytest.mark.kafka(brokers=1)
+        def test_in_each_worker(kafka):
+            kafka.topic("orders")
+            pathlib.Path(kafka.bootstrap_servers).touch()
+            raise LookupError
+    """
+    output = run_pytest(
+        tmp_path, {"test_it.py": tests}, "-p", "xdist", "-n2", "--dist=each", "--assert=plain"
+    )
+    assert len(list(tmp_path.glob("127.0.0.1:*"))) == output.count("node.ready") == 2, output
