@@ -7,6 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+import msgspec
+
 
 class Timer(Protocol):
     """A scheduled event that can be cancelled."""
@@ -32,14 +34,11 @@ class Randomness(Protocol):
     def expovariate(self, lambd: float) -> float: ...
 
 
-class _QueuedEvent:
+class _QueuedEvent(msgspec.Struct, eq=False):
     """A cancellable callback in the queue."""
 
-    __slots__ = ("args", "callback")
-
-    def __init__(self, callback: Callable[..., object], args: tuple[Any, ...]) -> None:
-        self.callback: Callable[..., object] | None = callback
-        self.args = args
+    callback: Callable[..., object] | None
+    args: tuple[Any, ...]
 
     def cancel(self) -> None:
         self.callback = None
