@@ -27,7 +27,9 @@ _EXPORTS = {
     "DeserializationError": "kraft.sdk.errors",
     "OutcomeUnknownError": "kraft.client.errors",
     "RecordTooLargeError": "kraft.sdk.errors",
+    "SecurityError": "kraft.client.errors",
     "SerializationError": "kraft.sdk.errors",
+    "SettingsError": "kraft.client.errors",
     "TopicExistsError": "kraft.sdk.errors",
     "UnknownTopicError": "kraft.sdk.errors",
     "UnreachableError": "kraft.sdk.errors",
@@ -43,6 +45,8 @@ if TYPE_CHECKING:
     from kraft import testing as testing
     from kraft.client.consuming.offset_lookup import TopicPartition as TopicPartition
     from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
+    from kraft.client.errors import SecurityError as SecurityError
+    from kraft.client.errors import SettingsError as SettingsError
     from kraft.sdk.client import Client as Client
     from kraft.sdk.client import connect as connect
     from kraft.sdk.errors import BufferFullError as BufferFullError

@@ -27,6 +27,7 @@ from kraft.client.connections import (
     failure_reason,
     open_connection,
 )
+from kraft.client.security.options import PLAINTEXT, Security
 
 FIRST_BACKOFF = 0.02
 LAST_BACKOFF = 0.05
@@ -72,7 +73,7 @@ class Topic(msgspec.Struct, frozen=True):
 
 
 class ClusterOptions(msgspec.Struct, frozen=True):
-    """A client's id and timeouts, in seconds.
+    """A client's id, its security, and its timeouts in seconds.
 
     After `stall_check` without a response from a coordinator, the client checks whether the coordinator has
     moved.
@@ -83,6 +84,7 @@ class ClusterOptions(msgspec.Struct, frozen=True):
     metadata_timeout: float = 1.0
     request_timeout: float = 30.0
     stall_check: float = 1.0
+    security: Security = PLAINTEXT
 
 
 def parse_bootstrap(text: str) -> tuple[tuple[str, int], ...]:
@@ -145,9 +147,10 @@ class Cluster:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        for connection in self._connections.values():
+        closed, self._connections = self._connections.values(), {}
+        for connection in closed:
             connection.close()
-        self._connections.clear()
+        await asyncio.gather(*(each.renewal for each in closed if each.renewal), return_exceptions=True)
 
     async def call(self, node_id: int, key: ApiKey, request: Any, timeout: float | None = None) -> Any:
         """Send a request to one broker; raises one of CONNECTION_FAILURES."""
@@ -220,7 +223,9 @@ class Cluster:
         if opening is None:
             options = self.options
             opening = asyncio.create_task(
-                open_connection(self._dial, host, port, options.client_id, options.connect_timeout)
+                open_connection(
+                    self._dial, host, port, options.client_id, options.connect_timeout, options.security
+                )
             )
             self._opening[place] = opening
             opening.add_done_callback(lambda task: self._opened(place, task))

@@ -10,13 +10,18 @@ import asyncio
 import errno
 from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
-from typing import Any, NamedTuple, cast
+from ssl import SSLContext
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.frequent.client_messages import decode_client_response, encode_client_request
 from kafkawire.frequent.client_versions import ApiVersionsRequest, ApiVersionsResponse
+from kraft.client.security.options import PLAINTEXT, SaslMechanism, Security
+
+if TYPE_CHECKING:
+    from kraft.client.security.session import SaslSession
 
 MAX_RESPONSE_BYTES = 100 * 1024 * 1024
 MAX_UNANSWERED = 1000
@@ -82,8 +87,10 @@ class Connection(asyncio.BufferedProtocol):
         self._frames = FrameReader(MAX_RESPONSE_BYTES)
         self._unanswered: dict[int, _Unanswered] = {}
         self._transport: asyncio.Transport | None = None
+        self._lost_by: Exception | None = None
         self._next_id = 0
         self._versions: Mapping[int, int] = {}
+        self._session: SaslSession | None = None
 
     @property
     def is_open(self) -> bool:
@@ -95,10 +102,22 @@ class Connection(asyncio.BufferedProtocol):
         """Bytes of the next response that have been received."""
         return self._frames.buffered
 
+    @property
+    def renewal(self) -> asyncio.Task[None] | None:
+        """The task of a running re-authentication, which `close` cancels."""
+        return None if self._session is None else self._session.renewal
+
+    def supports(self, key: ApiKey) -> bool:
+        """Whether the broker and this client have a common version of an API."""
+        return key in self._versions
+
     def close(self) -> None:
         """Close the connection; pending requests fail with DisconnectedError."""
         if self._transport is not None:
             self._transport.abort()
+            self._transport = None  # some TLS transports do not count as closing after `abort`
+        if self.renewal is not None:
+            self.renewal.cancel()
 
     def send(self, key: ApiKey, request: Any, newest: int | None = None) -> asyncio.Future[Any]:
         """Send at once, in a version up to `newest`, and return the future of the reply.
@@ -107,8 +126,6 @@ class Connection(asyncio.BufferedProtocol):
         DisconnectedError if the connection is closed, KafkaError(UNSUPPORTED_VERSION) if the broker does not
         know the API.
         """
-        if self._transport is None or self._transport.is_closing():
-            raise DisconnectedError("the connection is closed")
         if len(self._unanswered) >= MAX_UNANSWERED:
             raise DisconnectedError(f"{MAX_UNANSWERED} requests wait for an answer already")
         version = self._versions.get(key)
@@ -116,13 +133,21 @@ class Connection(asyncio.BufferedProtocol):
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker has no {key.name} that we know")
         return self._send(key, version if newest is None else min(version, newest), request)
 
+    def _open_transport(self) -> asyncio.Transport:
+        if self._transport is None or self._transport.is_closing():
+            raise DisconnectedError("the connection is closed") from self._lost_by
+        return self._transport
+
     def _send(self, key: ApiKey, version: int, request: Any) -> asyncio.Future[Any]:
-        assert self._transport is not None
+        transport = self._open_transport()
         number = self._next_id = (self._next_id + 1) & 0x7FFFFFFF
         frame = encode_client_request(key, version, number, request, self._client_id)
         reply: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._unanswered[number] = _Unanswered(key, version, reply)
-        self._transport.write(frame)
+        if self._session is None:
+            transport.write(frame)
+        else:
+            self._session.write(key, frame)
         return reply
 
     async def call(self, key: ApiKey, request: Any, timeout: float, newest: int | None = None) -> Any:
@@ -142,11 +167,35 @@ class Connection(asyncio.BufferedProtocol):
         """Ask for the broker's API versions, and select the newest common version of each API."""
         response: ApiVersionsResponse = await self._send(ApiKey.API_VERSIONS, _NEGOTIATION_VERSION, _SOFTWARE)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
-            response = await self._send(ApiKey.API_VERSIONS, 0, _SOFTWARE)
+            # The refusal lists the broker's own versions (KIP-511). Features need version 3.
+            version = _newest_versions(response.versions).get(ApiKey.API_VERSIONS, 0)
+            response = await self._send(
+                ApiKey.API_VERSIONS, min(version, _NEGOTIATION_VERSION - 1), _SOFTWARE
+            )
         if response.error_code:
             raise KafkaError(ErrorCode(response.error_code), "the broker does not tell its versions")
         self._versions = _newest_versions(response.versions)
         self.features = dict(response.features)
+
+    async def negotiate_over_tls(self, context: SSLContext, host: str, port: int) -> None:
+        """Start TLS, then `negotiate`: with TLS 1.3, a refused client certificate fails the first request."""
+        from kraft.client.security.tls import handshake_failure
+
+        try:
+            loop = asyncio.get_running_loop()
+            self._transport = await loop.start_tls(
+                self._open_transport(), self, context, server_hostname=host
+            )
+            await self.negotiate()
+        except OSError as error:
+            raise handshake_failure(error, f"{host}:{port}") from error
+
+    async def authenticate(self, mechanism: SaslMechanism) -> None:
+        """Begin the SASL session; raises SecurityError or one of CONNECTION_FAILURES."""
+        from kraft.client.security.session import SaslSession
+
+        self._session = SaslSession(mechanism, self._open_transport(), self.send)
+        await self._session.authenticate()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Called by the event loop."""
@@ -184,12 +233,14 @@ class Connection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Called by the event loop."""
+        self._transport, self._lost_by = None, exc
+        self.close()
         unanswered, self._unanswered = self._unanswered, {}
         for each in unanswered.values():
             if not each.reply.done():
-                each.reply.set_exception(
-                    DisconnectedError(str(exc) if exc else "the broker closed the connection")
-                )
+                error = DisconnectedError(str(exc) if exc else "the broker closed the connection")
+                error.__cause__ = exc
+                each.reply.set_exception(error)
                 each.reply.exception()  # avoids asyncio's warning if the caller has stopped waiting
 
 
@@ -275,13 +326,22 @@ def _newest_versions(theirs: tuple[tuple[int, int, int], ...]) -> Mapping[int, i
     return versions
 
 
-async def open_connection(dial: Dial, host: str, port: int, client_id: str, timeout: float) -> Connection:
-    """Connect and negotiate versions; raises one of CONNECTION_FAILURES or KafkaError."""
+async def open_connection(
+    dial: Dial, host: str, port: int, client_id: str, timeout: float, security: Security = PLAINTEXT
+) -> Connection:
+    """Connect, negotiate versions and authenticate; raises one of CONNECTION_FAILURES or KafkaError."""
+    if security.sasl is not None:
+        await security.sasl.prepare()
     connection = Connection(client_id)
     try:
         async with asyncio.timeout(timeout):
             await dial(lambda: connection, host, port)
-            await connection.negotiate()
+            if security.tls is None:
+                await connection.negotiate()
+            else:
+                await connection.negotiate_over_tls(security.tls, host, port)
+            if security.sasl is not None:
+                await connection.authenticate(security.sasl)
     except BaseException:
         connection.close()
         raise

@@ -6,13 +6,16 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from kraft.client.cluster import ClusterOptions
-from kraft.sdk.settings.keywords import ClientSettings
+from kraft.sdk.settings.keywords import ClientSettings, SecuritySettings
 
 if TYPE_CHECKING:  # each function imports its part, so that a first connection loads no producer or consumer
     from kraft.client.consuming.fetcher import FetchOptions
     from kraft.client.consuming.membership import GroupOptions
     from kraft.client.producing.lanes import ProducerOptions
     from kraft.client.producing.transactions import TransactionOptions
+
+SECURED_CONNECT_TIMEOUT = 10.0
+"""Kafka's default, in seconds. TLS and SASL add up to five round trips to a new connection."""
 
 
 def given_options(settings: Mapping[str, Any], **keywords: str) -> dict[str, Any]:
@@ -32,6 +35,10 @@ def cluster_options(settings: ClientSettings) -> ClusterOptions:
         request_timeout="request_timeout_ms",
         connect_timeout="socket_connection_setup_timeout_ms",
     )
+    if settings.keys() & SecuritySettings.__annotations__.keys():
+        from kraft.sdk.settings.security import security_of
+
+        options = {"connect_timeout": SECURED_CONNECT_TIMEOUT, "security": security_of(settings), **options}
     return ClusterOptions(**options)
 
 

@@ -1,0 +1,89 @@
+"""The SASL session of one connection, which is renewed before the broker lets it expire (KIP-368)."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from kafkawire.apis import ApiKey
+from kafkawire.codec.declarations import Message
+from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.protocol.security.sasl_authenticate import SaslAuthenticateRequest
+from kafkawire.protocol.security.sasl_handshake import SaslHandshakeRequest
+from kraft.client.errors import SecurityError
+from kraft.client.security.options import SaslMechanism
+
+RENEW_AFTER = 0.85
+"""The share of a session's lifetime after which the next request starts a re-authentication."""
+
+_OWN_REQUESTS = frozenset({ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
+
+
+class SaslSession:
+    """Authenticates a connection, and holds back other requests during a re-authentication.
+
+    An idle connection needs no timer: the broker accepts a re-authentication even after the session's end.
+    """
+
+    def __init__(
+        self,
+        mechanism: SaslMechanism,
+        transport: asyncio.Transport,
+        send: Callable[[ApiKey, Message], Awaitable[Any]],
+    ) -> None:
+        self._mechanism = mechanism
+        self._transport = transport
+        self._send = send
+        self._loop = asyncio.get_running_loop()
+        self._renew_at = math.inf
+        self._held: list[bytes] = []
+        self.renewal: asyncio.Task[None] | None = None
+
+    def write(self, key: ApiKey, frame: bytes) -> None:
+        """Write a request at once, or in order after the re-authentication that is due."""
+        if key in _OWN_REQUESTS or (self.renewal is None and self._loop.time() < self._renew_at):
+            self._transport.write(frame)
+            return
+        self._held.append(frame)
+        if self.renewal is None:
+            self.renewal = asyncio.create_task(self._renew())
+
+    async def _renew(self) -> None:
+        try:
+            await self._mechanism.prepare()
+            await self.authenticate()
+        except (OSError, KafkaError):
+            self._transport.abort()  # the next connection reports a lasting failure
+            return
+        held, self._held, self.renewal = self._held, [], None
+        if not self._transport.is_closing():
+            self._transport.writelines(held)
+
+    async def authenticate(self) -> None:
+        """Run the mechanism; raises SecurityError, or OSError if the connection closes."""
+        name = self._mechanism.name
+        response = await self._send(ApiKey.SASL_HANDSHAKE, SaslHandshakeRequest(name))
+        if response.error_code:
+            offered = ", ".join(sorted(response.mechanisms))
+            raise SecurityError(
+                f"The listener does not offer {name}. Set sasl_mechanism to one of {offered}."
+                if offered
+                else "The listener does not use SASL. Check the port and security_protocol.",
+                ErrorCode(response.error_code),
+            )
+        await self._mechanism.authenticate(self._exchange)
+
+    async def _exchange(self, message: bytes) -> bytes:
+        sent_at = self._loop.time()
+        response = await self._send(ApiKey.SASL_AUTHENTICATE, SaslAuthenticateRequest(message))
+        if response.error_code:
+            code = ErrorCode(response.error_code)
+            reason = (response.error_message or code.name).rstrip(".")
+            raise SecurityError(
+                f"The broker refused the {self._mechanism.name} login: {reason}. Check the credentials.", code
+            )
+        lifetime = response.session_lifetime_ms / 1000
+        self._renew_at = sent_at + lifetime * RENEW_AFTER if lifetime else math.inf
+        return bytes(response.auth_bytes)

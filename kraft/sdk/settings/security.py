@@ -1,0 +1,100 @@
+"""Turns the settings for TLS and SASL into a `Security`."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from ssl import SSLContext
+
+from kraft.client.errors import SettingsError
+from kraft.client.security.options import SaslMechanism, Security
+from kraft.client.security.passwords import PlainLogin, ScramLogin
+from kraft.client.security.tls import client_context, load_identity, read_store
+from kraft.client.security.tokens import TokenLogin
+from kraft.sdk.settings.jaas import JaasEntry, parse_jaas
+from kraft.sdk.settings.keywords import SecuritySettings
+
+
+def security_of(settings: SecuritySettings) -> Security:
+    """Build the TLS context and the SASL mechanism. Raises SettingsError."""
+    protocol = settings.get("security_protocol") or _implied_protocol(settings)
+    return Security(
+        _context(settings) if protocol.endswith("SSL") else None,
+        _mechanism(settings) if protocol.startswith("SASL") else None,
+    )
+
+
+def _implied_protocol(settings: SecuritySettings) -> str:
+    """Credentials imply TLS: only an explicit SASL_PLAINTEXT sends them unencrypted."""
+    # Other clients' dictionaries have defaults for these two, even without security.
+    prefixes = {name.partition("_")[0] for name in settings.keys() - {"sasl_mechanism", "ssl_check_hostname"}}
+    if "sasl" in prefixes:
+        return "SASL_SSL"
+    return "SSL" if "ssl" in prefixes else "PLAINTEXT"
+
+
+def _context(settings: SecuritySettings) -> SSLContext:
+    if "ssl_context" in settings:
+        context = settings["ssl_context"]
+        for name, value in settings.items():
+            agrees = name == "ssl_context" or (name, value) == ("ssl_check_hostname", context.check_hostname)
+            if name.startswith("ssl_") and not agrees:
+                raise SettingsError(
+                    f"{name} has no effect beside ssl_context. Configure the context instead."
+                )
+        return context
+    context = client_context(_authorities(settings), check_hostname=settings.get("ssl_check_hostname", True))
+    identity = settings.get("ssl_keystore_certificate_chain", "") + settings.get("ssl_keystore_key", "")
+    for location in filter(None, (settings.get("ssl_keystore_location"), settings.get("ssl_key_location"))):
+        identity += read_store(location, settings.get("ssl_keystore_password"))
+    if identity:
+        load_identity(context, identity, settings.get("ssl_key_password"))
+    return context
+
+
+def _authorities(settings: SecuritySettings) -> str | Path | None:
+    location, text = settings.get("ssl_truststore_location"), settings.get("ssl_truststore_certificates")
+    if not location:
+        return text
+    if text is not None:
+        raise SettingsError(
+            "ssl_truststore_location and ssl_truststore_certificates are both set. Remove either."
+        )
+    return (
+        Path(location)
+        if os.path.isdir(location)
+        else read_store(location, settings.get("ssl_truststore_password"))
+    )
+
+
+def _mechanism(settings: SecuritySettings) -> SaslMechanism:
+    function = settings.get("sasl_oauth_token_provider")
+    if "sasl_jaas_config" in settings:
+        login = parse_jaas(settings["sasl_jaas_config"])
+    else:
+        login = JaasEntry(("PLAIN" if function is None else "OAUTHBEARER",), {})
+    if "sasl_mechanism" not in settings and len(login.mechanisms) > 1:
+        raise SettingsError(f"sasl_mechanism is missing. Choose {' or '.join(login.mechanisms)}.")
+    name = settings.get("sasl_mechanism", login.mechanisms[0])
+    extensions = login.extensions | settings.get("sasl_extensions", {})
+    for key, value in extensions.items():
+        if not re.fullmatch(r"(?!auth$)[A-Za-z]+", key) or not re.fullmatch(r"[ -~]+", value):
+            raise SettingsError(
+                f"the SASL extension {key!r} is invalid. Use letters as name and ASCII as value."
+            )
+    if name == "OAUTHBEARER":
+        if function is None:
+            raise SettingsError("OAUTHBEARER needs tokens. Pass a function as sasl_oauth_token_provider.")
+        return TokenLogin(function, extensions)
+    username = settings.get("sasl_username", login.options.get("username"))
+    password = settings.get("sasl_password", login.options.get("password"))
+    if not username or not password:
+        raise SettingsError(
+            f"{name} needs credentials. Set sasl_username and sasl_password, or sasl_jaas_config."
+        )
+    return (
+        PlainLogin(username, password)
+        if name == "PLAIN"
+        else ScramLogin(name, username, password, extensions)
+    )
