@@ -22,6 +22,8 @@ def wrong_type(expected: type, value: object, path: str = "") -> TypeError:
 
 def json_functions(kind: Any) -> _Functions:
     """The encoder and decoder of a type; raises TypeError if the type has no JSON form."""
+    if kind is None:
+        raise TypeError("None has no values")
     if kind is Any:
         return _dump, msgspec.json.decode
     described = _described_types(kind)
@@ -59,6 +61,9 @@ def _pydantic_functions(kind: Any) -> _Functions:
     from pydantic import TypeAdapter, ValidationError
 
     adapter = TypeAdapter(kind)
+    # A model cannot read an alias that is declared for serialization alone.
+    fields = getattr(kind, "model_fields", {}).values()
+    by_alias = not any(each.serialization_alias and not each.validation_alias for each in fields)
 
     def decode(data: bytes) -> Any:
         try:
@@ -68,11 +73,12 @@ def _pydantic_functions(kind: Any) -> _Functions:
             path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
             raise ValueError(f"{first['msg']} - at `${path}`") from None
 
-    def dump(value: object) -> bytes:
-        return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
-
     def encode(value: object) -> bytes:
-        data = dump(value)
+        try:
+            data = adapter.dump_json(value, by_alias=by_alias, round_trip=True, warnings="error")
+        except ValueError:
+            adapter.dump_python(value, warnings="error")  # names the field of an object without a JSON form
+            raise
         decode(data)
         return data
 

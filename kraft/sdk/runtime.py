@@ -8,7 +8,9 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import cached_property
+from threading import get_ident
 from typing import TYPE_CHECKING
+from weakref import WeakSet
 
 from kraft.client.cluster import Cluster
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, explained
@@ -30,7 +32,9 @@ class ClientRuntime:
         self.cluster = Cluster(settings["bootstrap_servers"], cluster_options(settings))
         self.lookup = TopicLookup(self.cluster, settings.get("max_block_ms", 60_000) / 1000)
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._process = os.getpid()
+        self._thread: int | None = None
+        """The thread of the event loop, while the client can be used."""
+        self.is_forked = False
         self._closed = False
         self._closers: list[Closer] = []
         self._guard: AsyncGenerator[None, None] | None = None
@@ -48,13 +52,13 @@ class ClientRuntime:
 
     def check(self) -> None:
         """Raise ClientClosedError unless the client is open on the running event loop."""
-        if self._loop is not asyncio.get_running_loop() or self._closed:
+        if self._thread != get_ident() or self._loop is None or not self._loop.is_running():
             raise ClientClosedError(self._problem())
 
     def _problem(self) -> str:
         if self._loop is None and not self._closed:
             return "The client is not open. Write `async with kraft.connect(...) as k:`."
-        if self._process != os.getpid():
+        if self.is_forked:
             return FORKED
         if self._loop is not None and self._loop.is_closed():
             return "The client's event loop is closed. Connect again on this loop, or use kraft.sync."
@@ -88,7 +92,8 @@ class ClientRuntime:
             await self._disconnect()
             raise
         if self._guard is None:
-            self._loop, self._process = asyncio.get_running_loop(), os.getpid()
+            self._loop, self._thread = asyncio.get_running_loop(), get_ident()
+            _OPENED.add(self)
             self._guard = self._close_with_loop()
             await anext(self._guard)
 
@@ -107,7 +112,7 @@ class ClientRuntime:
         With `failing`, another exception is under way: the flush is bounded, and only logs its failure.
         """
         # A forked child shares the parent's sockets and selector, and must not touch either.
-        if self._closed or self._loop is None or self._loop.is_closed() or self._process != os.getpid():
+        if self._closed or self._loop is None or self._loop.is_closed() or self.is_forked:
             self._closed = True
             return
         self.check()
@@ -120,7 +125,7 @@ class ClientRuntime:
                 steps.push_async_callback(closer)
 
     async def _close_sender(self, *, failing: bool) -> None:
-        self._closed = True
+        self._closed, self._thread = True, None
         if self._guard is not None:
             await self._guard.aclose()
         if "sender" in vars(self):
@@ -129,3 +134,15 @@ class ClientRuntime:
     async def _disconnect(self) -> None:
         await self.cluster.close()
         await asyncio.sleep(0)  # transports close their sockets in the loop's next turn
+
+
+_OPENED: WeakSet[ClientRuntime] = WeakSet()
+
+
+def _disown_after_fork() -> None:
+    for runtime in _OPENED:
+        runtime.is_forked, runtime._thread = True, None
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_disown_after_fork)

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from itertools import repeat
 
 from msgspec.structs import replace
@@ -18,7 +20,7 @@ from kafkawire.errors import KafkaError
 from kafkawire.records import NewRecord
 from kraft.client.cluster import Cluster
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
-from kraft.client.producing.outbox import wall_clock_ms
+from kraft.client.producing.outbox import Headers, wall_clock_ms
 from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordTooLargeError, explain
@@ -31,6 +33,12 @@ _log = logging.getLogger(__name__)
 
 _STICKY_BYTES = 16 * 1024
 """Bytes of a chunk without keys that stay in one partition at least: Java's default `batch.size`."""
+
+_TURN_MS = 4
+"""Milliseconds for which a loop of `send_soon` may keep the event loop to itself."""
+
+_SHORT_KEY = 256
+_remembered_partition = lru_cache(4096)(partition_for_key)
 
 Pending = deque[tuple[PendingBatch, range]]
 """The batches that hold one caller's records, with the indexes of those records."""
@@ -48,9 +56,9 @@ class RecordSender:
         options = replace(options, batch_size=min(options.batch_size, self._max_size))
         self._producer = IdempotentProducer(cluster, options)
         self._outbox = self._producer.outbox
-        self._outbox.isolate_failures(self.report_lost)
+        self._outbox.isolate_failures(self._report_lost)
         self._lost: tuple[KafkaError, int] | None = None
-        self._yielded_ms = 0
+        self._turn_ends_ms = 0
         self._closed = False
 
     async def send(self, record: EncodedRecord) -> RecordMetadata:
@@ -64,21 +72,25 @@ class RecordSender:
             raise explain(error) from error.__cause__
 
     async def send_soon(self, record: EncodedRecord) -> None:
-        """Queue a record, waiting while the buffer is full."""
-        self.raise_lost()
-        await self.queue(record)
-
-    async def queue(self, record: EncodedRecord) -> None:
-        """Queue a record that nobody awaits. The loop gets a turn with each batch and each millisecond."""
+        """Queue a record that nobody awaits. The loop gets a turn with each batch, and after `_TURN_MS`."""
+        self._raise_lost()
         _, _, indexes = await self._queue(record)
-        if indexes.start == 0 or self._yielded_ms != wall_clock_ms():
+        if indexes.start == 0 or wall_clock_ms() > self._turn_ends_ms:
             await asyncio.sleep(0)
-            self._yielded_ms = wall_clock_ms()
+            self._turn_ends_ms = wall_clock_ms() + _TURN_MS
 
-    def append(self, topic: str, value: bytes | None, key: bytes | None, partition: int | None) -> bool:
-        """The shortcut of `send_soon`: add a record to a waiting batch, or return False."""
-        now = wall_clock_ms()
-        if now != self._yielded_ms or self._lost is not None or value is None:
+    def append(
+        self,
+        topic: str,
+        value: bytes | None,
+        key: bytes | None,
+        headers: Headers | None,
+        partition: int | None,
+        timestamp: int | None,
+    ) -> bool:
+        """The shortcut of `send_soon`: add an EncodedRecord's fields to a waiting batch, or return False."""
+        now = time.time_ns() // 1_000_000
+        if now > self._turn_ends_ms or self._lost is not None or self._closed or value is None:
             return False
         size = RECORD_OVERHEAD + len(value)
         if key is not None:
@@ -86,8 +98,12 @@ class RecordSender:
             if partition is None:
                 if (known := self._cluster.topics.get(topic)) is None:
                     return False
-                partition = partition_for_key(key, len(known.partitions))
-        return self._outbox.append(topic, partition, (now, key, value), size)
+                choose = _remembered_partition if len(key) <= _SHORT_KEY else partition_for_key
+                partition = choose(key, len(known.partitions))
+        record = (now if timestamp is None else timestamp, key, value)
+        if headers:
+            return self._outbox.append(topic, partition, (*record, headers), size + headers_size(headers))
+        return self._outbox.append(topic, partition, record, size)
 
     async def _queue(self, record: EncodedRecord) -> tuple[int, PendingBatch, range]:
         topic, value, key, headers, partition, timestamp = record
@@ -177,15 +193,15 @@ class RecordSender:
         self._outbox.hurry()
         for batch in self._outbox.batches():
             await batch.settled(range(len(batch.records)))
-        self.raise_lost()
+        self._raise_lost()
 
-    def report_lost(self, error: KafkaError, count: int) -> None:
+    def _report_lost(self, error: KafkaError, count: int) -> None:
         """Remember that `count` records have failed which nobody awaits."""
         first, earlier = self._lost or (error, 0)
         self._lost = first, earlier + count
 
-    def raise_lost(self) -> None:
-        """Raise the first failure that `report_lost` got since the last call."""
+    def _raise_lost(self) -> None:
+        """Raise the first failure that `_report_lost` got since the last call."""
         if self._lost is not None:
             (error, count), self._lost = self._lost, None
             raise explain(error, f"{count} of the earlier records of send_soon failed. ")
@@ -204,6 +220,6 @@ class RecordSender:
             await self._producer.close(wait=wait)
         finally:
             try:
-                self.raise_lost()
+                self._raise_lost()
             except KafkaError as error:
                 _log.warning("%s", error)

@@ -8,7 +8,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Unpack
 
 from kraft.sdk.errors import TopicExistsError, UsageError, explained
-from kraft.sdk.outgoing import EncodedRecord, HeadersLike, RecordMetadata, checked_partition
+from kraft.sdk.outgoing import (
+    EncodedRecord,
+    HeadersLike,
+    RecordMetadata,
+    checked_partition,
+    encode_headers,
+    epoch_ms,
+)
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 if TYPE_CHECKING:
@@ -55,15 +62,16 @@ class AsyncTopic(TypedTopic[K, V]):
         runtime.check()
         if not self.is_prepared:
             await self.prepare_encoding()
-        if headers is not None or timestamp is not None:
-            await runtime.sender.send_soon(self.encode_prepared(value, key, headers, partition, timestamp))
-            return
-        if partition is not None:
-            checked_partition(partition)
+        # `encode_prepared` is spelled out: its calls and its result would cost a third of the time.
         data: Any = value if self._is_raw and type(value) is bytes else self.encode_value(value)
         key_data = None if key is None else self.encode_key(key)
-        if not runtime.sender.append(self.name, data, key_data, partition):
-            await runtime.sender.send_soon(EncodedRecord(self.name, data, key_data, None, partition))
+        pairs = None if headers is None else encode_headers(headers)
+        partition = None if partition is None else checked_partition(partition)
+        timestamp = None if timestamp is None else epoch_ms(timestamp)
+        if not runtime.sender.append(self.name, data, key_data, pairs, partition, timestamp):
+            await runtime.sender.send_soon(
+                EncodedRecord(self.name, data, key_data, pairs, partition, timestamp)
+            )
 
     async def send_many(
         self,

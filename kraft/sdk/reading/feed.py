@@ -14,11 +14,11 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.topic_consumer import TopicConsumer
 from kraft.client.consuming.watched_topics import TopicSelection
-from kraft.sdk.errors import ClientClosedError, UnknownTopicError, UsageError, explained
+from kraft.sdk.errors import CLOSED, ClientClosedError, UnknownTopicError, UsageError, explained
 from kraft.sdk.reading.handout import Handout
 from kraft.sdk.reading.member import ReadingMember
 from kraft.sdk.reading.options import ReadOptions, reader_fetch_options, reader_settings
-from kraft.sdk.runtime import CLOSED, ClientRuntime
+from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
 
 _TURN = 0.01

@@ -80,6 +80,14 @@ class TopicReader(Generic[K, V]):
         handout.in_hand = (record,)
         return record
 
+    def take_ready(self) -> ConsumerRecord[K, V] | None:
+        """The next record, if handing it out needs no turn of the event loop."""
+        handout = self._handout
+        if not handout.ready or monotonic() > self._feed.turn_ends:
+            return None
+        handout.in_hand = (handout.ready[0],)  # first, so that a KeyboardInterrupt cannot skip the record
+        return handout.ready.popleft()
+
     def batches(self, max_records: int | None = None) -> AsyncIterator[ConsumerRecords[K, V]]:
         """Iterate over batches of up to `max_records` records, each from one partition.
 

@@ -1,0 +1,112 @@
+"""The SDK's producer against brokers that fail: backpressure, cancellation and recovery."""
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+import kraft
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+
+
+@pytest.fixture(autouse=True)
+async def no_task_is_left() -> AsyncIterator[None]:
+    yield
+    files = [task.get_coro().cr_code.co_filename for task in asyncio.all_tasks()]
+    assert not [each for each in files if each.startswith(kraft.__path__[0])]
+
+
+async def test_a_full_buffer_stops_the_sender(fake: Any) -> None:
+    async with kraft.connect(fake.bootstrap, buffer_memory=1000, max_block_ms=0) as k:
+        topic = k.topic("t")
+        sends = [topic.send(bytes(100)) for _ in range(20)]
+        results = await asyncio.gather(*sends, return_exceptions=True)
+    assert [type(each) for each in results] == [kraft.RecordMetadata] * 9 + [kraft.BufferFullError] * 11
+    assert sum(each.end for each in fake.partitions) == 9
+
+
+@pytest.mark.parametrize("way", ["send_soon", "send_many"])
+async def test_values_are_taken_as_fast_as_they_are_stored(fake: Any, way: str) -> None:
+    ahead = []
+    values = (ahead.append(number - fake.partitions[0].end) or bytes(50_000) for number in range(150))
+    async with kraft.connect(fake.bootstrap, buffer_memory=100_000) as k:
+        if way == "send_many":
+            await k.topic("t").send_many(values, partition=0)
+        for value in values:
+            await k.topic("t").send_soon(value, partition=0)
+    assert fake.partitions[0].end == 150
+    assert max(ahead) < 40
+
+
+@pytest.mark.parametrize("turns", [0, 1, 3, 8, 15, 25, 40])
+async def test_a_cancelled_send_harms_no_other(fake: Any, turns: int) -> None:
+    async with kraft.connect(fake.bootstrap) as k:
+        cancelled, other = (asyncio.create_task(k.topic("t").send(b"", partition=0)) for _ in range(2))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        cancelled.cancel()
+        assert (await other).offset == fake.partitions[0].end - 1
+
+
+@pytest.mark.parametrize("turns", [0, 1, 3, 8, 15, 25])
+async def test_closing_ends_the_sends_of_other_tasks(fake: Any, turns: int) -> None:
+    async with kraft.connect(fake.bootstrap, buffer_memory=100) as k:
+        sends = asyncio.gather(*(k.topic("t").send(bytes(70)) for _ in range(5)), return_exceptions=True)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+    kinds = [type(each) for each in await sends]
+    assert set(kinds) <= {kraft.RecordMetadata, kraft.ClientClosedError}
+    assert kinds.count(kraft.RecordMetadata) == sum(each.end for each in fake.partitions)
+
+
+async def test_flush_ends_while_another_task_keeps_sending(fake: Any) -> None:
+    async with kraft.connect(fake.bootstrap, buffer_memory=1000) as k, asyncio.timeout(30):
+        endless = asyncio.create_task(k.topic("t").send_many(itertools.repeat(b""), partition=0))
+        await k.topic("t").send(b"", partition=0)
+        await k.flush()
+        endless.cancel()
+    assert endless.cancelled()
+
+
+async def test_a_leader_that_forgot_the_producer_gets_a_new_epoch(fake: Any) -> None:
+    async with kraft.connect(fake.bootstrap) as k:
+        await k.topic("t").send(b"", partition=0)
+        fake.partitions[0].forget_producers()
+        assert (await k.topic("t").send(b"", partition=0)).offset == 1
+
+
+async def test_a_refusal_after_a_lost_reply_has_an_unknown_outcome(fake: Any) -> None:
+    def refuse_the_retry(node_id: int, key: ApiKey) -> None:
+        if key is ApiKey.PRODUCE and not fake.swallow:
+            fake.failures.append(ErrorCode.MESSAGE_TOO_LARGE)
+
+    fake.swallow, fake.before = 1, refuse_the_retry
+    async with kraft.connect(fake.bootstrap) as k:
+        with pytest.raises(kraft.OutcomeUnknownError, match="may be stored"):
+            await k.topic("t").send_many([b"", b""], partition=0)
+    assert fake.partitions[0].end == 2
+
+
+async def test_a_partition_without_a_leader_is_avoided_and_times_out(fake: Any) -> None:
+    fake.partitions[0].leader = -1
+    async with kraft.connect(fake.bootstrap) as k:
+        assert [(await k.topic("t").send(b"")).partition for _ in range(3)] == [1, 1, 1]
+    async with kraft.connect(fake.bootstrap, delivery_timeout_ms=30) as k:
+        for _ in range(2):
+            with pytest.raises(kraft.UnreachableError, match="brokers are running"):
+                await k.topic("t").send(b"", partition=0)
+
+
+async def test_an_exception_is_not_replaced_by_lost_records(
+    fake: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    fake.failures.append(ErrorCode.INVALID_RECORD)
+    k = await kraft.connect(fake.bootstrap)
+    await k.topic("t").send_soon(b"")
+    with pytest.raises(ZeroDivisionError):
+        async with k:
+            raise ZeroDivisionError
+    assert "1 of the earlier records of send_soon failed" in caplog.text

@@ -1,0 +1,15 @@
+"""Keys go to the partitions that other clients choose, one by one and in bulk."""
+
+from aiokafka.partitioner import murmur2
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
+
+
+@given(st.lists(st.binary(max_size=13)), st.integers(1, 2**31))
+def test_keys_are_hashed_as_by_aiokafka(keys: list[bytes], count: int) -> None:
+    keys += [b"\xff" * len(key) for key in keys]
+    expected = {key: (murmur2(key) & 0x7FFFFFFF) % count for key in keys}
+    assert {key: partition_for_key(key, count) for key in keys} == expected
+    assert partitions_for_keys(keys, count) == expected
