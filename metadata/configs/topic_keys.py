@@ -23,6 +23,9 @@ _BOOLEAN, _STRING, _INT, _LONG = ConfigType.BOOLEAN, ConfigType.STRING, ConfigTy
 _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS
 
+MIN_SEGMENT_BYTES: Final = 1024 * 1024
+"""The lowest `segment.bytes` of any topic. The broker keys of the internal topics accept less."""
+
 COMPRESSION_TYPES: Final = ("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")
 TIMESTAMP_TYPES: Final = ("CreateTime", "LogAppendTime")
 CLEANUP_POLICIES: Final = ("compact", "delete")
@@ -104,7 +107,7 @@ SEGMENTS: Final = (
         _INT,
         1_073_741_824,
         "The size at which a segment is closed and the next one begins. Only closed segments are deleted.",
-        Between(1_048_576, INT_MAX),
+        Between(MIN_SEGMENT_BYTES, INT_MAX),
         synonyms=(Synonym("log.segment.bytes"),),
     ),
     ConfigKey(

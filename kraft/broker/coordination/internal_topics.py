@@ -10,14 +10,12 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.metadata_cache import MetadataCache
+from metadata.configs.topic_keys import MIN_SEGMENT_BYTES
 from metadata.controller.commands.all_commands import ConfigEntry, CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE, MetadataImage
 
 CREATION_TIMEOUT = 5.0
 """Seconds to wait for the topic and its leaders."""
-
-MIN_SEGMENT_BYTES = 1024 * 1024
-"""The lowest `segment.bytes` of any topic. The broker keys of the internal topics accept less."""
 
 _PREFIXES = {CONSUMER_OFFSETS: "offsets.topic", TRANSACTION_STATE: "transaction.state.log"}
 """The prefix of each internal topic's configuration keys."""
