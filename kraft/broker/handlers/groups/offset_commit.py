@@ -7,7 +7,7 @@ and partitions are rejected individually.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from itertools import repeat
 from typing import Final
@@ -26,14 +26,14 @@ from kafkawire.messages import LONG_REQUEST, decode_request_in_steps, encode_res
 from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.committed_offsets import existing_offsets, partition_error
+from kraft.broker.handlers.committed_offsets import answered_topics, existing_offsets, partition_error
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.broker.handlers.topic_names import are_same, find_topic
 from kraft.broker.network.connection import ClientConnection, ResponseSlot
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 from kraft.events import Events
-from metadata.image import MetadataImage, TopicsImage
+from metadata.image import MetadataImage
 
 KNOWN_TIMEOUT: Final = 0.5
 """Seconds to wait for the metadata of partitions that are not known, before they are refused."""
@@ -116,7 +116,9 @@ class OffsetCommitHandler:
                 codes += [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION] * size if done is None else await done
             except KafkaError as error:
                 codes += [error.code] * size
-        response = await finish(_response(message, known, iter(codes), by_id=by_id))
+        make = OffsetCommitResponse.OffsetCommitResponseTopic
+        topics = answered_topics(message, known, codes, make, make.OffsetCommitResponsePartition, by_id=by_id)
+        response = OffsetCommitResponse(topics=await finish(topics))
         steps = encode_response_in_steps(
             ApiKey.OFFSET_COMMIT, version, request.header.correlation_id, response
         )
@@ -186,21 +188,3 @@ def _command(message: OffsetCommitRequest, offsets: Sequence[NewOffset], version
         message.retention_time_ms,
         tells_missing_group=tells_missing_group(version),
     )
-
-
-def _response(
-    message: OffsetCommitRequest, known: TopicsImage, codes: Iterator[ErrorCode], *, by_id: bool
-) -> Steps[OffsetCommitResponse]:
-    """Build the response. `codes` belong to the existing partitions, in request order."""
-    make = OffsetCommitResponse.OffsetCommitResponseTopic
-    topics = []
-    for topic in message.topics:
-        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
-        partitions = []
-        for part in topic.partitions:
-            code = partition_error(found, part.partition_index, by_id=by_id) or next(codes)
-            partitions.append(make.OffsetCommitResponsePartition(part.partition_index, code))
-            yield
-        topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-        yield
-    return OffsetCommitResponse(topics=topics)

@@ -7,7 +7,6 @@ Version 6 refers to topics by id (KIP-1319).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
@@ -22,11 +21,10 @@ from kafkawire.versions.transactions import (
     offset_commit_has_topic_ids,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.committed_offsets import existing_offsets, partition_error
+from kraft.broker.handlers.committed_offsets import answered_topics, existing_offsets
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
-from kraft.broker.handlers.topic_names import are_same, find_topic
+from kraft.broker.handlers.topic_names import are_same
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.turns import Steps
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
 
 _UNREACHED: Final = frozenset(
@@ -54,7 +52,11 @@ class TxnOffsetCommitHandler:
         except KafkaError as error:
             # Earlier parts stay pending. The producer retries all offsets, or aborts.
             codes = [known_offset_commit_code(request.version, error.code)] * len(offsets)
-        return await self._context.turns.finish(_response(message, known, iter(codes), by_id=by_id))
+        make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
+        topics = answered_topics(
+            message, known, codes, make, make.TxnOffsetCommitResponsePartition, by_id=by_id
+        )
+        return TxnOffsetCommitResponse(topics=await self._context.turns.finish(topics))
 
     async def _commit(
         self,
@@ -108,21 +110,3 @@ class TxnOffsetCommitHandler:
             if code is ErrorCode.TRANSACTION_ABORTABLE:
                 raise KafkaError(abortable_offset_commit(request.version))
             raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if code in _UNREACHED else code)
-
-
-def _response(
-    message: TxnOffsetCommitRequest, known: TopicsImage, codes: Iterator[ErrorCode], *, by_id: bool
-) -> Steps[TxnOffsetCommitResponse]:
-    """Build the response. `codes` belong to the existing partitions, in request order."""
-    make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
-    topics = []
-    for topic in message.topics:
-        found = find_topic(known, topic.name, topic.topic_id, by_id=by_id)
-        partitions = []
-        for part in topic.partitions:
-            code = partition_error(found, part.partition_index, by_id=by_id) or next(codes)
-            partitions.append(make.TxnOffsetCommitResponsePartition(part.partition_index, code))
-            yield
-        topics.append(make(name=topic.name, topic_id=topic.topic_id, partitions=partitions))
-        yield
-    return TxnOffsetCommitResponse(topics=topics)
