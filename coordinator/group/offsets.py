@@ -1,12 +1,17 @@
 """Committed offsets, and pending offsets of open transactions (Kafka's `OffsetMetadataManager`).
 
 Each record has its topic's id, so an offset does not apply to a recreated topic.
+
+Kafka's record for an offset with its own expiry has no field for the id. Such a record follows an ordinary
+record of the same commit, and inherits its id. After compaction of the ordinary record, a reload finds no id.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
+
+from msgspec.structs import replace
 
 from coordinator.decision import LogRecord, TransactionMarker
 from coordinator.group.commands import CommitOffsets, FetchedOffset, FetchedOffsets, FetchOffsets
@@ -60,11 +65,20 @@ class Offsets:
             self._settle(key)
             return
         committed = decode_offset(record.value, record.offset)
+        if committed.expires_ms != NO_EXPIRY:
+            committed = self._with_topic_id(key, committed)
         if record.transactional:
             self._open.setdefault(record.producer_id, {})[key] = committed
             self._unstable.setdefault(key.group_id, {}).setdefault(key, set()).add(record.producer_id)
         else:
             self._put(key, committed)
+
+    def _with_topic_id(self, key: OffsetKey, expiring: CommittedOffset) -> CommittedOffset:
+        """Add the topic id of the preceding record, if both records belong to one commit."""
+        known = self._get(key)
+        if known is None or (known.offset, known.committed_ms) != (expiring.offset, expiring.committed_ms):
+            return expiring
+        return replace(expiring, topic_id=known.topic_id)
 
     def _settle(self, key: OffsetKey) -> None:
         """Note that the transaction has no pending value for this offset any more."""
@@ -83,11 +97,14 @@ class Offsets:
             if not producers:
                 self._settle(key)
             if marker.kind is ControlType.COMMIT:
-                known = self._groups.get(key.group_id, {}).get(key.topic, {}).get(key.partition)
+                known = self._get(key)
                 # A later commit outside the transaction wins.
                 if known is None or committed.record_offset > known.record_offset:
                     self._put(key, committed)
         return [] if marker.kind is ControlType.ABORT else [key.group_id for key in pending]
+
+    def _get(self, key: OffsetKey) -> CommittedOffset | None:
+        return self._groups.get(key.group_id, {}).get(key.topic, {}).get(key.partition)
 
     def _put(self, key: OffsetKey, committed: CommittedOffset) -> None:
         topics = self._groups.get(key.group_id)
@@ -195,6 +212,8 @@ class Offsets:
                 topic_id=self._topics.id_of(each.topic) or NO_TOPIC_ID,
             )
             key = encode_offset_key(command.group_id, each.topic, each.partition)
+            if expires_ms != NO_EXPIRY:
+                out.write(key, encode_offset(replace(committed, metadata="", expires_ms=NO_EXPIRY)))
             out.write(key, encode_offset(committed))
             codes.append(ErrorCode.NONE)
         return tuple(codes)

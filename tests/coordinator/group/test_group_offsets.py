@@ -200,11 +200,12 @@ def make_again(groups: Any, name: str, number: int = 2) -> None:
     groups.topics.version += 1
 
 
-def test_offsets_of_a_topic_do_not_apply_to_the_next_one_of_its_name(groups: Any) -> None:
+@pytest.mark.parametrize("retention_ms", [-1, 1_000_000])
+def test_offsets_of_a_topic_do_not_apply_to_the_next_one_of_its_name(groups: Any, retention_ms: int) -> None:
     """The group had no coordinator when the topic was deleted."""
     groups.set_topics(t=1, u=1)
     for topic in ("t", "u"):
-        groups.commit(topic, offset=5)
+        groups.commit(topic, offset=5, retention_ms=retention_ms)
     make_again(groups, "t")
     groups.reload()
     assert (groups.committed("t"), groups.committed("u")) == (-1, 5)
