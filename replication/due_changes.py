@@ -7,7 +7,9 @@ them. A later image replaces a partition's pending change.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Collection
 from enum import IntEnum
+from typing import Final
 
 import msgspec
 
@@ -34,6 +36,10 @@ class DueChange(msgspec.Struct):
     """Whether the replica was removed from this broker."""
 
 
+_ONLY_CONFIGS: Final = DueChange(configs=True)
+"""Shared by many replicas, and never amended."""
+
+
 class DueChanges:
     """The queue of pending changes. `by_key` has all changes and is read-only."""
 
@@ -44,10 +50,19 @@ class DueChanges:
     def want(self, key: TopicIdPartition, urgency: Urgency) -> DueChange:
         """The replica's pending change, for the caller to amend."""
         change = self.by_key.get(key)
-        if change is None:
-            change = self.by_key[key] = DueChange()
+        if change is None or change is _ONLY_CONFIGS:
+            change = self.by_key[key] = DueChange(configs=change is not None)
         self._order[urgency].append(key)
         return change
+
+    def reconfigure_all(self, keys: Collection[TopicIdPartition]) -> None:
+        """Note a changed configuration of every open replica, without a call for each."""
+        pending = dict(self.by_key)
+        for change in pending.values():
+            change.configs = True
+        self.by_key.update(dict.fromkeys(keys, _ONLY_CONFIGS))
+        self.by_key.update(pending)
+        self._order[Urgency.IDLE].extend(keys)
 
     def take(self, key: TopicIdPartition) -> DueChange | None:
         """Remove and return the replica's pending change, or None."""

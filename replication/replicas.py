@@ -163,10 +163,10 @@ class Replicas:
             self._unopened.pop(key, None)
             if key in self._by_key:
                 self._due.want(key, Urgency.GONE).gone = True
-        if changes.topic_configs or changes.broker_configs:
-            concerned = self if changes.broker_configs else self._of_topics(changes.topic_configs)
-            for partition in concerned:
-                self._due.want(partition.key, self._urgency(partition)).configs = True
+        if changes.broker_configs:
+            self._due.reconfigure_all(self._by_key)
+        for partition in self._of_topics(changes.topic_configs):
+            self._due.want(partition.key, self._urgency(partition)).configs = True
         for change in (*changes.lead, *changes.follow):
             key = (change.topic_id.bytes, change.partition)
             known = self._by_key.get(key)

@@ -164,7 +164,7 @@ class View:
             overrides = self.image.configs.topic(topic)
             values = overrides.get(_MIN_ISR.name), overrides.get(_UNCLEAN.name)
             if values not in self._shared_rules:
-                self._shared_rules[values] = self._resolve(overrides)
+                self._shared_rules[values] = self.rules_with(overrides)
             known = self._rules[topic] = self._shared_rules[values]
         return known
 
@@ -172,7 +172,8 @@ class View:
         """The config layers of a topic with these overrides."""
         return ConfigLayers(overrides, {}, self.image.configs.cluster_defaults, self.config.static)
 
-    def _resolve(self, overrides: Mapping[str, str]) -> TopicRules:
+    def rules_with(self, overrides: Mapping[str, str]) -> TopicRules:
+        """The replication settings of a topic with these overrides."""
         layers = self.layers(overrides)
         min_isr = value_of(_MIN_ISR, layers)
         assert isinstance(min_isr, int)

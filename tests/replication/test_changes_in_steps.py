@@ -10,9 +10,11 @@ import pytest
 from kafkawire.errors import ErrorCode
 from logstore.steps import run
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
+from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType
 from replication.follower import FollowerRole
 from replication.leader import LeaderRole
 from replication.replicas import OPENED_TOGETHER
+from tests.counted_calls import calls_of
 
 MANY = 3 * OPENED_TOGETHER
 
@@ -196,3 +198,20 @@ def test_topics_are_unopened_until_the_last_log_is_open(make_bench: Make) -> Non
     assert (len(replicas), replicas.unopened_topics()) == (OPENED_TOGETHER, {topic_id})
     run(steps)
     assert (len(replicas), replicas.unopened_topics()) == (MANY, set())
+
+
+def test_a_cluster_wide_setting_is_queued_without_work_for_each_replica(make_bench):
+    bench = make_bench()
+    bench.create(*[(1, 2)] * 100, (1, 3))
+    replicas = bench.brokers[1].replicas
+    bench.fence(3)
+    replicas.begin(bench.image, bench.now)
+    bench.controller.commit(
+        [ConfigRecord(ConfigResourceType.BROKER, CLUSTER_DEFAULT, "min.insync.replicas", "3")]
+    )
+    assert calls_of(lambda: replicas.begin(bench.image, bench.now)) < 100
+    bench.fence(2)
+    bench.hear(1)
+    for replica in replicas:
+        assert replica.settings.min_insync_replicas == 3
+        assert replica.partition_epoch == bench.state(replica.index).partition_epoch

@@ -6,7 +6,7 @@ Partitions in the same state share one computed change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from itertools import accumulate, chain
 from operator import itemgetter
 from typing import Final
@@ -101,13 +101,13 @@ Pick = Callable[[Sequence[PartitionImage]], list[int]]
 """Selects partitions by position. Runs over the whole cluster, so keep it to one comprehension."""
 
 
-def find(view: View, pick: Pick) -> PartitionPlaces:
-    """The selected partitions.
+def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> PartitionPlaces:
+    """The selected partitions of the topics `among`, by default of all topics.
 
     Every topic's first partitions precede a large topic's last partitions, so that large topics do not delay
     small topics.
     """
-    topics = list(view.image.topics)
+    topics = list(view.image.topics if among is None else among)
     by_topic = [topic.partitions for topic in topics]
     starts = list(accumulate(map(len, by_topic), initial=0))
     found = []

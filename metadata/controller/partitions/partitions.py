@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Final
 
 from kafkawire.errors import ErrorCode
@@ -78,7 +78,7 @@ def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
 
     Does one step; `elect_for_leaderless` handles the remaining partitions.
     """
-    changes = _elections(view, lambda other: other == broker_id or view.is_active(other))
+    changes = elections(view, lambda other: other == broker_id or view.is_active(other))
     for number, name in find(view, _leaderless):
         if changes.is_enough:
             break
@@ -89,7 +89,7 @@ def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
 def elect_for_leaderless(view: View) -> Generator[Sequence[MetadataRecord], View, View]:
     """Elect leaders for all leaderless partitions where possible, in steps."""
     places = find(view, _leaderless)
-    return (yield from change_in_steps(view, places, _leaderless, _elections))
+    return (yield from change_in_steps(view, places, _leaderless, elections))
 
 
 def has_many_leaderless(view: View) -> bool:
@@ -101,20 +101,7 @@ def _leaderless(partitions: Sequence[PartitionImage]) -> list[int]:
     return [number for number, each in enumerate(partitions) if each.leader == NO_LEADER]
 
 
-def reconsider(view: View, topics: Iterable[str]) -> list[MetadataRecord]:
-    """Reapply the topics' rules to partitions that have an ELR or no leader."""
-    changes = _elections(view)
-    for name in topics:
-        topic = view.image.topics.get(name)
-        if topic is None:
-            continue
-        for number, partition in enumerate(topic.partitions):
-            if partition.elr or not partition.has_leader:
-                changes.change(topic, number)
-    return changes.records()
-
-
-def _elections(view: View, may_lead: Callable[[int], bool] | None = None) -> BulkChanges:
+def elections(view: View, may_lead: Callable[[int], bool] | None = None) -> BulkChanges:
     """Apply the election rules without proposing a new ISR."""
     return BulkChanges(
         view, lambda partition, rules: Change(partition.isr, _election(rules)), may_lead or view.is_active

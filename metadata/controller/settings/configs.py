@@ -35,15 +35,13 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigsReply,
 )
 from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief, config_items
-from metadata.controller.partitions.partitions import reconsider
+from metadata.controller.partitions.bulk_changes import AT_ONCE
+from metadata.controller.partitions.partitions import elect_for_leaderless
+from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
 from metadata.image import ConfigResource, MetadataImage
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
-from metadata.replay import replay
 
-MIN_ISR: Final = "min.insync.replicas"
-
-ELECTION_KEYS: Final = frozenset({MIN_ISR, "unclean.leader.election.enable"})
-"""Keys that affect partition state. Changing a key updates the partitions in the same batch."""
+_UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
 
 _KEYS: Final[Mapping[ConfigResourceType, Mapping[str, ConfigKey]]] = {
     ConfigResourceType.TOPIC: TOPIC_KEYS,
@@ -73,7 +71,7 @@ def min_isr_records(view: View) -> list[MetadataRecord]:
         for resource, values in view.image.configs.by_resource.items()
         if resource.type is ConfigResourceType.BROKER and resource.name and MIN_ISR in values
     ]
-    return _with_partitions(view, configs)
+    return with_cleared_elrs(view, configs)
 
 
 def alter_configs(
@@ -84,22 +82,39 @@ def alter_configs(
     configs: list[ConfigRecord] = []
     results = []
     items = 0
+    may_elect = False
     for resource in command.resources:
         if items >= ITEMS_PER_STEP:
-            view = yield () if command.validate_only else _with_partitions(view, configs)
+            view = yield with_cleared_elrs(view, configs)
             configs, items = [], 0
         items += 1 + config_items(alteration.value for alteration in resource.ops)
         try:
             _check_once(counts, resource)
             target = _existing(view.image, resource)
             items += config_items(view.image.configs.of(target).values())  # these are validated again
-            configs += _alter(view, target, resource, replace=command.replace)
+            records = _alter(view, target, resource, replace=command.replace)
+            if command.validate_only:
+                records = []
+            outdated = outdated_elrs(view, records)
+            if len(outdated) > AT_ONCE:
+                view = yield with_cleared_elrs(view, configs)
+                configs = []
+                view = yield from clear_elrs_ahead(view, records, outdated)
+                # Other commands may have changed or deleted the resource meanwhile.
+                records = _alter(view, _existing(view.image, resource), resource, replace=command.replace)
+            configs += records
+            items += len(outdated)
+            may_elect |= any(record.name == _UNCLEAN_ELECTION for record in records)
         except KafkaError as error:
             results.append(AlterConfigsResult(resource.type, resource.name, error.code, brief(error)))
         else:
             results.append(AlterConfigsResult(resource.type, resource.name))
     reply = IncrementalAlterConfigsReply(tuple(results))
-    return Decision((), reply) if command.validate_only else Decision(_with_partitions(view, configs), reply)
+    if not may_elect:
+        return Decision(with_cleared_elrs(view, configs), reply)
+    view = yield with_cleared_elrs(view, configs)
+    yield from elect_for_leaderless(view)
+    return Decision((), reply)
 
 
 def _check_once(counts: Counter[tuple[int, str]], resource: AlterConfigsResource) -> None:
@@ -266,20 +281,3 @@ def altered_list(key: ConfigKey, layers: ConfigLayers, op: AlterConfigOp, text: 
         else:
             items.pop(item, None)
     return format_value(tuple(items)) or ""
-
-
-def _with_partitions(view: View, configs: list[ConfigRecord]) -> list[MetadataRecord]:
-    """The records, followed by the resulting partition changes."""
-    records: list[MetadataRecord] = [*configs]
-    topics: set[str] = set()
-    for record in configs:
-        if record.name not in ELECTION_KEYS:
-            continue
-        if record.resource_type is ConfigResourceType.TOPIC:
-            topics.add(record.resource_name)
-        elif record.resource_name == CLUSTER_DEFAULT:
-            topics.update(view.image.topics.by_name)
-    if topics:
-        after = View(view.config, replay(view.image, configs, view.image.next_offset))
-        records += reconsider(after, topics)
-    return records

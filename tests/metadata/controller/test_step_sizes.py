@@ -29,7 +29,7 @@ from metadata.controller.commands.client_commands import (
     ScramUpsertion,
 )
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from metadata.records import ConfigResourceType, QuotaEntityPart
+from metadata.records import CLUSTER_DEFAULT, ConfigResourceType, QuotaEntityPart, RemoveTopicRecord
 from metadata.serde import encode_record
 from tests.counted_calls import calls_of
 from tests.metadata.conftest import Cluster, begin, unchecked_cluster
@@ -122,3 +122,48 @@ def test_changes_of_long_lists(op: AlterConfigOp) -> None:
         AlterConfigsResource(ConfigResourceType.TOPIC, each.name, ops) for each in cluster.image.topics
     )
     assert longest_step(cluster, IncrementalAlterConfigs(tuple(resources))) < MAX_CALLS
+
+
+def setting(name: str, value: str, topic: str | None = None) -> IncrementalAlterConfigs:
+    """Set a key of a topic, or of the cluster."""
+    kind = ConfigResourceType.TOPIC if topic else ConfigResourceType.BROKER
+    ops = (ConfigAlteration(name=name, op=AlterConfigOp.SET, value=value),)
+    return IncrementalAlterConfigs((AlterConfigsResource(kind, topic or CLUSTER_DEFAULT, ops),))
+
+
+def below_min_isr(topics: int, partitions: int) -> Cluster:
+    """Broker 1 is the eligible leader replica of every partition."""
+    cluster = with_topics(topics, partitions)
+    cluster.ask(setting("min.insync.replicas", "3"))
+    cluster.fence(1)
+    return cluster
+
+
+def test_no_image_has_a_lower_min_isr_together_with_outdated_eligible_replicas() -> None:
+    cluster = below_min_isr(4000, 1)
+    cluster.ask(setting("min.insync.replicas", "3", "t7"))
+    images = []
+    cluster.controller._observe = lambda _, new: images.append(new)
+    assert longest_step(cluster, setting("min.insync.replicas", "4")) < MAX_CALLS
+    assert all(topic.partitions[0].elr for topic in cluster.image.topics)
+    assert longest_step(cluster, setting("min.insync.replicas", "2")) < MAX_CALLS
+    first = next(each for each in images if each.configs.cluster_defaults["min.insync.replicas"] == "2")
+    assert [topic.name for topic in first.topics if topic.partitions[0].elr] == ["t7"]
+
+
+def test_a_topic_that_is_deleted_between_steps_gets_no_config() -> None:
+    cluster = below_min_isr(1, 5000)
+    deciding = begin(cluster, setting("min.insync.replicas", "2", "t0"))
+    cluster.controller.commit(deciding.step(cluster.image))
+    cluster.inherit(RemoveTopicRecord(cluster.image.topics.by_name["t0"].topic_id))
+    cluster.controller._carry_out(deciding)
+    assert not cluster.image.configs.topic("t0")
+
+
+def test_allowing_unclean_elections_in_the_cluster() -> None:
+    cluster = with_topics(4000, 1)
+    cluster.fence(1, 2, 3)
+    cluster.heartbeat(1)
+    assert not cluster.partition("t0").has_leader
+    assert longest_step(cluster, setting("unclean.leader.election.enable", "true")) < MAX_CALLS
+    assert {topic.partitions[0].leader for topic in cluster.image.topics} == {1}
