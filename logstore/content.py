@@ -20,7 +20,7 @@ from logstore.disk.storage import Storage, StorageError, Syncable
 from logstore.durability import LogSyncState
 from logstore.epochs import EpochCache
 from logstore.producers.producers import ProducerStates
-from logstore.producers.replay import note_batch, rebuild_producers, restore_producers
+from logstore.producers.replay import note_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
 from logstore.recovery.recovery import LoadedLog
 from logstore.segments.segment import Segment
@@ -38,7 +38,6 @@ class LogContent:
     __slots__ = (
         "_directory",
         "_noted",
-        "_snapshots",
         "_storage",
         "cleaned_to",
         "config",
@@ -53,6 +52,7 @@ class LogContent:
         "replacements",
         "rewriting",
         "segments",
+        "snapshots",
         "start_offset",
     )
 
@@ -68,7 +68,7 @@ class LogContent:
     ) -> None:
         self._storage = storage
         self._directory = directory
-        self._snapshots = SnapshotFiles(storage, directory)
+        self.snapshots = SnapshotFiles(storage, directory)
         self._noted = 0
         """Batches since the last producer snapshot."""
         self.config = config
@@ -181,12 +181,12 @@ class LogContent:
         if self._noted >= len(self.producers):  # a large snapshot takes longer
             self._noted = 0
             with contextlib.suppress(StorageError):  # then a truncation takes longer
-                self._snapshots.save(self.end_offset, self.producers)
-                self._snapshots.remove_strays(each.base_offset for each in self.segments.all)
+                self.snapshots.save(self.end_offset, self.producers)
+                self.snapshots.remove_strays(each.base_offset for each in self.segments.all)
 
     def roll(self) -> None:
         """Start a new segment. After a StorageError the old segment stays active."""
-        snapshot = self._snapshots.save(self.end_offset, self.producers)
+        snapshot = self.snapshots.save(self.end_offset, self.producers)
         indexes = self.segments.roll(self.end_offset, self.config, self.now_ms)
         self.durability.unsynced.extend((snapshot, *indexes))
         self.durability.names_changed = True
@@ -240,10 +240,10 @@ class LogContent:
                 self.durability.lower(self.end_offset)
                 self.cleaned_to = min(self.cleaned_to, self.end_offset)
                 self.start_offset = min(self.start_offset, self.end_offset)
-                self._snapshots.remove_after(self.end_offset)
+                self.snapshots.remove_after(self.end_offset)
                 if self.producers.reach(self.end_offset):
                     self.producers = restore_producers(
-                        self._snapshots, self.segments.all, self.end_offset, self.now_ms
+                        self.snapshots, self.segments.all, self.end_offset, self.now_ms
                     )
                 # Snapshots and epochs can wait for the next sync. After a power cut, recovery detects stale
                 # files.
@@ -257,7 +257,7 @@ class LogContent:
             self.cuts += 1
             self.durability.lower(offset)
             self.segments.reset(offset, self.config, self.now_ms)
-            self._snapshots.remove_after(-1)
+            self.snapshots.remove_after(-1)
             self.producers = ProducerStates()
             self.start_offset = self.end_offset = self.cleaned_to = offset
             self.durability.names_changed = True
@@ -327,13 +327,6 @@ class LogContent:
             self.replacements += 1
             self.durability.names_changed = True
 
-    def recall_producers(self, base_offset: int) -> None:
-        """Rebuild the producer state that was unreadable before the segment at `base_offset` was repaired."""
-        if self.producers.incomplete:
-            verifications = self.producers.verifications
-            self.producers = rebuild_producers(self._snapshots, self.segments.all, base_offset, self.now_ms)
-            self.producers.verifications = verifications
-
     def sync_names(self) -> None:
         """Sync the log's directory; raises StorageError."""
         self._storage.sync_directory(self._directory)
@@ -344,7 +337,7 @@ class LogContent:
             # An empty log that never had records has nothing to save, and a broker may have thousands.
             if clean and self.failure is None and (self.end_offset or self.cuts):
                 self.segments.active.save(durable=True)
-                self._snapshots.save(self.end_offset, self.producers)
+                self.snapshots.save(self.end_offset, self.producers)
                 if self.durability.epochs_changed:
                     self.save_epochs(durable=True)
         finally:

@@ -12,7 +12,9 @@ from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.segment import Segment
+from logstore.steps import LogSteps, run
 
+_BATCHES_PER_STEP = 128
 _EARLIER_ENTRIES = 8
 _EARLIER_BYTES = 256 * 1024
 
@@ -59,54 +61,59 @@ def restore_producers(
 
     A corrupt batch makes the state `incomplete`. Raises StorageError.
     """
+    start, states = load_producers(snapshots, segments, end)
+    run(replay_range(states, segments, start, end, now_ms))
+    return states
+
+
+def load_producers(
+    snapshots: SnapshotFiles, segments: Sequence[Segment], end: int
+) -> tuple[int, ProducerStates]:
+    """The offset and the state of the latest usable snapshot up to `end`. Raises StorageError."""
     start, states = snapshots.load(at_most=end)
     first = segments[0].base_offset if segments else end
     if start is None or start < first:
         # A snapshot from before the first segment may hold transactions whose markers are deleted.
-        start, states = first, ProducerStates()
-    elif len(states):
+        return first, ProducerStates()
+    if len(states):
         _remember_earlier(states, segments, start)
+    return start, states
+
+
+def replay_range(
+    states: ProducerStates, segments: Sequence[Segment], start: int, end: int, now_ms: int
+) -> LogSteps[None]:
+    """Apply the batches in [start, end) to `states`. Raises StorageError."""
     for segment in segments:
         if segment.next_offset > start and segment.base_offset < end:
-            _replay(states, segment, start, end, now_ms)
-    return states
+            yield from replay_segment(states, segment, start, end, now_ms)
 
 
-def rebuild_producers(
-    snapshots: SnapshotFiles, segments: Sequence[Segment], start: int, now_ms: int
-) -> ProducerStates:
-    """Replay the segments from base offset `start` on, and rewrite their snapshots and transaction indexes.
+def replay_segment(
+    states: ProducerStates, segment: Segment, start: int, end: float, now_ms: int
+) -> LogSteps[AbortedTransactions]:
+    """Apply a segment's batches in [start, end) to `states`; return the transactions that they abort.
 
-    Needed after a repair: the corrupt batch may have begun or ended a transaction. Raises StorageError.
+    Batches that are appended between the steps count too. Raises StorageError.
     """
-    snapshots.remove_after(start)
-    states = restore_producers(snapshots, segments, start, now_ms)
-    for segment in segments:
-        if segment.base_offset < start:
-            continue
-        if segment.base_offset > start:
-            snapshots.save(segment.base_offset, states)
-        aborted = _replay(states, segment, segment.base_offset, segment.next_offset, now_ms)
-        if not states.incomplete and list(aborted) != list(segment.aborted):
-            segment.aborted = aborted
-            segment.save_aborted()
-    return states
-
-
-def _replay(
-    states: ProducerStates, segment: Segment, start: int, end: int, now_ms: int
-) -> AbortedTransactions:
-    """Apply a segment's batches in [start, end) to `states`; return the transactions that they abort."""
     aborted = AbortedTransactions()
     try:
-        for position, header in segment.scan(segment.locate(start)):
-            if header.base_offset >= end:
-                break
-            if transaction := note_stored_batch(states, segment, position, header, now_ms):
-                aborted.append(transaction)
+        resume_at = segment.locate(start)
+        while True:
+            yield None
+            for done, (position, header) in enumerate(segment.scan(resume_at)):
+                if header.base_offset >= end:
+                    return aborted
+                if done == _BATCHES_PER_STEP:
+                    resume_at = position
+                    break
+                if transaction := note_stored_batch(states, segment, position, header, now_ms):
+                    aborted.append(transaction)
+            else:
+                return aborted
     except KafkaError:
         states.incomplete = True
-    return aborted
+        return aborted
 
 
 def _remember_earlier(states: ProducerStates, segments: Sequence[Segment], start: int) -> None:

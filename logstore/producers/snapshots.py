@@ -10,7 +10,7 @@ If a snapshot is unreadable, the state is rebuilt from an earlier snapshot or fr
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from struct import Struct
 
@@ -135,6 +135,18 @@ class SnapshotFiles:
         """Remove the snapshots after `offset`."""
         for suffix in (PRODUCER_SNAPSHOT, INCOMPLETE_SNAPSHOTS):
             self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
+
+    def keep_rebuilt(self, start: int, complete: Mapping[int, bool]) -> None:
+        """Remove the snapshots after `start`, except the rebuilt snapshots.
+
+        `complete` tells for each rebuilt offset whether its state is complete.
+        """
+        marked = min((offset for offset in complete if not complete[offset]), default=None)
+        if marked is not None:
+            write_whole(self._storage, path_of(self._directory, marked, INCOMPLETE_SNAPSHOTS), b"")
+        self._remove(found for found in self.offsets() if found > start and found not in complete)
+        marks = self.offsets(INCOMPLETE_SNAPSHOTS)
+        self._remove((found for found in marks if found > start and found != marked), INCOMPLETE_SNAPSHOTS)
 
     def remove_strays(self, segment_bases: Iterable[int]) -> None:
         """Remove the snapshots that belong to no segment, except the latest of them.

@@ -17,14 +17,15 @@ from operator import attrgetter
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.records import check_crc, headers, placeholder_at
+from kafkawire.records import BatchHeader, check_crc, headers, placeholder_at
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
 from logstore.recovery.integrity import Integrity
+from logstore.recovery.producer_rebuild import ProducerRebuild
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, in_thread
+from logstore.steps import LogSteps, guarded, in_thread
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -56,6 +57,11 @@ class Repair:
         self._aborted: list[AbortedTransaction] = []
         self.next_offset = self._end
         self.up_to = old[-1].next_offset
+        self._rebuild = (
+            ProducerRebuild(content, self._end, self.up_to) if content.producers.incomplete else None
+        )
+        self._first_needed = old[0]
+        """The first segment that retention must not delete."""
 
     def check(self) -> None:
         """Raise RepairAborted if the log has changed since the repair started."""
@@ -63,7 +69,7 @@ class Repair:
         if (
             content.failure is not None
             or content.cuts != self._cuts
-            or content.segments.has_deleted(self._old[0])
+            or content.segments.has_deleted(self._first_needed)
         ):
             raise RepairAborted("the log has changed")
 
@@ -72,6 +78,10 @@ class Repair:
 
         Raises RepairAborted, StorageError.
         """
+        if self._rebuild is not None:
+            self._first_needed = self._content.segments.all[0]
+            yield from guarded(self._rebuild.replay_earlier(), self.check)
+            self._first_needed = self._old[0]
         if not self._compacted:
             yield from self._copy_from(self._old[0])
             for transaction in self._old[0].aborted:
@@ -92,10 +102,15 @@ class Repair:
             fits = fits and header.base_offset >= self._end
             if not fits or header.next_offset > first_damaged:
                 break
-            yield from self._cleaned.add(data)
+            yield from self._write(header, data)
             self._end = header.next_offset
-            yield None
-            self.check()
+
+    def _write(self, header: BatchHeader, batch: bytes) -> LogSteps[None]:
+        if self._rebuild is not None:
+            self._rebuild.note(header, batch)
+        yield from self._cleaned.add(batch)
+        yield None
+        self.check()
 
     def add(
         self, records: Buffer, next_offset: int, aborted: Iterable[AbortedTransaction] = ()
@@ -114,8 +129,7 @@ class Repair:
             ):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {self.next_offset}")
             self._end = self.next_offset = header.next_offset
-            yield from self._cleaned.add(bytes(records[position : position + header.size]))
-            self.check()
+            yield from self._write(header, bytes(records[position : position + header.size]))
         if next_offset <= self.next_offset and not records:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"nothing at {self.next_offset}")
         self._note_aborted(aborted)
@@ -139,13 +153,16 @@ class Repair:
             epoch = max(0, self._content.epochs.epoch_at(self.up_to - 1))
             yield from self._cleaned.add(placeholder_at(self.up_to - 1, epoch))
             self.check()
-        for transaction in self._aborted:
+        rebuild = self._rebuild
+        for transaction in self._aborted if rebuild is None or rebuild.states.incomplete else rebuild.aborted:
             self._cleaned.note_aborted(transaction)
         yield from self._cleaned.finish()
         self.check()
+        if rebuild is not None:
+            yield from guarded(rebuild.replay_later(), self.check)
+            rebuild.install()
         self._content.swap(self._old)
         self._integrity.forget(self._old)
-        self._content.recall_producers(self._old[0].base_offset)
         if self._compacted:
             self._content.cleaned_to = min(self._content.cleaned_to, self._old[0].base_offset)
         yield from in_thread(self._content.sync_names)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from kafkawire.records import ControlType, build_batch, build_control_batch
 from logstore.config import LogConfig
 from logstore.log import Origin
+from logstore.steps import LogSteps, guarded, run
+from tests.counted_calls import calls_of
 from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, look_at_all, repair
 
 MAGIC_BIT = 8 * 16
@@ -16,6 +20,11 @@ MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
 def written(history: str, segment_bytes: int = 100) -> Replica:
     """A log with a batch for each letter: t(ransactional), p(lain), C(ommit), A(bort). `|` is a restart."""
     replica = Replica(LogConfig(segment_bytes=segment_bytes))
+    append(replica, history)
+    return replica
+
+
+def append(replica: Replica, history: str) -> None:
     producer = {"producer_id": PRODUCER, "producer_epoch": 0}
     for letter in history:
         if letter == "|":
@@ -28,7 +37,6 @@ def written(history: str, segment_bytes: int = 100) -> Replica:
             options = {"transactional": True, **producer} if letter == "t" else {}
             batch = build_batch([(NOW_MS, None, b"")], **options)
         replica.log.append_as_leader(batch, 0, NOW_MS, origin=Origin.COORDINATOR)
-    return replica
 
 
 def restart(replica: Replica) -> None:
@@ -76,3 +84,60 @@ def test_a_corrupt_batch_that_producer_state_is_read_from_does_not_stop_the_star
     look_at_all(log, do_all)
     repair(log, healthy, do_all)
     assert (log.end_offset, log.last_stable_offset(4)) == (4, 4)
+
+
+def with_rotten_second_segment(do_all: DoAll, tail: str) -> Replica:
+    """A log of `tCt` whose commit is unreadable. `tail` continues the third segment."""
+    replica = written("tCt")
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
+    replica.log = replica.open(recovery_point=2)
+    look_at_all(replica.log, do_all)
+    assert replica.log.integrity.damaged
+    assert replica.log.producers.incomplete
+    replica.log.config = LogConfig()
+    append(replica, tail)
+    return replica
+
+
+def test_producer_state_is_rebuilt_in_short_steps(do_all: DoAll) -> None:
+    replica = with_rotten_second_segment(do_all, "t" * 3000)
+
+    def take(steps: LogSteps[None]) -> None:
+        taken = [None]
+        while taken[-1] is not StopIteration:
+            if taken[-1] is not None:
+                taken[-1]()
+            assert calls_of(lambda: taken.append(next(steps, StopIteration))) < 5000
+
+    repair(replica.log, written("tCt").log, take)
+    assert replica.log.last_stable_offset(3003) == 2
+
+
+@pytest.mark.parametrize("segment_bytes", [1000, 1_000_000])
+def test_transactions_between_the_steps_of_a_repair_count(do_all: DoAll, segment_bytes: int) -> None:
+    replica = with_rotten_second_segment(do_all, "t" * 500)
+    replica.log.config = LogConfig(segment_bytes=segment_bytes)
+    repair(replica.log, written("tCt").log, lambda steps: run(guarded(steps, lambda: append(replica, "At"))))
+    end = replica.log.end_offset
+    healthy = written("tCt" + "t" * 500 + "At" * ((end - 503) // 2), 1_000_000).log
+    for _ in range(2):
+        assert not replica.log.producers.incomplete
+        assert replica.log.aborted_transactions(0, end) == healthy.aborted_transactions(0, end)
+        assert replica.log.last_stable_offset(end) == end - 1
+        restart(replica)
+
+
+@pytest.mark.parametrize("steps_taken", range(1, 16))
+def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
+    do_all: DoAll, steps_taken: int
+) -> None:
+    replica, healthy = with_rotten_second_segment(do_all, "t" * 300), written("tCt").log
+    left = [None] * steps_taken
+    with contextlib.suppress(IndexError):
+        repair(replica.log, healthy, lambda steps: run(guarded(steps, left.pop)))
+    restart(replica)
+    look_at_all(replica.log, do_all)
+    if replica.log.integrity.damaged:
+        repair(replica.log, healthy, run)
+    assert replica.log.last_stable_offset(303) == 2

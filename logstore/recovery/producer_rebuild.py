@@ -1,0 +1,66 @@
+"""Rebuilds producer state during a repair: the corrupt batch may have begun or ended a transaction.
+
+The replay precedes the swap of the segment. After an interruption the log is still corrupt, so the next
+repair starts the replay again.
+"""
+
+from __future__ import annotations
+
+import math
+
+from kafkawire.aliases import Buffer
+from kafkawire.records import BatchHeader
+from logstore.content import LogContent
+from logstore.producers.replay import control_of, load_producers, note_batch, replay_range, replay_segment
+from logstore.segments.aborted import AbortedTransaction
+from logstore.steps import LogSteps
+
+
+class ProducerRebuild:
+    """Replays a log whose offsets in [start, end) are being replaced.
+
+    Call the methods in their order. The log may grow meanwhile. All methods raise StorageError.
+    """
+
+    def __init__(self, content: LogContent, start: int, end: int) -> None:
+        self._content = content
+        self._start = start
+        self._end = end
+        self._loaded_at, self.states = load_producers(content.snapshots, content.segments.all, start)
+        self.aborted: list[AbortedTransaction] = []
+        """The transactions that the new segment aborts."""
+        self._complete: dict[int, bool] = {}
+        """Whether each rewritten snapshot is complete, by offset."""
+
+    def replay_earlier(self) -> LogSteps[None]:
+        """Replay the batches between the latest snapshot and `start`. Usually there are none."""
+        segments = tuple(self._content.segments.all)
+        return replay_range(self.states, segments, self._loaded_at, self._start, self._content.now_ms)
+
+    def note(self, header: BatchHeader, batch: Buffer) -> None:
+        """Apply a batch of the new segment. Raises KafkaError for an unreadable marker."""
+        if header.has_producer:
+            control = control_of(batch, 0, header)
+            if aborted := note_batch(self.states, header, control, header.base_offset, self._content.now_ms):
+                self.aborted.append(aborted)
+
+    def replay_later(self) -> LogSteps[None]:
+        """Replay the segments from `end` on, and rewrite their snapshots and transaction indexes."""
+        content, states = self._content, self.states
+        start = self._end
+        while later := [each for each in content.segments.all if each.base_offset >= start]:
+            for segment in later:
+                base_offset = segment.base_offset
+                content.snapshots.save(base_offset, states)
+                self._complete[base_offset] = not states.incomplete
+                aborted = yield from replay_segment(states, segment, base_offset, math.inf, content.now_ms)
+                if not states.incomplete and list(aborted) != list(segment.aborted):
+                    segment.aborted = aborted
+                    segment.save_aborted()
+            start = later[-1].base_offset + 1
+
+    def install(self) -> None:
+        """Replace the log's producer state. Call in the last step of `replay_later`."""
+        self._content.snapshots.keep_rebuilt(self._start, self._complete)
+        self.states.verifications = self._content.producers.verifications
+        self._content.producers = self.states
