@@ -9,10 +9,12 @@ from typing import Final, NamedTuple
 
 from coordinator.patterns import matching
 from coordinator.work import Work
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from metadata.delta import MetadataDelta
 from metadata.image import TopicsImage
 
+SPARE_NAMES: Final = 3000
+"""Names by which one subscription may exceed the number of topics in the cluster."""
 _KEPT_EXPRESSIONS: Final = 256
 _FEW: Final = 1000
 """Number of deleted topic names that is too small to be worth a cleanup."""
@@ -96,9 +98,19 @@ class KnownTopics:
         """The topic's name, None if it is gone."""
         return self._names.get(topic_id)
 
+    def check_subscription(self, names: int) -> None:
+        """Raise KafkaError(INVALID_REQUEST) for far more names than topics. Each name slows a join."""
+        most = len(self._by_name) + SPARE_NAMES
+        if names > most:
+            raise KafkaError(
+                ErrorCode.INVALID_REQUEST,
+                f"The subscription has {names} topic names, and the limit is {most}. "
+                "Leave out topics that do not exist, or subscribe by regular expression.",
+            )
+
     def existing(self, names: Iterable[str]) -> list[KnownTopic]:
         """The named topics that exist, sorted by name."""
-        return [self._by_name[name] for name in sorted(names) if name in self._by_name]
+        return [self._by_name[name] for name in sorted(filter(self._by_name.__contains__, names))]
 
     def matches(self, regexes: Iterable[str]) -> Work[dict[str, tuple[str, ...]]]:
         """The sorted names that each expression matches. Invalid expressions are left out."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from coordinator.decision import ShardDecision
-from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
+from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE, topic_count
 from coordinator.group.commands import (
     UNKNOWN_MEMBER,
     Heartbeat,
@@ -81,6 +81,7 @@ class ClassicMembers:
         out = Effects()
         draft = self._groups.draft(command.group_id, out)
         known = self._find(draft, member_id, command.instance_id, is_new=is_new)
+        self._groups.topics.check_subscription(topic_count(command.protocols[0].metadata))
         subscription = _subscription_of(command)
         member = _joined(known, command, subscription)
         advance(draft, known, member, self._groups.topics, now_ms)

@@ -18,7 +18,7 @@ from coordinator.patterns import compiled
 from kafkawire.errors import ErrorCode, KafkaError
 
 
-def check_heartbeat(command: ConsumerHeartbeat, config: ConsumerGroupConfig) -> None:
+def check_heartbeat(command: ConsumerHeartbeat, config: ConsumerGroupConfig, topics: KnownTopics) -> None:
     """Raises KafkaError: INVALID_REQUEST, UNSUPPORTED_ASSIGNOR, INVALID_REGULAR_EXPRESSION."""
     if command.group_id == "":
         raise _invalid("GroupId can't be empty.")
@@ -40,6 +40,8 @@ def check_heartbeat(command: ConsumerHeartbeat, config: ConsumerGroupConfig) -> 
             f"ServerAssignor {command.assignor} is not supported. "
             f"Supported assignors: {', '.join(config.assignors)}.",
         )
+    if command.topics:
+        topics.check_subscription(len(command.topics))
     if command.regex:
         compiled(command.regex)
 

@@ -17,7 +17,7 @@ from coordinator.decision import LogRecord, ShardDecision, size_of
 from coordinator.group.classic.group import STABLE, ClassicGroup, Empty
 from coordinator.group.classic.group import ClassicGroupMember as JoinedMember
 from coordinator.group.classic.groups import ClassicGroups
-from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
+from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE, topic_count
 from coordinator.group.commands import JoinGroup, JoinReply
 from coordinator.group.consumer.classic_members import ClassicMembers, assignment_for
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
@@ -66,7 +66,7 @@ class Migration:
         Raises KafkaError: see `check_heartbeat`, `ConsumerGroups.heartbeat` and `leave`; GROUP_ID_NOT_FOUND
         for an unknown or unconvertible group.
         """
-        check_heartbeat(command, self.consumer.config)
+        check_heartbeat(command, self.consumer.config, self.consumer.topics)
         out = Effects()
         if self.consumer.has(command.group_id):
             draft = self.consumer.draft(command.group_id, out)
@@ -93,7 +93,7 @@ class Migration:
 
         Raises KafkaError as `heartbeat`.
         """
-        check_heartbeat(command, self.consumer.config)
+        check_heartbeat(command, self.consumer.config, self.consumer.topics)
         if command.epoch == JOINING or leaves(command) or not self.consumer.has(command.group_id):
             return None
         return self.consumer.heartbeat_unwritten(command, now, now_ms)
@@ -259,6 +259,7 @@ def _embedded(
     taken: set[tuple[bytes, int]] = set()
     for joined in group.members.values():
         metadata = joined.metadata(group.protocol) or joined.protocols[0].metadata
+        topics.check_subscription(topic_count(metadata))
         subscription, given = read_subscription(metadata), read_assignment(joined.assignment)
         assignment = _assigned(given, topics)
         if not taken.isdisjoint(assignment):

@@ -9,10 +9,13 @@ from typing import Any
 import pytest
 
 from coordinator.decision import size_of
+from coordinator.group.classic.subscriptions import MOST_PARSED
 from coordinator.group.commands import CommitOffsets, DeleteOffsets, LeaveGroup, MemberIdentity, NewOffset
 from coordinator.group.consumer.commands import ConsumerHeartbeat
+from coordinator.group.topics import SPARE_NAMES
 from kafkawire.consumer_protocol import Subscription, write_subscription
 from kafkawire.errors import ErrorCode
+from tests.counted_calls import calls_of
 
 
 def allocated_by(action: Callable[[], object]) -> int:
@@ -152,3 +155,19 @@ def test_a_member_expires_after_its_removal_was_too_large(groups: Any, cause: st
     groups.room = room
     groups.pass_time(60)
     assert groups.shard.consumer.is_empty("g")
+
+
+def test_a_subscription_may_not_have_far_more_names_than_there_are_topics(groups: Any) -> None:
+    names = tuple(f"t{number}" for number in range(SPARE_NAMES + 1))
+    assert groups.come("a", names) is ErrorCode.INVALID_REQUEST
+    groups.set_topics(t0=1)
+    assert groups.come("a", names).epoch > 0
+    assert calls_of(lambda: join_with_long_subscription(groups)) < 1000
+    assert list(groups.shard.consumer.groups["g"].members) == ["a"]
+
+
+def test_a_classic_group_with_too_many_names_to_parse_keeps_all_its_offsets(groups: Any) -> None:
+    subscription = write_subscription(Subscription(1, ("t",) * (MOST_PARSED + 1)))
+    assert calls_of(lambda: groups.settle(protocols={"range": subscription})) < 1000
+    deleted = groups.do(groups.shard.delete_offsets, DeleteOffsets("g", (("other", 0),)))
+    assert deleted.reply == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
