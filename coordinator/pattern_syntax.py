@@ -2,12 +2,17 @@ r"""Translates a regular expression from RE2's syntax, which Kafka uses, to that
 
 The two are close. The crate lacks `\Q…\E`, octal escapes and literal braces. It reads `[`, `&&` and `--`
 inside a class as operators, and its `\d`, `\s`, `\w` and `\b` cover all of Unicode instead of ASCII.
+
+The crate holds the GIL while it compiles. A long expression is therefore cut into pieces at its top-level
+`|`, and the estimated cost of compiling one piece is limited.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, NamedTuple
+
+from coordinator.work import Work
 
 MAX_REPEAT: Final = 1000
 """The largest count in `{n,m}`, as in RE2."""
@@ -21,10 +26,22 @@ _FOLDED_SIZE: Final = 6000
 _IGNORES_CASE: Final = re.compile(r"\(\?[msU]*i")
 _BEYOND_ASCII: Final = re.compile(r"\\[DSWpP]|\\x\{|\[:\^|[^\x00-\x7f]")
 
+MAX_PIECE_COST: Final = 18_000
+"""The estimated cost of compiling the largest piece. Costs are microseconds, as in `Work`."""
+_USUAL_PIECE_COST: Final = 1000
+_PLAIN_COST: Final = 0.6
+_FOLDED_COST: Final = 4
+"""Cost of a character when case is ignored: each letter becomes a class."""
+_TOKEN_COST: Final = 2
+_WIDE_CLASS_COST: Final = 7
+_WIDE_CLASS: Final = re.compile(r"\A\.\Z|\[:?\^|\\[DSW]|-(?:\\x|[^\x00-\x7f])")
+"""Finds classes with characters of several bytes."""
+
 _ESCAPE: Final = r"\\(?:[pPx]\{[\^\w]*\}|[pP].|x..|0[0-7]{0,2}|[1-7][0-7]{1,2}|.)"
 _NAMED_CLASS: Final = r"\[:\^?[a-z]+:\]"
 _TOKEN: Final = re.compile(
-    rf"""(?P<plain>[\w|^$-]+)
+    rf"""(?P<plain>[\w^$-]+)
+    |(?P<bar>\|)
     |(?P<repeat>(?:[*+?]|\{{(?P<least>[0-9]+)(?:,(?P<most>[0-9]*))?\}})\??)
     |(?P<flags>\(\?[imsU-]+\))
     |(?P<open>\((?:\?P?<\w+>|\?(?P<modes>[imsU-]*):)?)
@@ -49,41 +66,100 @@ _CLASSES: Final = {
 _ANCHORS: Final = {r"\A": r"\A", r"\z": r"\z", r"\b": r"(?-u:\b)", r"\B": r"(?-u:\B)"}
 
 
-def translate(pattern: str) -> tuple[str, int]:
-    """Return the expression in the crate's syntax, and its size. Raises ValueError with the reason."""
-    parts = []
-    group_starts = []
-    ignores_case = _IGNORES_CASE.search(pattern)
-    size = operand = 0  # `operand` is the size of what a repetition would repeat
+class PatternPiece(NamedTuple):
+    """Top-level alternatives in the crate's syntax, and the estimated cost of compiling them."""
+
+    text: str
+    cost: int
+
+
+def translate(pattern: str) -> Work[tuple[list[PatternPiece], int]]:
+    """Return the pieces of the expression, and its size. Raises ValueError with the reason."""
+    translation = _Translation(ignores_case=bool(_IGNORES_CASE.search(pattern)))
     for token in _TOKEN.finditer(pattern):
+        cost = _TOKEN_COST * (1 if token.lastgroup == "plain" else 1 + len(token[0]))
+        _check_cost(cost)
+        yield cost
+        translation.add(token)
+    translation.end_piece()
+    return translation.pieces, translation.size
+
+
+class _Translation:
+    """Collects translated tokens, with the size of the expression and the cost of the current piece."""
+
+    def __init__(self, *, ignores_case: bool) -> None:
+        self.pieces: list[PatternPiece] = []
+        self.size = 0
+        self._ignores_case = ignores_case
+        self._parts: list[str] = []
+        self._flags = ""
+        """Top-level flags, which hold for all later pieces too."""
+        self._cost = 0.0
+        self._operand = 0, 0.0
+        """The size and cost of the part that a repetition would repeat."""
+        self._group_starts: list[tuple[int, float]] = []
+
+    def add(self, token: re.Match[str]) -> None:
         text = token[0]
+        (size, cost), self._operand = self._operand, (0, 0.0)
         match token.lastgroup:
             case "plain":
-                size, operand = size + len(text), int(text[-1] != "|")
+                self._operand = 1, _FOLDED_COST if self._ignores_case else _PLAIN_COST
+                self._grow(len(text), len(text) * self._operand[1])
+            case "bar":
+                self._grow(1, 1)
+                if not self._group_starts and self._cost > len(self._flags) + _USUAL_PIECE_COST:
+                    self.end_piece()
+                    return
             case "repeat":
-                if not operand:
+                if not size:
                     raise ValueError(f"nothing to repeat, or unsupported syntax, at character {token.end()}")
-                size, operand = size + (operand + _REPEAT_SIZE) * _count(token) - operand, 0
+                count = _count(token)
+                self._grow((size + _REPEAT_SIZE) * count - size, cost * (count - 1) + _TOKEN_COST)
             case "open":
-                group_starts.append(size)
-                text, size, operand = f"(?{token['modes'] or ''}:", size + 1, 0
+                self._group_starts.append((self.size, self._cost))
+                text = f"(?{token['modes'] or ''}:"
+                self._grow(1, _TOKEN_COST)
             case "close":
-                if not group_starts:
+                if not self._group_starts:
                     raise ValueError("unexpected )")
-                operand = size - group_starts.pop()
+                size, cost = self._group_starts.pop()
+                self._operand = self.size - size, self._cost - cost
             case "flags":
-                operand = 0
+                self._flags += "" if self._group_starts else text
+                self._grow(0, len(text))
             case _:
-                text, operand = _atom(token)
-                size += operand
-                if ignores_case and operand > _CLASS_SIZE and _BEYOND_ASCII.search(token[0]):
-                    size += _FOLDED_SIZE
-        if size > MAX_SIZE:
+                text, size = _atom(token)
+                self._count_atom(token[0], size)
+        self._parts.append(text)
+
+    def _count_atom(self, source: str, size: int) -> None:
+        cost = size + _TOKEN_COST + (_WIDE_CLASS_COST if _WIDE_CLASS.search(source) else 0)
+        if self._ignores_case:
+            cost += _FOLDED_COST * len(source)
+            if size > _CLASS_SIZE and _BEYOND_ASCII.search(source):
+                self._grow(_FOLDED_SIZE, _FOLDED_SIZE)
+        self._operand = size, cost
+        self._grow(size, cost)
+
+    def _grow(self, size: int, cost: float) -> None:
+        self.size += size
+        self._cost += cost
+        if self.size > MAX_SIZE:
             raise ValueError("the expression is too large")
-        parts.append(text)
-    if group_starts:
-        raise ValueError("missing )")
-    return "".join(parts), size
+
+    def end_piece(self) -> None:
+        if self._group_starts:
+            raise ValueError("missing )")
+        _check_cost(self._cost)
+        self.pieces.append(PatternPiece("".join(self._parts), round(self._cost)))
+        self._parts, self._cost = [self._flags], len(self._flags)
+
+
+def _check_cost(cost: float) -> None:
+    if cost > MAX_PIECE_COST:
+        raise ValueError("an alternative is too large; split it with | outside all parentheses")
 
 
 def _count(repeat: re.Match[str]) -> int:

@@ -7,10 +7,9 @@ bindings have no wheels for musl.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import lru_cache
 from typing import Final, NamedTuple
 
-from coordinator.work import Work
+from coordinator.work import Work, without_pause
 from kafkawire.errors import ErrorCode, KafkaError
 
 LONGEST_PATTERN: Final = 32_767
@@ -31,23 +30,47 @@ class CompiledPattern(NamedTuple):
     size: int
 
 
-@lru_cache(_KEPT_PATTERNS)
+_kept: Final[dict[str, CompiledPattern | str]] = {}
+"""Recent expressions, the least recently used first. An invalid expression has its reason."""
+
+
 def compiled(pattern: str) -> CompiledPattern:
-    """Compile an expression. Raises KafkaError(INVALID_REGULAR_EXPRESSION)."""
+    """Like `compiling`, in one step. The step is short if `compiling` has just run."""
+    return without_pause(compiling(pattern))
+
+
+def compiling(pattern: str) -> Work[CompiledPattern]:
+    """Compile an expression, or find it in the cache. Raises KafkaError(INVALID_REGULAR_EXPRESSION)."""
     if len(pattern) > LONGEST_PATTERN or len(pattern.encode()) > LONGEST_PATTERN:
         raise _invalid(pattern, f"longer than {LONGEST_PATTERN} bytes")
+    result = _kept.pop(pattern) if pattern in _kept else (yield from _compile(pattern))
+    _kept[pattern] = result
+    if len(_kept) > _KEPT_PATTERNS:
+        del _kept[next(iter(_kept))]
+    if isinstance(result, str):
+        raise _invalid(pattern, result)
+    return result
+
+
+def _compile(pattern: str) -> Work[CompiledPattern | str]:
     # Imported on first use: few groups subscribe by expression, and the engine takes megabytes.
     from pydantic_core import SchemaError, SchemaValidator, core_schema
 
     from coordinator.pattern_syntax import translate
 
+    matchers = []
     try:
-        translated, size = translate(pattern)
-        schema = core_schema.str_schema(pattern=rf"\A(?:{translated})\z", regex_engine="rust-regex")
-        return CompiledPattern(SchemaValidator(schema).isinstance_python, size)
+        pieces, size = yield from translate(pattern)
+        for piece in pieces:
+            yield piece.cost
+            schema = core_schema.str_schema(pattern=rf"\A(?:{piece.text})\z", regex_engine="rust-regex")
+            matchers.append(SchemaValidator(schema).isinstance_python)
     except (ValueError, SchemaError) as error:
         # The engine's message quotes the translation, and ends with the reason.
-        raise _invalid(pattern, str(error).rpartition(": ")[2]) from None
+        return str(error).rpartition(": ")[2]
+    if len(matchers) == 1:
+        return CompiledPattern(matchers[0], size)
+    return CompiledPattern(lambda text: any(matches(text) for matches in matchers), size)
 
 
 def _invalid(pattern: str, reason: str) -> KafkaError:
@@ -59,8 +82,7 @@ def _invalid(pattern: str, reason: str) -> KafkaError:
 
 def matching(pattern: str, texts: Iterable[str]) -> Work[list[str]]:
     """The texts that the expression matches as a whole. Raises as `compiled`."""
-    yield len(pattern) // 2  # the expression may have to be compiled again
-    fullmatch, size = compiled(pattern)
+    fullmatch, size = yield from compiling(pattern)
     found = []
     for text in texts:
         visits = size * len(text)

@@ -24,6 +24,16 @@ def at_once(work: Work[T]) -> T | None:
     return None
 
 
+def without_pause(work: Work[T]) -> T:
+    """Compute the result, whatever its cost."""
+    while True:
+        try:
+            next(work)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+
 def in_steps(work: Work[T]) -> Generator[None, None, T]:
     """Compute the result, and yield between steps."""
     spent = 0

@@ -9,7 +9,8 @@ import pytest
 import re2
 
 from coordinator.pattern_syntax import MAX_SIZE
-from coordinator.patterns import compiled, matching
+from coordinator.patterns import compiled, compiling, matching
+from coordinator.work import STEP_COST
 from kafkawire.errors import ErrorCode, KafkaError
 
 PIECES = r"""a b A 1 - _ . ä * + ? | ( ) (?: (?i: (?s: [ [^ ] [a-c] [\w-] [a&&b] [+--] [[:alpha:]]
@@ -70,3 +71,23 @@ def test_the_largest_expression_is_matched_against_topic_names_but_no_longer_one
     list(matching(pattern, ["t" * 249]))
     with pytest.raises(KafkaError, match="too large to be matched"):
         list(matching(pattern, ["t" * 32_000]))
+
+
+@pytest.mark.parametrize("flags", ["", "(?i)", "x(?i)|", "((?i)x)|", "(?i)x|(?-i)"])
+def test_many_alternatives_are_compiled_in_steps_and_keep_their_flags(flags: str) -> None:
+    pattern = flags + "|".join(rf"(^t{number}\.(a|b).*)" for number in range(400))
+    costs = list(compiling(pattern))
+    assert max(costs) < STEP_COST < sum(costs)
+    assert not list(compiling(pattern))
+    texts = ["", *(f"{letter}{number}.b" for number in range(410) for letter in "tT")]
+    assert [*filter(compiled(pattern).fullmatch, texts)] == [*filter(re2.compile(pattern).fullmatch, texts)]
+
+
+@pytest.mark.parametrize(
+    "pattern", ["." * 2000, r"\pL{90}", "(?i)" + "k" * 9000, f"[{'a' * 30_000}]"], ids=range(4)
+)
+def test_an_alternative_that_cannot_be_compiled_in_one_step_is_refused(pattern: str) -> None:
+    with pytest.raises(KafkaError, match="an alternative is too large"):
+        compiled(pattern)
+    with pytest.raises(KafkaError, match="an alternative is too large"):
+        next(compiling(pattern))

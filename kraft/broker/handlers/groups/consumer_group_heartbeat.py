@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Awaitable
+from contextlib import suppress
 
 from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
 from coordinator.group.consumer.members import PartitionSet, by_topic
+from coordinator.patterns import compiling
+from coordinator.work import in_steps
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
@@ -27,6 +30,7 @@ class ConsumerGroupHeartbeatHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._groups = context.groups
+        self._turns = context.turns
 
     def __call__(
         self, request: Request, message: ConsumerGroupHeartbeatRequest
@@ -54,6 +58,9 @@ class ConsumerGroupHeartbeatHandler:
             f"/{request.connection.peer[0]}",
             names_itself(request.version),
         )
+        if command.regex:
+            with suppress(KafkaError):  # the shard finds the result in the cache, and orders the errors
+                await self._turns.finish(in_steps(compiling(command.regex)), request.connection)
         try:
             reply = await self._groups.consumer_heartbeat(command)
         except KafkaError as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coordinator.patterns import compiled, matching
+from coordinator.patterns import compiling, matching
 from coordinator.transaction.commands import Listed, ListFilter
 from coordinator.transaction.states import TransactionStatus
 from coordinator.work import in_steps
@@ -39,7 +39,7 @@ class ListTransactionsHandler:
         try:
             # Compile first, so that a broker without transactions also rejects an invalid pattern.
             if pattern := message.transactional_id_pattern:
-                compiled(pattern)
+                await self._context.turns.finish(in_steps(compiling(pattern)), request.connection)
             if wanted.states or not names:
                 found = await self._context.transactions.coordinator.listing(wanted)
             if pattern:
