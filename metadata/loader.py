@@ -6,8 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from metadata.delta import MetadataDelta
-from metadata.image import EMPTY_IMAGE, MetadataImage
+from metadata.image import EMPTY_IMAGE, MetadataImage, TopicsImage
 from metadata.log import CommittedBatch
 from metadata.replay import replay
 from metadata.serde import MalformedError, decode_record
@@ -55,8 +57,8 @@ class MetadataLoader:
             image = replay(image, [decode_record(record) for record in batch.records], batch.first_offset)
         self._publish(image)
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
-        """Replace the image.
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
+        """Decode a snapshot on any thread, and return a function that replaces the image.
 
         Raises MalformedError unless the snapshot is valid and ends just before `next_offset`.
         """
@@ -65,7 +67,7 @@ class MetadataLoader:
             raise MalformedError(
                 f"a snapshot up to {image.next_offset} was announced as one up to {next_offset}"
             )
-        self._publish(image)
+        return partial(self._publish, _sharing(image, self._image))
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """Capture the current image, and return a function that encodes it."""
@@ -78,3 +80,13 @@ class MetadataLoader:
         self._image = image
         for publisher in self._publishers:
             publisher.on_metadata(delta)
+
+
+def _sharing(image: MetadataImage, known: MetadataImage) -> MetadataImage:
+    """An equal image that reuses the unchanged topics and configs of `known`. Deltas skip shared parts."""
+    old = known.topics.by_name
+    shared = [old[topic.name] if old.get(topic.name) == topic else topic for topic in image.topics]
+    topics = TopicsImage({topic.name: topic for topic in shared}, {topic.topic_id: topic for topic in shared})
+    return replace(
+        image, topics=topics, configs=known.configs if known.configs == image.configs else image.configs
+    )

@@ -48,8 +48,11 @@ class MetadataLogListener(Protocol):
 
     def on_committed(self, batch: CommittedBatch) -> None: ...
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
-        """Replace the whole state: the records before `next_offset` are in `snapshot`."""
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
+        """Decode the state of the records before `next_offset`, and change nothing.
+
+        Only this callback may run on another thread. The returned function replaces the whole state.
+        """
 
     def on_leadership(self, leadership: Leadership) -> None:
         """Called when the leader or the term changes. With `leader_id` of this node, every record committed

@@ -13,6 +13,7 @@ import types
 from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import cache
+from io import BytesIO
 from typing import Any, Final, NamedTuple, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -27,6 +28,9 @@ T = TypeVar("T")
 
 MAX_RECORD_BYTES: Final = 1 << 20
 """The longest encoded record that is accepted."""
+
+_LOADED_AT_ONCE: Final = 256 * 1024
+"""Bytes of CBOR that take a few milliseconds."""
 
 RECORD_VERSION: Final = 0
 """The version of all written records.
@@ -102,10 +106,17 @@ def record_from_wire(value: Any) -> MetadataRecord:
     return from_wire(cls, body)
 
 
+class _Interruptible(BytesIO):
+    """Reads through a Python method, where other threads can take the GIL. `cbor2.loads` keeps the GIL."""
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        return super().read(size)
+
+
 def load_cbor(data: bytes) -> Any:
     """Decode untrusted CBOR. Raises only MalformedError."""
     try:
-        return cbor2.loads(data)
+        return cbor2.loads(data) if len(data) <= _LOADED_AT_ONCE else cbor2.load(_Interruptible(data))
     except Exception as error:
         raise MalformedError(f"not CBOR: {str(error) or type(error).__name__}") from error
 

@@ -58,7 +58,10 @@ def decode_snapshot(data: bytes) -> MetadataImage:
     offset = body.get("offset")
     if type(offset) is not int or offset < -1:
         raise MalformedError(f"{offset!r} is not a valid offset for a metadata snapshot")
-    records = [record_from_wire(each) for each in body["records"]]
+    records = body["records"]
+    # Converted in place, because freeing all plain values at once would block all other threads.
+    for number, each in enumerate(records):
+        records[number] = record_from_wire(each)
     try:
         return rebuild(EMPTY_IMAGE, records, offset)
     except ValueError as error:

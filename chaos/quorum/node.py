@@ -183,9 +183,9 @@ class SimulatedNode:
         """See `MetadataLogListener`."""
         self._world.invariants.delivered(self.node_id, batch)
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
         """See `MetadataLogListener`."""
-        self._world.invariants.restored(self.node_id, snapshot, next_offset)
+        return lambda: self._world.invariants.restored(self.node_id, snapshot, next_offset)
 
     def on_leadership(self, leadership: Leadership) -> None:
         """See `MetadataLogListener`."""

@@ -154,9 +154,12 @@ class ControllerService:
         while len(kept) > MAX_RECENT_BATCHES or (self._batches_bytes > MAX_RECENT_BYTES and len(kept) > 1):
             self._batches_bytes -= batch_bytes(kept.popleft().records)
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
         """See `MetadataLogListener`."""
-        self._loader.on_snapshot(snapshot, next_offset)
+        return partial(self._install_snapshot, self._loader.load_snapshot(snapshot, next_offset))
+
+    def _install_snapshot(self, replace_image: Callable[[], None]) -> None:
+        replace_image()
         self._batches.clear()
         self._batches_bytes = 0
         self._tell()

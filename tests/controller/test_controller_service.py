@@ -75,8 +75,8 @@ class ControllerNode(SimulatedNode):
     def on_committed(self, batch: CommittedBatch) -> None:
         self.service.on_committed(batch)
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
-        self.service.on_snapshot(snapshot, next_offset)
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
+        return self.service.load_snapshot(snapshot, next_offset)
 
     def on_leadership(self, leadership: Leadership) -> None:
         assert self.driver is not None

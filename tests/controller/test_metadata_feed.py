@@ -90,7 +90,7 @@ async def test_a_broker_takes_an_item_as_one_change() -> None:
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     items = await items_of(node)
     for item in items:
-        feed._take(item)
+        await feed._take(item)
     assert follower.images == len(items) - 1 == 1
     assert follower.offset == node.service.image.offset
 
@@ -100,16 +100,33 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
         await quorum.answer(node.service.execute(CreateTopics((topic,))))
-    node.service.on_snapshot(node.service.take_snapshot()(), node.service.image.next_offset)
+    node.service.load_snapshot(node.service.take_snapshot()(), node.service.image.next_offset)()
     _, *pieces = await items_of(node)
     assert max(len(item["snapshot"]) for item in pieces) <= ITEM < len(node.service.take_snapshot()())
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     for item in pieces:
         assert follower.images == 0
-        feed._take(item)
+        await feed._take(item)
     assert follower.images == 1
     assert follower.offset == node.service.image.offset
+
+
+async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics() -> None:
+    quorum, node = await with_broker()
+    follower = Follower()
+    feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
+    images = []
+    for name in ("old", "new"):
+        await quorum.answer(node.service.execute(CreateTopics((NewTopic(name, 1, 1),))))
+        snapshot, next_offset = node.service.take_snapshot()(), node.service.image.next_offset
+        served = asyncio.Event()
+        asyncio.get_running_loop().call_soon(served.set)
+        await feed._take({"snapshot": snapshot, "next_offset": next_offset, "more": False})
+        assert served.is_set()
+        images.append(feed._loader.image)
+    assert images[1] == node.service.image
+    assert images[1].topics.by_name["old"] is images[0].topics.by_name["old"]
 
 
 class Controller:

@@ -47,7 +47,7 @@ def _image(directory: Path) -> MetadataImage:
     store = QuorumStore.open(LocalStorage(), str(directory), max_entry_bytes=MIB, now_ms=0)
     with contextlib.closing(store):
         assert store.snapshot is not None
-        loader.on_snapshot(store.snapshot.state, store.snapshot.next_offset)
+        loader.load_snapshot(store.snapshot.state, store.snapshot.next_offset)()
         for command, _, term in store.entries:
             batch = decode_batch(command)
             if batch is not None and batch.expected_offset == loader.image.next_offset:

@@ -40,6 +40,7 @@ from metadata.serde import (
     to_wire,
 )
 from metadata.snapshot import decode_snapshot, encode_snapshot
+from tests.counted_calls import calls_of
 
 
 def whole(cls: type) -> st.SearchStrategy:
@@ -264,3 +265,12 @@ def test_a_tagged_value_that_fails_in_a_way_of_its_own_is_malformed(monkeypatch:
     monkeypatch.setattr(cbor2, "loads", loads)
     with pytest.raises(MalformedError):
         load_cbor(b"")
+
+
+def test_other_threads_can_run_while_a_large_value_is_loaded():
+    value = [bytes(100)] * 5000
+    data = cbor2.dumps(value)
+    assert load_cbor(data) == value
+    assert calls_of(lambda: load_cbor(data)) > 20, "threads switch only in Python code"
+    with pytest.raises(MalformedError):
+        load_cbor(data[:-1])

@@ -43,7 +43,10 @@ class RecordingNode(SimulatedNode):
         self.batches.append(batch)
         self.events.append(f"committed {batch.first_offset}")
 
-    def on_snapshot(self, snapshot: bytes, next_offset: int) -> None:
+    def load_snapshot(self, snapshot: bytes, next_offset: int) -> Callable[[], None]:
+        return lambda: self._restore(snapshot, next_offset)
+
+    def _restore(self, snapshot: bytes, next_offset: int) -> None:
         self.records[:] = snapshot.split(b",")[:-1]
         self.snapshots_seen += 1
         assert len(self.records) == next_offset

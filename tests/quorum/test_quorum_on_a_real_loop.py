@@ -59,8 +59,11 @@ class Machine:
         self.records += batch.records
         self.changed.set()
 
-    def on_snapshot(self, snapshot, next_offset):
-        self.records = cbor2.loads(snapshot)
+    def load_snapshot(self, snapshot, next_offset):
+        return partial(self._restore, cbor2.loads(snapshot))
+
+    def _restore(self, records):
+        self.records = records
         self.changed.set()
 
     def on_leadership(self, leadership):
@@ -273,3 +276,23 @@ def test_pysyncobj_tells_the_real_time_while_no_driver_is_inside():
     assert syncobj.monotonicTime() >= before > 1.5
     assert 0 <= syncobj.random.random() < 1
     assert type(syncobj.createJournal()).__module__ == "pysyncobj.journal"
+
+
+async def test_a_leaders_snapshot_is_decoded_off_the_loop(tmp_path):
+    async with quorum(tmp_path, 3, snapshot_interval_records=2) as nodes:
+        leader = await leader_of(nodes)
+        behind = next(node for node in nodes if node is not leader)
+        threads, load = [], behind.machine.load_snapshot
+
+        def noting_load(*snapshot):
+            threads.append(threading.current_thread())
+            return load(*snapshot)
+
+        behind.machine.load_snapshot = noting_load
+        behind.driver._links.on_message = lambda peer, message: None
+        while leader.driver.log.first_index <= behind.driver.log.last_index + 1:
+            assert await leader.propose([b"a"]) is Outcome.COMMITTED
+        behind.driver._links.on_message = behind.driver.receive
+        await behind.machine.until(lambda: behind.machine.records == leader.machine.records)
+        assert threads
+        assert threading.current_thread() not in threads

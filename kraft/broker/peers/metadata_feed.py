@@ -79,7 +79,7 @@ class MetadataFeed:
         async with contextlib.aclosing(peer.stream(METADATA_FEED, offset)) as items:
             async for item in items:
                 try:
-                    self._take(item.value)
+                    await self._take(item.value)
                 except (MalformedError, ValueError) as error:
                     # The records do not continue our image.
                     self._events.error("feed.malformed", controller=peer.peer_id, reason=str(error))
@@ -100,13 +100,14 @@ class MetadataFeed:
             self._told = None
             self._loader.add_publisher(self._publisher)
 
-    def _take(self, value: Any) -> None:
+    async def _take(self, value: Any) -> None:
         match value:
             case {"snapshot": bytes(piece), "next_offset": int(next_offset), "more": bool(more)}:
                 self._pieces.append(piece)
                 if not more:
                     snapshot, self._pieces = b"".join(self._pieces), []
-                    self._loader.on_snapshot(snapshot, next_offset)
+                    publish = await asyncio.to_thread(self._loader.load_snapshot, snapshot, next_offset)
+                    publish()
                     self._tell_if_come_as_far()
             case {"batches": list(batches)}:
                 self._loader.on_batches([_batch(each) for each in batches])

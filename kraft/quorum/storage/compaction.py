@@ -53,12 +53,17 @@ class _Taking:
         self.snapshot = Snapshot(self._entries, self._next_offset, self._state())
 
 
-class _Received(msgspec.Struct, frozen=True):
-    """A complete snapshot that waits to be stored, with its sender and term."""
+class _Received(msgspec.Struct):
+    """A complete snapshot that waits to be decoded and stored, with its sender and term."""
 
     snapshot: Snapshot
     peer: int
     term: int
+    replace_state: Callable[[], None] | None = None
+
+    def decode(self, listener: MetadataLogListener) -> None:
+        """Decode the state. Slow with thousands of topics."""
+        self.replace_state = listener.load_snapshot(self.snapshot.state, self.snapshot.next_offset)
 
 
 class RaftLogCompaction:
@@ -98,7 +103,7 @@ class RaftLogCompaction:
             self.outgoing.newest = snapshot.id
             self._moved_to(snapshot)
             raft.start_from(snapshot.id.last_index)
-            self._listener.on_snapshot(snapshot.state, snapshot.next_offset)
+            self._listener.load_snapshot(snapshot.state, snapshot.next_offset)()
 
     @property
     def installs(self) -> bool:
@@ -143,8 +148,10 @@ class RaftLogCompaction:
         if self._received is not None:
             self._busy = True
             received = self._received
+            if received.replace_state is None:
+                return Job(partial(received.decode, self._listener), self._decoded, computes=True)
             work = partial(self._store.publish, received.snapshot)
-            return Job(work, partial(self._install, received))
+            return Job(work, partial(self._install, received, received.replace_state))
         if self._taken is not None:
             self._busy = True
             taken, self._taken = self._taken, None
@@ -169,6 +176,9 @@ class RaftLogCompaction:
         self._busy = False
         self._taken = taking.snapshot
 
+    def _decoded(self) -> None:
+        self._busy = False
+
     def _published(self, snapshot: SnapshotId) -> None:
         self._busy = False
         self._counters.snapshots_taken += 1
@@ -176,7 +186,7 @@ class RaftLogCompaction:
             self.outgoing.newest = snapshot
             self._journal.discard_below(snapshot.last_index - 1)
 
-    def _install(self, received: _Received) -> None:
+    def _install(self, received: _Received, replace_state: Callable[[], None]) -> None:
         raft = self._raft
         self._busy = False
         self._received = None
@@ -189,7 +199,7 @@ class RaftLogCompaction:
             raft.install(index)
             self.outgoing.newest = snapshot.id
             self._moved_to(snapshot)
-            self._listener.on_snapshot(snapshot.state, snapshot.next_offset)
+            replace_state()
         if raft.term == received.term and raft.leader_id == received.peer:
             self._transport.reply(received.peer, raft.commit_index + 1, success=True, reset=True)
 
