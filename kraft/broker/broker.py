@@ -46,7 +46,7 @@ from kraft.broker.peers.registration import (
 from kraft.broker.peers.replica_changes import ReplicaChanges
 from kraft.broker.peers.replica_copies import COPY, CopyServer
 from kraft.broker.peers.replica_fetch_answers import FetchServer
-from kraft.broker.peers.replica_fetches import FETCH, NUDGE, FetchSettings, FollowerLoops
+from kraft.broker.peers.replica_fetches import CHECKSUMS, FETCH, NUDGE, FetchSettings, FollowerLoops
 from kraft.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.clock import Clock
 from kraft.events import Events
@@ -261,6 +261,7 @@ class BrokerServer:
         """Register the handlers of other brokers' calls."""
         own = Handlers(handlers.limits, handlers.on_mistake)
         own.handle(FETCH, self._fetch_server.fetch)
+        own.handle(CHECKSUMS, self._fetch_server.checksums)
         own.handle(COPY, self._copy_server.copy)
         own.handle(PING, lambda _link, _value: CallResult(None))
         self.transactions.register(own)

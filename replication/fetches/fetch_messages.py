@@ -21,7 +21,8 @@ MAX_PARTITIONS_PER_FETCH = 200_000
 M = TypeVar("M")
 
 
-def _decode(value: object, message_class: type[M]) -> M:
+def decode_as(value: object, message_class: type[M]) -> M:
+    """Convert a CBOR value; raises KafkaError INVALID_REQUEST if `value` is malformed."""
     try:
         return msgspec.convert(value, message_class, builtin_types=(bytes,))
     except msgspec.ValidationError as error:
@@ -98,7 +99,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
         match value:
             case [*_, list(changed), list(dropped)] if len(changed) + len(dropped) > MAX_PARTITIONS_PER_FETCH:
                 raise KafkaError(ErrorCode.INVALID_REQUEST, "too many partitions in one replica fetch")
-        return _decode(value, cls)
+        return decode_as(value, cls)
 
 
 class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -114,4 +115,4 @@ class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unk
     @classmethod
     def from_wire(cls, value: Any) -> ReplicaFetchReply:
         """Parse the reply; raises KafkaError INVALID_REQUEST if `value` is malformed."""
-        return _decode(value, cls)
+        return decode_as(value, cls)

@@ -33,6 +33,8 @@ class LeaderFetcher:
         self.leader_id = leader_id
         self.local_id = local_id
         self.partitions: dict[TopicIdPartition, LocalReplica] = {}
+        self.uncompared: list[LocalReplica] = []
+        """The replicas of the latest request that need a comparison first (see `reused_epochs`)."""
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._changed: dict[TopicIdPartition, None] = {}
@@ -82,6 +84,7 @@ class LeaderFetcher:
             del self._retry_at[key]
             self._changed[key] = None
         changed = []
+        self.uncompared.clear()
         for key in _taken(self._changed):
             asked = self._ask(key)
             if asked is not None:
@@ -108,6 +111,8 @@ class LeaderFetcher:
         partition = self.partitions.get(key)
         if partition is None or not isinstance(partition.role, FollowerRole):
             return None
+        if partition.uncompared_end:
+            self.uncompared.append(partition)
         log = partition.log
         return FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
 

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import TypeVar
 
 from kraft.broker.disks.disk_threads import in_disk_thread
 from kraft.clock import Clock
 from logstore.steps import Aside, LogStep
+
+T = TypeVar("T")
 
 SLICE = 0.002
 """Seconds of one slice."""
@@ -45,6 +48,16 @@ async def spread(
             await asyncio.sleep(REST)
         resumed = clock.monotonic()
         check()
+
+
+async def in_slices(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
+    """Yield the items, and give the event loop one turn after each slice. For work that others wait for."""
+    resumed = clock.monotonic()
+    for item in items:
+        if clock.monotonic() - resumed >= SLICE:
+            await asyncio.sleep(0)
+            resumed = clock.monotonic()
+        yield item
 
 
 async def aside(step: Aside[object]) -> None:

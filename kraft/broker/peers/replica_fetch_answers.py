@@ -7,14 +7,16 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.broker.disks.spread_steps import in_slices
 from kraft.clock import Clock
 from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 from logstore.log import LogSlice
-from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply
+from replication.fetches.fetch_messages import ReplicaFetch, ReplicaFetchReply, decode_as
 from replication.fetches.sessions import ReplicaSession, ReplicaSessions
 from replication.replicas import Replicas
+from replication.reused_epochs import ComparedBatch, leader_checksum
 
 
 class FetchServer:
@@ -68,6 +70,18 @@ class FetchServer:
         except StorageError as error:
             self._on_storage_failure(error)
             raise
+
+    async def checksums(self, _link: Link, value: Any) -> CallResult:
+        """Handle `CHECKSUMS`. Raises KafkaError for a malformed request, StorageError."""
+        found = []
+        try:
+            async for batch in in_slices(decode_as(value, list[ComparedBatch]), self._clock):
+                leader = self._replicas.up_to_date((batch.topic_id, batch.partition))
+                found.append(leader_checksum(leader, batch))
+        except StorageError as error:
+            self._on_storage_failure(error)
+            raise
+        return CallResult(found)
 
     def nudge(self, link: Link, session_epoch: object) -> None:
         """Handle `NUDGE` for the fetch with this session epoch."""

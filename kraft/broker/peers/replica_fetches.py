@@ -6,20 +6,25 @@ import asyncio
 from collections.abc import Callable
 
 import msgspec
+from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.broker.disks.spread_steps import in_slices
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.clock import Clock
 from kraft.events import Events
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError
 from logstore.disk.storage import StorageError
-from replication.fetches.fetch_messages import ReplicaFetchReply
+from replication.fetches.fetch_messages import ReplicaFetchReply, decode_as
 from replication.fetches.fetcher import LeaderFetcher
+from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, truncate_if_different
 
 FETCH = "replica.fetch"
 NUDGE = "replica.nudge"
 """The call by which a follower ends its waiting fetch early, to send a new request."""
+CHECKSUMS = "replica.checksums"
+"""The call by which a follower compares its logs with the leader's; see `replication.reused_epochs`."""
 
 PAUSE_AFTER_MISTAKE = 1.0
 """Seconds to back off after an unexpected exception."""
@@ -120,6 +125,11 @@ class FollowerLoops:
             round(settings.wait * 1000),
             settings.max_bytes,
         )
+        if fetcher.uncompared:
+            if await self._compare_logs(fetcher, peer):
+                fetcher.reset()  # the request's offsets are outdated
+                return False
+            request = replace(request, wait_ms=0)  # a change during the comparison could not nudge
         self._to_nudge[fetcher.leader_id] = request.session_epoch
         try:
             timeout = settings.wait + settings.timeout
@@ -129,3 +139,24 @@ class FollowerLoops:
         payload = memoryview(response.payload)
         fetcher.apply(ReplicaFetchReply.from_wire(response.value), payload, self._clock.monotonic())
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from
+
+    async def _compare_logs(self, fetcher: LeaderFetcher, peer: Peer) -> bool:
+        """Compare the logs of an earlier process with the leader's; return whether any log was truncated."""
+        asked = [(replica, replica.leader_epoch, batch_to_compare(replica)) for replica in fetcher.uncompared]
+        try:
+            reply = await peer.call(CHECKSUMS, [batch for *_, batch in asked], timeout=self._settings.timeout)
+            checksums = decode_as(reply.value, list[int])
+        except KafkaError as error:
+            if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+                raise
+            checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
+        truncated = False
+        async for (replica, epoch, batch), checksum in in_slices(
+            zip(asked, checksums, strict=True), self._clock
+        ):
+            if replica.follows(fetcher.leader_id, epoch) and truncate_if_different(replica, batch, checksum):
+                self._events.warning(
+                    "log.epoch_reused", topic=replica.topic, partition=replica.index, epoch=batch.epoch
+                )
+                truncated = True
+        return truncated
