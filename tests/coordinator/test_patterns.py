@@ -80,7 +80,10 @@ def test_many_alternatives_are_compiled_in_steps_and_keep_their_flags(flags: str
     assert max(costs) < STEP_COST < sum(costs)
     assert not list(compiling(pattern))
     texts = ["", *(f"{letter}{number}.b" for number in range(410) for letter in "tT")]
-    assert [*filter(compiled(pattern).fullmatch, texts)] == [*filter(re2.compile(pattern).fullmatch, texts)]
+    options = re2.Options()
+    options.never_capture = True  # RE2 takes seconds to track hundreds of groups
+    expected = list(filter(re2.compile(pattern, options).fullmatch, texts))
+    assert list(filter(compiled(pattern).fullmatch, texts)) == expected
 
 
 @pytest.mark.parametrize(
