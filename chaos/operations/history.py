@@ -39,7 +39,7 @@ LARGE = 400
 """Partition count that stands in for thousands; see `CALL_TAKES`."""
 CALL_TAKES = 4e-5
 """Seconds per function call. Far more than on real machines, to compensate for the far smaller topic."""
-HUGE = 2000
+HUGE = 4000
 REAL_CALL_TAKES = 1e-6
 """Seconds per function call on a slow real machine."""
 LONGEST_WAIT = 1.0
