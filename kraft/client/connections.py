@@ -40,7 +40,10 @@ _BY_NAME = {
     ApiKey.OFFSET_FETCH: 9,
     ApiKey.TXN_OFFSET_COMMIT: 5,
 }
-"""The last versions that refer to topics by name, as this client does."""
+"""The last versions that refer to topics by name."""
+
+WITH_TOPIC_IDS = 1 << 15
+"""As `newest`, also allows the versions that refer to topics by id (KIP-516)."""
 
 _NEGOTIATION_VERSION = 4
 """The version of ApiVersions. Version 5 names the expected broker, and needs Kafka 4.4."""
@@ -128,10 +131,16 @@ class Connection(asyncio.BufferedProtocol):
         """
         if len(self._unanswered) >= MAX_UNANSWERED:
             raise DisconnectedError(f"{MAX_UNANSWERED} requests wait for an answer already")
+        return self._send(key, self.version(key, newest), request)
+
+    def version(self, key: ApiKey, newest: int | None = None) -> int:
+        """The version that `send` uses; raises KafkaError(UNSUPPORTED_VERSION)."""
         version = self._versions.get(key)
         if version is None:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker has no {key.name} that we know")
-        return self._send(key, version if newest is None else min(version, newest), request)
+        if newest != WITH_TOPIC_IDS:
+            version = min(version, _BY_NAME.get(key, version))
+        return version if newest is None else min(version, newest)
 
     def _open_transport(self) -> asyncio.Transport:
         if self._transport is None or self._transport.is_closing():
@@ -320,7 +329,7 @@ def _newest_versions(theirs: tuple[tuple[int, int, int], ...]) -> Mapping[int, i
     for key, low, high in theirs:
         ours = APIS.get(key)
         if ours is not None:
-            version = min(_BY_NAME.get(ours.key, ours.max_version), high)
+            version = min(ours.max_version, high)
             if version >= max(ours.min_version, low):
                 versions[key] = version
     return versions

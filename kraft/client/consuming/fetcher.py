@@ -15,15 +15,15 @@ from typing import Any
 
 import msgspec
 
-from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.fetch import FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.records import Record
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
-from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
+from kraft.client.connections import CONNECTION_FAILURES, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode, split_batches
+from kraft.client.consuming.fetch_requests import FetchOptions, LedPartitions, send_fetch
 from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
@@ -42,24 +42,6 @@ _QUICK_MISSES = 5
 """Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
 
 
-class FetchOptions(msgspec.Struct, frozen=True):
-    """Fetch settings. Sizes are bytes, times are seconds.
-
-    A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
-    is out of range; with None, the consumer raises an error instead. Fetching pauses while more than
-    `buffer_bytes` wait to be taken. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
-    """
-
-    max_bytes: int = 8 * 1024 * 1024
-    partition_max_bytes: int = 1024 * 1024
-    max_wait: float = 0.5
-    stall: float = 3.0
-    committed_only: bool = False
-    reset: int | None = None
-    buffer_bytes: int = 64 * 1024 * 1024
-    lazy: bool = False
-
-
 class Fetched(msgspec.Struct, frozen=True):
     """Consecutive records of one partition, control records left out."""
 
@@ -68,16 +50,14 @@ class Fetched(msgspec.Struct, frozen=True):
     high_watermark: int
 
 
-_Led = Mapping[TopicPartition, tuple[PartitionBuffer, Leader]]
-"""The partitions of one fetch."""
-
-
 class Fetcher:
     """Fetches and buffers records. `bell` rings when `start` or `take` may make progress."""
 
     def __init__(self, cluster: Cluster, options: FetchOptions, bell: Bell) -> None:
         self.paused: set[TopicPartition] = set()
         """Partitions that are neither fetched nor taken. Their buffered records are kept."""
+        self.recreated: set[TopicPartition] = set()
+        """Partitions whose topic has another id than in `add`. They are not fetched."""
         self._cluster = cluster
         self._options = options
         self._bell = bell
@@ -113,15 +93,24 @@ class Fetcher:
         self.remove(self.partitions)
         self.add(positions)
 
-    def add(self, positions: Mapping[TopicPartition, Found]) -> None:
-        """Read these partitions too, from these offsets."""
-        self._tracked |= {partition: PartitionBuffer(found, found) for partition, found in positions.items()}
+    def topic_id(self, partition: TopicPartition) -> bytes | None:
+        """The topic id with which a partition was added."""
+        return self._tracked[partition].topic_id if partition in self._tracked else None
+
+    def add(
+        self, positions: Mapping[TopicPartition, Found], topic_ids: Mapping[str, bytes] | None = None
+    ) -> None:
+        """Read these partitions too, from these offsets. With `topic_ids`, never read a later namesake."""
+        for partition, found in positions.items():
+            topic_id = self.topic_id(partition) if topic_ids is None else topic_ids[partition.topic]
+            self._tracked[partition] = PartitionBuffer(found, found, topic_id)
         self._bell.ring()
 
     def remove(self, partitions: Iterable[TopicPartition]) -> None:
         """Stop reading these partitions."""
         for partition in partitions:
             self.paused.discard(partition)
+            self.recreated.discard(partition)
             if (tracked := self._tracked.pop(partition, None)) and tracked.asking:
                 tracked.asking.cancel()
 
@@ -155,7 +144,12 @@ class Fetcher:
         backlogged: set[int] = set()
         buffered = 0
         for partition, tracked in self._tracked.items():
-            if tracked.asking or tracked.error or partition in self.paused:
+            if (
+                self._is_recreated(partition, tracked)
+                or tracked.asking
+                or tracked.error
+                or partition in self.paused
+            ):
                 continue
             leader = self._cluster.known_leader(*partition)
             buffered += tracked.size
@@ -178,6 +172,15 @@ class Fetcher:
         if stale := stale - self._refreshing:
             self._refreshing |= stale
             self._spawn(self._refresh(stale))
+
+    def _is_recreated(self, partition: TopicPartition, tracked: PartitionBuffer) -> bool:
+        topic = self._cluster.topics.get(partition.topic)
+        if topic is None or tracked.topic_id in (None, topic.topic_id):
+            return False
+        if partition not in self.recreated:
+            self.recreated.add(partition)
+            self._bell.ring()
+        return True
 
     def take(self, max_records: int | None = None) -> list[Fetched]:
         """Return up to `max_records` buffered records. A fatal error is raised once."""
@@ -204,7 +207,7 @@ class Fetcher:
 
     # -- fetches ----------------------------------------------------------------------------------
 
-    def _fetch(self, node_id: int, led: _Led, max_wait: float) -> None:
+    def _fetch(self, node_id: int, led: LedPartitions, max_wait: float) -> None:
         connection = self._cluster.connected(node_id, self._purpose)
         if connection is None:
             if node_id not in self._opening:
@@ -212,36 +215,14 @@ class Fetcher:
                 self._spawn(self._open(node_id, led))
             return
         asked = {partition: tracked.ahead.offset for partition, (tracked, _) in led.items()}
-        reply = self._send(connection, asked, led, max_wait)
+        reply = send_fetch(connection, led, self._options, max_wait)
         self._on_its_way.add(node_id)
         # A stalled response blocks all later responses, so its connection is closed.
         patience = self._options.max_wait + self._options.stall
         timer = StallTimer(connection, patience)
         reply.add_done_callback(partial(self._answered, node_id, led, asked, timer))
 
-    def _send(
-        self, connection: Connection, asked: Mapping[TopicPartition, int], led: _Led, max_wait: float
-    ) -> asyncio.Future[Any]:
-        options = self._options
-        partitions = [
-            FetchPartition(*partition, led[partition][1].epoch, offset, -1, -1, options.partition_max_bytes)
-            for partition, offset in asked.items()  # the least recently served partition comes first
-        ]
-        request = FetchRequest(
-            replica_id=-1,
-            max_wait_ms=int(max_wait * 1000),
-            min_bytes=1,
-            max_bytes=options.max_bytes,
-            isolation_level=int(options.committed_only),
-            session_id=0,
-            session_epoch=-1,
-            partitions=partitions,
-            forgotten=[],
-            rack_id="",
-        )
-        return connection.send(ApiKey.FETCH, request)
-
-    async def _open(self, node_id: int, led: _Led) -> None:
+    async def _open(self, node_id: int, led: LedPartitions) -> None:
         try:
             await self._cluster.connection(node_id, self._purpose)
         except CONNECTION_FAILURES:
@@ -252,7 +233,7 @@ class Fetcher:
     def _answered(
         self,
         node_id: int,
-        led: _Led,
+        led: LedPartitions,
         asked: Mapping[TopicPartition, int],
         timer: StallTimer,
         reply: asyncio.Future[FetchResponse],
@@ -275,8 +256,9 @@ class Fetcher:
             else:
                 self._failure = KafkaError(code, "Fetch")
             return
+        names: dict[object, str] = {tracked.topic_id: key.topic for key, (tracked, _) in led.items()}
         for result in response.results:
-            partition = TopicPartition(str(result.topic), result.partition)
+            partition = TopicPartition(names.get(result.topic) or str(result.topic), result.partition)
             if partition not in led:
                 continue
             tracked, leader = led[partition]
@@ -289,7 +271,7 @@ class Fetcher:
     ) -> None:
         code = result.error_code
         if code == ErrorCode.NONE:
-            self._decode(tracked, result)
+            self._decode(partition, tracked, result)
             tracked.failed = None
             if tracked.checked_epoch != leader.epoch:
                 tracked.checked_epoch = leader.epoch
@@ -300,7 +282,7 @@ class Fetcher:
         else:
             tracked.error = KafkaError(ErrorCode(code), f"{partition.topic}-{partition.partition}")
 
-    def _decode(self, tracked: PartitionBuffer, result: FetchResult) -> None:
+    def _decode(self, partition: TopicPartition, tracked: PartitionBuffer, result: FetchResult) -> None:
         assert isinstance(result.records, Received)
         if not result.records.size:
             return
@@ -314,7 +296,7 @@ class Fetcher:
                 lazy=self._options.lazy,
             )
         except KafkaError as error:
-            tracked.error = KafkaError(error.code, f"{result.topic!s}-{result.partition}: {error.message}")
+            tracked.error = KafkaError(error.code, f"{partition.topic}-{result.partition}: {error.message}")
             return
         tracked.add(decoded, result.high_watermark)
 
@@ -386,6 +368,6 @@ class Fetcher:
         self._bell.ring()
 
 
-def _mark_failed(led: _Led) -> None:
+def _mark_failed(led: LedPartitions) -> None:
     for tracked, leader in led.values():
         tracked.failed = leader

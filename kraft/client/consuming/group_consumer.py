@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from types import TracebackType
 from typing import Self
 
@@ -15,13 +14,13 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_client import OffsetCommitResponse
-from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
+from kafkawire.frequent.group_traffic import CommittedTopic, OffsetCommitRequest
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster
-from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.connections import CONNECTION_FAILURES, WITH_TOPIC_IDS
 from kraft.client.consuming.fetcher import Fetched, Fetcher, FetchOptions
 from kraft.client.consuming.groups.consumer_membership import CONSUMER_PROTOCOL, ConsumerMembership
-from kraft.client.consuming.groups.requests import fetch_offsets
+from kraft.client.consuming.groups.requests import committed_topics, fetch_offsets
 from kraft.client.consuming.membership import (
     Fenced,
     GroupMetadata,
@@ -45,6 +44,9 @@ Listener = Callable[[Partitions], Awaitable[None] | None]
 
 Positions = dict[TopicPartition, Found]
 
+_Joined = tuple[Partitions, Positions, dict[str, bytes]]
+"""The assignment, and the starting positions and topic ids of the added partitions."""
+
 _PROTOCOL_REFUSED = (
     ErrorCode.UNSUPPORTED_VERSION,
     ErrorCode.GROUP_ID_NOT_FOUND,
@@ -52,8 +54,9 @@ _PROTOCOL_REFUSED = (
 )
 """Errors of a join after which the next protocol is tried."""
 
-_TOPIC_MISSES = 20
-"""Attempts of a commit, about a second, in which the coordinator may not know a new topic yet."""
+_UNKNOWN_TOPIC = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
+_TOPIC_LAG = 1.0
+"""Seconds of a commit in which the coordinator may not know a new topic yet."""
 
 
 class GroupConsumer:
@@ -63,7 +66,7 @@ class GroupConsumer:
     `rebalance_timeout`. `on_revoked` runs while the member still owns the partitions, and may commit. After
     the session has expired, other members own the partitions and commits are rejected: then `on_lost` runs,
     by default `on_revoked`. Except with the `range` protocol, callbacks get only the partitions that change,
-    and the other partitions are read throughout a rebalance.
+    and the other partitions are read throughout a rebalance. A recreated topic counts as lost.
     """
 
     def __init__(
@@ -94,7 +97,7 @@ class GroupConsumer:
         self._assignment: Partitions = ()
         self._revoking: Partitions = ()
         self._revocations = 0
-        self._joining: asyncio.Task[tuple[Partitions, Positions]] | None = None
+        self._joining: asyncio.Task[_Joined] | None = None
         self._callback: asyncio.Future[None] | None = None
 
     async def __aenter__(self) -> Self:
@@ -172,6 +175,10 @@ class GroupConsumer:
         membership.subscribe(self.topics.names)
         membership.look_at_topics()
         match membership.standing:
+            case Member() if self.fetcher.recreated and self._joining is None:
+                membership.refused(ErrorCode.REBALANCE_IN_PROGRESS)  # the join finds the new positions
+                self.topics.late |= {partition.topic for partition in self.fetcher.recreated}
+                await self._revoke(tuple(sorted(self.fetcher.recreated)), lost=True)
             case Joining() | Member():
                 if self._joining is None or not self._joining.done():
                     return False
@@ -192,10 +199,10 @@ class GroupConsumer:
                 self._start_joining()
         return True
 
-    async def _apply(self, joining: asyncio.Task[tuple[Partitions, Positions]]) -> None:
+    async def _apply(self, joining: asyncio.Task[_Joined]) -> None:
         """Revoke the partitions that a join has taken away, or else start on the added partitions."""
         try:
-            assigned, added = joining.result()
+            assigned, added, topic_ids = joining.result()
         except KafkaError:
             self._membership.refused(ErrorCode.REBALANCE_IN_PROGRESS)  # the next poll tries once more
             raise
@@ -204,7 +211,7 @@ class GroupConsumer:
             await self._revoke(revoked)
             return
         self._joining = None
-        self.fetcher.add(added)
+        self.fetcher.add(added, topic_ids)
         self._assignment = tuple(sorted(assigned))
         self._membership.own(self._assignment)
         self.topics.late -= {partition.topic for partition in added}
@@ -222,12 +229,14 @@ class GroupConsumer:
             joining.cancel()
             await asyncio.gather(joining, return_exceptions=True)
 
-    async def _revoke(self, revoked: Partitions) -> None:
+    async def _revoke(self, revoked: Partitions, *, lost: bool = False) -> None:
         """Give up partitions. The callback runs once, even if it raises."""
         self._assignment = tuple(sorted(set(self._assignment).difference(revoked)))
         self._revoking = revoked
         try:
-            await self._notify(self._on_revoked if self.group_metadata.member_id else self._on_lost, revoked)
+            await self._notify(
+                self._on_revoked if self.group_metadata.member_id and not lost else self._on_lost, revoked
+            )
         finally:
             if self._callback is None:  # a running callback may still commit the positions
                 self._release()
@@ -255,10 +264,14 @@ class GroupConsumer:
                 self._release()
                 callback.result()
 
-    async def _join(self) -> tuple[Partitions, Positions]:
-        """Join the group; return the assignment, and the starting position of each added partition."""
+    async def _join(self) -> _Joined:
+        """Join the group, and look up the added partitions."""
         assigned = await self._membership.join()
         added = sorted(set(assigned).difference(self._assignment))
+        if unknown := {partition.topic for partition in added} - self.cluster.topics.keys():
+            with suppress(*CONNECTION_FAILURES):
+                await self.cluster.refresh(unknown)
+        topic_ids = self.topics.ids(added)  # before the offsets, which must not be older than the ids
         while True:
             try:
                 positions = await self.committed(added)
@@ -269,7 +282,7 @@ class GroupConsumer:
                 break
         positions = {each: Found(0) for each in added if each.topic in self.topics.late} | positions
         missing = [partition for partition in added if partition not in positions]
-        return assigned, positions | await self._lookup.starts(missing, self.options.reset)
+        return assigned, positions | await self._lookup.starts(missing, self.options.reset), topic_ids
 
     # -- offsets ----------------------------------------------------------------------------------
 
@@ -300,10 +313,11 @@ class GroupConsumer:
             positions = {each: epochs.get((each, offset), Found(offset)) for each, offset in offsets.items()}
         loop, backoff, revocations = asyncio.get_running_loop(), Backoff(), self._revocations
         deadline = loop.time() + self.options.commit_timeout
-        while positions:
+        topics = committed_topics(positions, self.fetcher.topic_id)
+        while topics:
             member = self.group_metadata
             try:
-                await self._commit(member, positions)
+                await self._commit(member, topics)
                 return
             except KafkaError as error:
                 if not self._is_overtaken(member, error.code):
@@ -322,26 +336,32 @@ class GroupConsumer:
             return not self._membership.is_eager
         return code is ErrorCode.STALE_MEMBER_EPOCH
 
-    async def _commit(self, member: GroupMetadata, positions: Positions) -> None:
+    async def _commit(self, member: GroupMetadata, topics: list[CommittedTopic]) -> None:
         if not member.member_id:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "not a member at the moment")
         request = OffsetCommitRequest(
-            *(member.group_id, member.generation, member.member_id, member.instance_id, -1),
-            _by_topic(positions),
+            *(member.group_id, member.generation, member.member_id, member.instance_id, -1), topics
         )
+        newest = WITH_TOPIC_IDS if all(topic.topic_id for topic in topics) else None
         response = OffsetCommitResponse([])
-        misses = itertools.count(1)
+        clock, give_up_at = asyncio.get_running_loop().time, math.inf
 
         def check(reply: OffsetCommitResponse) -> ErrorCode:
-            nonlocal response
+            nonlocal response, give_up_at
             response = reply
             code = ErrorCode(next((each.error_code for each in reply.results if each.error_code), 0))
-            if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and next(misses) == _TOPIC_MISSES:
-                raise OutcomeUnknownError(code, "a topic was deleted before its offsets were committed")
+            if code in _UNKNOWN_TOPIC:
+                give_up_at = min(give_up_at, clock() + _TOPIC_LAG)
+                if clock() > give_up_at:
+                    raise OutcomeUnknownError(
+                        _UNKNOWN_TOPIC[0], "a topic was deleted before its offsets were committed"
+                    )
             return code
 
         try:
-            await self._coordinator.ask(ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout)
+            await self._coordinator.ask(
+                ApiKey.OFFSET_COMMIT, request, check, self.options.commit_timeout, newest=newest
+            )
         except KafkaError as error:
             if any(not each.error_code for each in response.results):
                 raise OutcomeUnknownError(error.code, "some offsets are noted, some are not") from error
@@ -371,10 +391,3 @@ class GroupConsumer:
         if self._callback is not None and self._callback is not asyncio.current_task():
             self._callback.cancel()
             await asyncio.gather(self._callback, return_exceptions=True)
-
-
-def _by_topic(positions: Mapping[TopicPartition, Found]) -> list[CommittedTopic]:
-    topics: dict[str, list[CommittedPartition]] = {}
-    for (topic, index), found in positions.items():
-        topics.setdefault(topic, []).append(CommittedPartition(index, found.offset, found.epoch, ""))
-    return [CommittedTopic(topic, None, partitions) for topic, partitions in topics.items()]

@@ -27,6 +27,8 @@ class PartitionBuffer(msgspec.Struct):
 
     position: Found
     ahead: Found
+    topic_id: bytes | None = None
+    """The incarnation of the topic that the positions belong to. None follows the topic's name."""
     chunks: deque[BufferedResponse] = msgspec.field(default_factory=deque)
     asking: asyncio.Task[None] | None = None
     """Validates or resets the position at the leader. The partition is not fetched meanwhile."""

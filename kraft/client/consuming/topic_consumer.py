@@ -33,7 +33,9 @@ class TopicConsumer(Consumer):
 
     async def start(self) -> None:
         """Position the partitions that the metadata list, by the options' `reset`."""
-        self.fetcher.add(await self.fetcher.lookup.starts(self._new_partitions(), self.options.reset))
+        partitions = self._new_partitions()
+        topic_ids = self.topics.ids(partitions)
+        self.fetcher.add(await self.fetcher.lookup.starts(partitions, self.options.reset), topic_ids)
 
     async def close(self) -> None:
         """Stop fetching records and metadata."""
@@ -44,10 +46,10 @@ class TopicConsumer(Consumer):
 
     def _before_fetching(self) -> None:
         self.topics.look(asyncio.get_running_loop().time())
-        for topic in self.topics.missing:
+        for topic in (*self.topics.missing, *sorted({each.topic for each in self.fetcher.recreated})):
             self.fetcher.remove(TopicPartition(topic, index) for index in range(self._counts.pop(topic, 0)))
         if new := self._new_partitions():
-            self.fetcher.add(dict.fromkeys(new, Found(0)))
+            self.fetcher.add(dict.fromkeys(new, Found(0)), self.topics.ids(new))
 
     def _new_partitions(self) -> list[TopicPartition]:
         new: list[TopicPartition] = []

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kraft.client.bell import Bell
 from kraft.client.cluster import Cluster, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.consuming.offset_lookup import TopicPartition
 
 TopicSelection = Sequence[str] | re.Pattern[str]
 """Topic names, or a pattern that matches whole names. A pattern never selects internal topics."""
@@ -39,6 +40,11 @@ class WatchedTopics:
         """Subscribed topics that do not exist."""
         known = self._cluster.topics
         return [topic for topic, misses in self._misses.items() if misses >= _MISSES and topic not in known]
+
+    def ids(self, partitions: Iterable[TopicPartition]) -> dict[str, bytes]:
+        """The ids of the partitions' topics. An unknown topic has an empty id, which matches no topic."""
+        known = self._cluster.topics
+        return {topic: known[topic].topic_id if topic in known else b"" for topic, _ in partitions}
 
     def expire(self) -> None:
         """Make the next `look` refresh the metadata."""

@@ -141,7 +141,8 @@ class ReadingMember(Generic[K, V]):
             await self._commit_on_revoke()
 
     async def _lost(self, partitions: Partitions) -> None:
-        _log.warning("group %s has expelled this reader; uncommitted records are read again", self._group)
+        if not self.consumer.group_metadata.member_id:
+            _log.warning("group %s has expelled this reader; uncommitted records are read again", self._group)
         self.handout.put_back(set(partitions))
         await _call(self.on_lost, partitions)
 

@@ -29,7 +29,7 @@ class ReadOptions(ConsumerSettings, total=False):
     - `wait_for_topics` waits for missing topics instead of raising UnknownTopicError.
     - `on_assigned` runs before the first record of new partitions, and may seek.
     - `on_revoked` runs before the reader gives up partitions, and may commit.
-    - `on_lost` runs instead of `on_revoked` if the group has expelled the reader.
+    - `on_lost` runs instead of `on_revoked` if the group has expelled the reader, or the topic was recreated.
     """
 
     group: str | None

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
+from uuid import UUID
 
 from kafkawire.apis import ApiKey
 from kafkawire.consumer_protocol import Owned
 from kafkawire.errors import ErrorCode
+from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic
 from kafkawire.protocol.groups.join_group import JoinGroupRequest, JoinGroupResponse
 from kafkawire.protocol.groups.leave_group import LeaveGroupRequest
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
@@ -20,7 +22,10 @@ if TYPE_CHECKING:
 
 _CONSUMER = "consumer"
 _JOIN_GRACE = 5.0
-"""Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client."""
+"""Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client.
+
+Meanwhile the request is repeated after each request timeout, because the connection may have fallen silent.
+"""
 
 
 def by_topic(partitions: Iterable[TopicPartition]) -> Owned:
@@ -47,9 +52,7 @@ async def join_group(
         reason=None,
     )
     patience = options.rebalance_timeout + _JOIN_GRACE
-    response: JoinGroupResponse = await coordinator.ask(
-        ApiKey.JOIN_GROUP, request, _join_error, patience, reply_timeout=patience
-    )
+    response: JoinGroupResponse = await coordinator.ask(ApiKey.JOIN_GROUP, request, _join_error, patience)
     return response
 
 
@@ -78,7 +81,7 @@ async def sync_group(
         ],
     )
     patience = options.rebalance_timeout + _JOIN_GRACE
-    response = await coordinator.ask(ApiKey.SYNC_GROUP, request, top_error, patience, reply_timeout=patience)
+    response = await coordinator.ask(ApiKey.SYNC_GROUP, request, top_error, patience)
     return bytes(response.assignment)
 
 
@@ -88,6 +91,20 @@ def leave_request(options: GroupOptions, member_id: str) -> LeaveGroupRequest:
         member_id=member_id, group_instance_id=options.instance_id, reason=None
     )
     return LeaveGroupRequest(group_id=options.group_id, members=[member])
+
+
+def committed_topics(
+    positions: Mapping[TopicPartition, Found], topic_id: Callable[[TopicPartition], bytes | None]
+) -> list[CommittedTopic]:
+    """The topics of an OffsetCommit request. The ids keep the offsets from a later topic of the same name."""
+    topics: dict[tuple[str, bytes], list[CommittedPartition]] = {}
+    for each, found in positions.items():
+        committed = CommittedPartition(each.partition, found.offset, found.epoch, "")
+        topics.setdefault((each.topic, topic_id(each) or b""), []).append(committed)
+    return [
+        CommittedTopic(name, UUID(bytes=raw_id) if any(raw_id) else None, partitions)
+        for (name, raw_id), partitions in topics.items()
+    ]
 
 
 async def fetch_offsets(
