@@ -128,6 +128,30 @@ def test_chaos_runs_beside_an_application(
     assert list((application / "report").glob("*.html"))
 
 
+SIMULATED_APPLICATION = """
+import sys, kraft, metadata
+
+@kraft.testing.simulated(histories=1, duration=1, config={"log.retention.ms": -1})
+async def test(sim):
+    import chaos, cli
+    assert (metadata.OWNER, chaos.OWNER, cli.OWNER) == ("application",) * 3
+    async with kraft.connect("localhost:9092") as k:
+        await k.topic("t").create()
+        await k.topic("t").send(b"value")
+        await sim.settle()
+        print(await sim.values(k.topic("t")))
+
+test()
+assert "kraft._server" not in sys.modules
+"""
+
+
+def test_the_simulation_runs_inside_an_application(installed: Path, application: Path) -> None:
+    for package in ("metadata", "chaos", "cli"):
+        (application / package / "__init__.py").write_text("OWNER = 'application'")
+    assert run(installed / "python", "-c", SIMULATED_APPLICATION, cwd=application).stdout == "[b'value']\n"
+
+
 def test_the_wheel_publishes_two_names_only(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()

@@ -1,0 +1,77 @@
+"""Sending under faults: an acknowledged record is stored once and in order."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import random
+
+import pytest
+
+import kraft
+from kraft.testing import ALL_FAULTS, Simulation, simulated
+from tests.sdk.simulated.programs import HISTORIES, connect, create, grow, impatiently, send_slowly
+
+pytestmark = pytest.mark.cluster
+
+
+@simulated(histories=HISTORIES, faults=ALL_FAULTS - {"service-crash"})
+async def test_cancelled_tasks_lose_and_double_nothing(sim: Simulation) -> None:
+    counter, promised = itertools.count(), set()
+
+    async def sender() -> None:
+        accepted = set()
+        try:
+            async with connect(batch_size=200) as k:
+                numbers = k.topic("numbers", value=int)
+                while sim.now < 6:
+                    async with impatiently():
+                        for number in itertools.islice(counter, random.randrange(3)):
+                            await numbers.send_soon(number)
+                            accepted.add(number)
+                        many = list(itertools.islice(counter, random.choice((1, 1, 30))))
+                        await (numbers.send_many(many) if many[1:] else numbers.send(many[0]))
+                        promised.update(many)
+                    await sim.elapse(random.expovariate(5))
+        finally:
+            promised.update(accepted)
+
+    async with connect() as k:
+        numbers = k.topic("numbers", value=int)
+        await numbers.create(partitions=1)
+        sim.service(sender)
+        await sim.settle(quiet=1)
+        stored = await sim.values(numbers)
+    assert stored == sorted(set(stored))
+    assert promised - set(stored) == set()
+
+
+@simulated(histories=HISTORIES)
+async def test_a_sender_follows_a_topic_that_grows_goes_and_comes_again(sim: Simulation) -> None:
+    partitions = []
+
+    async def sender() -> None:
+        async with connect() as k:
+            numbers = k.topic("numbers", value=int)
+            while True:
+                with contextlib.suppress(kraft.UnknownTopicError, kraft.OutcomeUnknownError):
+                    sent = await numbers.send(0, key=random.randbytes(4))
+                    partitions.append(sent.partition)
+                await sim.elapse(0.2)
+
+    async with connect() as k:
+        numbers = k.topic("numbers", value=int)
+        await numbers.create(partitions=1)
+        sim.service(sender)
+        await send_slowly(sim, numbers, range(1, 5))
+        await grow(sim, numbers, 3)
+        await sim.until(lambda: 2 in partitions)
+        with contextlib.suppress(kraft.UnknownTopicError):  # the answer to a first attempt may be lost
+            await numbers.delete()
+        await sim.elapse(random.choice((0, 2)))
+        await create(sim, numbers, 2)
+        await sim.elapse(7)  # until then, a broker with late metadata may store records in the old topic
+        partitions.clear()
+        await send_slowly(sim, numbers, range(5, 10))
+        await sim.until(lambda: len(partitions) > 3)
+        assert sorted(filter(None, await sim.values(numbers))) == list(range(5, 10))
