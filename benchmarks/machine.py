@@ -30,14 +30,15 @@ class Cpu(NamedTuple):
 
     def split(self) -> str:
         """The kernel's share, formatted for a note."""
-        return f"{self.system / self.total:.0%} in the kernel" if self.total else "no CPU used"
+        return f"{min(1, self.system / self.total):.0%} in the kernel" if self.total else "no CPU used"
 
 
 def cpu_of(pid: int) -> Cpu:
-    """The process's CPU time so far, with 10 ms resolution."""
+    """The process's CPU time so far. The total is exact; the kernel's share has a resolution of 10 ms."""
     # The name in parentheses may contain anything; the fields after it are numbers.
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return Cpu(int(fields[11]) / _TICKS, int(fields[12]) / _TICKS)
+    system = int(fields[12]) / _TICKS
+    return Cpu(time.clock_gettime(~pid << 3 | 2) - system, system)  # the clock of clock_getcpuclockid(3)
 
 
 class CpuMeter:

@@ -106,9 +106,7 @@ class Node:
             for role in (member, broker):
                 if role is not None:
                     role.register(server.handlers)
-            watch = LoopWatch()
-            watch.start()
-            stack.callback(watch.stop)
+            watch = LoopWatch() if broker is None else broker.watch
             add_status_routes(server.app, config.node_id, self._identity.cluster_id, member, broker, watch)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)
@@ -122,6 +120,7 @@ class Node:
                 stack.push_async_callback(self._close_broker, broker)
                 self._spawn(stack, broker.run(reached, lambda: self._ready(addresses)))
             else:
+                self._spawn(stack, watch.run())
                 self._ready(addresses)
             await self._stopping.wait()
             if self._failure is None:
@@ -341,8 +340,10 @@ def _advice(failure: NodeFailureError | FormatError) -> str:
 def _run(work: Coroutine[Any, Any, None]) -> None:
     """Run on uvloop if installed, else on asyncio's own loop."""
     try:
-        import uvloop
+        from uvloop import new_event_loop
     except ImportError:
-        asyncio.run(work)
+        runner = asyncio.Runner()
     else:
-        uvloop.run(work)
+        runner = asyncio.Runner(loop_factory=new_event_loop)
+    with runner:
+        runner.run(work)

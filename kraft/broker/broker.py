@@ -50,6 +50,7 @@ from kraft.broker.peers.replica_fetches import CHECKSUMS, FETCH, NUDGE, FetchSet
 from kraft.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.clock import Clock
 from kraft.events import Events
+from kraft.process.loop_watch import LoopWatch
 from kraft.transport.client.client import MakePeer
 from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import Handlers
@@ -106,6 +107,7 @@ class BrokerServer:
             clock.monotonic,
         )
         self._stalls = StallDetector(STALL_BOUND, STALL_REST, self._stalled, time.thread_time)
+        self.watch = LoopWatch(TICK_INTERVAL, self._tick)
         self._neighbours = Neighbours(
             identity.node_id, make_peer, configuration.seconds("broker.session.timeout.ms"), clock.monotonic
         )
@@ -281,6 +283,7 @@ class BrokerServer:
         for peer in self.controller.peers.values():
             peer.start()
         async with asyncio.TaskGroup() as group:
+            group.create_task(self.watch.run())
             group.create_task(self._followers.run())
             group.create_task(self._changes.run())
             group.create_task(self._isr_updates.run())
@@ -295,7 +298,6 @@ class BrokerServer:
             self._apply_latest()
             group.create_task(self._lifecycle.run())
             group.create_task(self._growth.run())
-            group.create_task(self._tick())
             group.create_task(self.groups.runtime.run())
             group.create_task(self.transactions.coordinator.run())
             group.create_task(self.listeners.close_idle())
@@ -383,9 +385,7 @@ class BrokerServer:
         self._events.warning("disk.stalled", seconds=round(seconds, 2))
         self._lifecycle.nudge()
 
-    async def _tick(self) -> None:
-        while True:
-            await asyncio.sleep(TICK_INTERVAL)
-            now = self._clock.monotonic()
-            self._stalls.look(now)
-            await self._changes.look_at_deadlines(now)
+    def _tick(self) -> None:
+        now = self._clock.monotonic()
+        self._stalls.look(now)
+        self._changes.look_at_deadlines(now)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
 from kraft.events import Events
 
-TICK = 0.05
+TICK = 0.1
 """Seconds between checks. A stall may be underestimated by up to this much."""
 
 LONG_HOLD = 0.5
@@ -16,9 +17,15 @@ MINUTE = 60.0
 
 
 class LoopWatch:
-    """Measures how late a timer fires. Call `start` from within the loop."""
+    """Measures how late a timer fires.
 
-    def __init__(self) -> None:
+    The timer fires every `interval` seconds and calls `on_tick`. Periodic work can thus share the timer:
+    wake-ups are most of an idle node's CPU time.
+    """
+
+    def __init__(self, interval: float = TICK, on_tick: Callable[[], None] | None = None) -> None:
+        self._interval = interval
+        self._on_tick = on_tick
         self.longest = 0.0
         self._events = Events("loop")
         self._this_minute = 0.0
@@ -32,9 +39,18 @@ class LoopWatch:
         """The longest stall of the last one to two minutes, in seconds."""
         return max(self._this_minute, self._last_minute)
 
+    async def run(self) -> None:
+        """Measure until cancelled."""
+        self.start()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.stop()
+
     def start(self) -> None:
         """Begin to measure."""
-        now = asyncio.get_running_loop().time()
+        self._loop = asyncio.get_running_loop()
+        now = self._loop.time()
         self._minute_ends = now + MINUTE
         self._wait(now)
 
@@ -44,11 +60,11 @@ class LoopWatch:
             self._timer.cancel()
 
     def _wait(self, now: float) -> None:
-        self._due = now + TICK
-        self._timer = asyncio.get_running_loop().call_at(self._due, self._look)
+        self._due = now + self._interval
+        self._timer = self._loop.call_at(self._due, self._look)
 
     def _look(self) -> None:
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         held = now - self._due
         if now >= self._minute_ends:
             self._last_minute, self._this_minute = self._this_minute, 0.0
@@ -58,3 +74,5 @@ class LoopWatch:
         if held >= LONG_HOLD:
             self._events.warning("loop.held", seconds=round(held, 3))
         self._wait(now)
+        if self._on_tick is not None:
+            self._on_tick()

@@ -55,6 +55,7 @@ class ReplicaChanges:
         self._image = self._shown = self._whole = EMPTY_IMAGE
         self._show_again_at = 0.0
         self._late = asyncio.Event()
+        self._deadlines_due = asyncio.Event()
         self._unopened = asyncio.Event()
         self._events = Events("broker")
 
@@ -75,12 +76,22 @@ class ReplicaChanges:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._go_on_changing())
             group.create_task(self._open_logs())
+            group.create_task(self._check_deadlines())
 
-    async def look_at_deadlines(self, now: float) -> None:
-        """Check the partitions' deadlines. Call several times a second."""
-        for number, _ in enumerate(self._replicas.tick_steps(now), 1):
-            if number % LOOKS_AT_ONCE == 0:
-                await asyncio.sleep(0)
+    def look_at_deadlines(self, now: float) -> None:
+        """Have the partitions' deadlines checked. Call several times a second."""
+        if self._replicas.outbox.awake:
+            self._deadlines_due.set()
+        else:
+            self._replicas.tick(now)  # an idle broker saves the task's wake-up
+
+    async def _check_deadlines(self) -> None:
+        while True:
+            await self._deadlines_due.wait()
+            for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic()), 1):
+                if number % LOOKS_AT_ONCE == 0:
+                    await asyncio.sleep(0)
+            self._deadlines_due.clear()
 
     def _change_roles(self) -> bool:
         """Change roles for a slice; whether there are more to change."""
