@@ -106,7 +106,8 @@ added listener do not list this broker. A port in use fails the request. If the 
 start, the broker logs `listener.failed`, serves its other listeners and retries.
 
 `max.connections`, `max.connection.creation.rate` and, without overrides, `max.connections.per.ip` cannot be
-changed to 0: no client could connect to undo the change.
+changed to 0: no client could connect to undo the change. The same holds for the limits of one listener.
+An override of 0 blocks its address, and a negative override is refused.
 """
 
 _KAFKAS_KEYS: Final = """

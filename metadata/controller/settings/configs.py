@@ -26,6 +26,8 @@ from metadata.configs.keys import (
     validate_topic_configs,
     value_of,
 )
+from metadata.configs.network_keys import parse_address_limits
+from metadata.configs.types import INT_MAX
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -168,13 +170,21 @@ def _alter(
 
 def _check_reachable(view: View, target: ConfigResource, values: Mapping[str, str]) -> None:
     """Refuse limits that admit no client: only a client could lift them, even after a restart."""
-    limits = ["max.connections", "max.connection.creation.rate"]
     inherited = view.image.configs.cluster_defaults if target.name else {}
     layers = ConfigLayers({}, values, inherited, view.config.static)
-    if not value_of(BROKER_KEYS["max.connections.per.ip.overrides"], layers):
+    limits = [name for name in values if name.endswith(("max.connections", "max.connection.creation.rate"))]
+    overrides = parse_address_limits(str(value_of(BROKER_KEYS["max.connections.per.ip.overrides"], layers)))
+    if "max.connections.per.ip.overrides" in values and min(overrides.values(), default=0) < 0:
+        raise KafkaError(
+            ErrorCode.INVALID_CONFIG,
+            "A negative count in max.connections.per.ip.overrides would lock out its address. "
+            f"Use {INT_MAX} for no limit, or 0 to block the address.",
+        )
+    if any(name.startswith("max.connections.per.ip") for name in values) and not any(overrides.values()):
         limits.append("max.connections.per.ip")
     for name in limits:
-        if name in values and value_of(BROKER_KEYS[name], layers) == 0:
+        key = find_broker_key(name)
+        if key is not None and value_of(key, layers) == 0:
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name}=0 would lock out all clients. Use 1 or more.")
 
 

@@ -260,8 +260,34 @@ def test_a_resource_stands_once(scene):
 
 
 @pytest.mark.parametrize(
-    "name", ["max.connections", "max.connections.per.ip", "max.connection.creation.rate"]
+    "name",
+    [
+        "max.connections",
+        "max.connections.per.ip",
+        "max.connection.creation.rate",
+        "listener.name.plaintext.max.connections",
+        "listener.name.plaintext.max.connection.creation.rate",
+    ],
 )
-def test_a_limit_that_admits_no_client_is_refused(scene, name):
-    (result,) = alter(scene, AlterConfigsResource(BROKER, "", (ConfigAlteration(name, SET, "0"),)))
+@pytest.mark.parametrize("value", ["0", "-1"])
+def test_a_limit_that_admits_no_client_is_refused(scene, name, value):
+    (result,) = alter(scene, AlterConfigsResource(BROKER, "", (ConfigAlteration(name, SET, value),)))
     assert result.error_code is ErrorCode.INVALID_CONFIG
+
+
+@pytest.mark.parametrize(
+    ("limit", "overrides", "is_refused"),
+    [
+        ("9", "10.0.0.1:-1", True),
+        ("0", "10.0.0.1:0", True),
+        ("9", "10.0.0.1:0", False),
+        ("0", "10.0.0.1:1", False),
+    ],
+)
+def test_address_limits_must_admit_a_client(scene, limit, overrides, is_refused):
+    changes = (
+        ConfigAlteration("max.connections.per.ip", SET, limit),
+        ConfigAlteration("max.connections.per.ip.overrides", SET, overrides),
+    )
+    (result,) = alter(scene, AlterConfigsResource(BROKER, "", changes))
+    assert result.error_code is (ErrorCode.INVALID_CONFIG if is_refused else ErrorCode.NONE)
