@@ -20,11 +20,11 @@ import msgspec
 LAST_VERSION: Final = 2**15 - 1
 
 
-class Message(msgspec.Struct):
+class Message(msgspec.Struct, gc=False):
     """A request, a response, or a struct nested in either.
 
     Some APIs have moved information to other fields. Their messages override the two methods, so that callers
-    only deal with the newest fields.
+    only deal with the newest fields. Messages have no cycles, so the garbage collector skips them.
     """
 
     def after_decoding(self, version: int) -> None:

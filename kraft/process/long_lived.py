@@ -13,13 +13,15 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-LONG: Final = 0.01
-"""CPU seconds from which a full collection counts as long: about twenty thousand containers."""
-MOST_EXEMPTIONS: Final = 100
-"""Freezes before all objects are collected again. Ten thousand new partitions cause about ten."""
+LONG: Final = 0.003
+"""CPU seconds from which a full collection counts as long: about ten thousand containers."""
+MOST_EXEMPTIONS: Final = 400
+"""Freezes before all objects are collected again. Ten thousand new partitions cause some dozens."""
 FULL: Final = 2
-FULL_COLLECTION_AFTER: Final = 4
-"""Collections of the middle generation, each of up to eight thousand new containers, before a full one."""
+FULL_COLLECTION_AFTER: Final = 0
+"""The threshold at which a full collection may follow each collection of the middle generation."""
+NEW_CONTAINERS: Final = 7000
+"""New containers between two collections of the middle generation."""
 
 
 class LongLived:
@@ -32,8 +34,8 @@ class LongLived:
 
     def spare(self) -> None:
         """Enable the exemptions for the life of the process."""
-        young, middle, _ = gc.get_threshold()
-        gc.set_threshold(young, middle, FULL_COLLECTION_AFTER)
+        young, _, _ = gc.get_threshold()
+        gc.set_threshold(young, NEW_CONTAINERS // young, FULL_COLLECTION_AFTER)
         gc.callbacks.append(self.collected)
 
     def collected(self, phase: str, info: Mapping[str, Any]) -> None:
