@@ -34,6 +34,7 @@ NAMES = (
     "metadata_commit",
     "groups",
     "transactions",
+    "loop_holds",
 )
 """Modules of this package with a coroutine function `measure`, in the order they run."""
 

@@ -1,0 +1,53 @@
+"""Runs a node that reports the long turns of its event loop: `python -m benchmarks.holds.metered_node run …`.
+
+Turns are measured in CPU time of the loop's thread, so other processes do not count, and garbage collection
+does. Each long turn is a line in the node's output.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import runpy
+import time
+from pathlib import Path
+from unittest.mock import patch
+
+from kraft.process.loop_watch import LoopWatch
+
+TICK = 0.001
+"""Seconds between readings. A turn is overestimated by up to this much."""
+REPORTED_FROM = 0.002
+
+
+class ReportingWatch(LoopWatch):
+    """Reads the CPU clock in every turn of a busy loop."""
+
+    def start(self) -> None:
+        super().start()
+        self._tick(time.thread_time())
+
+    def _tick(self, before: float) -> None:
+        now = time.thread_time()
+        if now - before >= REPORTED_FROM:
+            print(f"loop turn of {(now - before) * 1000:.1f} ms", flush=True)
+        asyncio.get_running_loop().call_later(TICK, self._tick, now)
+
+
+class TurnReports:
+    """Follows the output of a metered node."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._read = 0
+
+    def longest(self) -> float:
+        """The longest turn since the last call, in CPU milliseconds."""
+        output = self._path.read_bytes()[self._read :]
+        self._read += len(output)
+        return max(map(float, re.findall(rb"loop turn of ([\d.]+) ms", output)), default=0.0)
+
+
+if __name__ == "__main__":
+    with patch("kraft.node.LoopWatch", ReportingWatch):
+        runpy.run_module("kraft", run_name="__main__")

@@ -1,0 +1,192 @@
+"""The longest turn of a node's event loop under odd loads, and under requests at their limits.
+
+Broker 1 gets all requests. Broker 2 is killed but stays unfenced, so its partitions need no files.
+Each figure is the longest turn of broker 1 or of the controller, in CPU time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+import time
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+from benchmarks.bench import Bench
+from benchmarks.clients import ClientFailedError
+from benchmarks.figures import Figure
+from benchmarks.holds.long_requests import long_request
+from benchmarks.holds.metered_node import TurnReports
+from kafkawire import fetch, produce
+from kafkawire.apis import APIS, ApiKey
+from kafkawire.messages import MAX_REQUEST_ITEMS, decode_response, encode_request, request_class
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
+from kafkawire.records import build_batch
+from kraft.local_cluster import FIRST_CONTROLLER_ID, HOST, LocalCluster, plan_cluster
+from metadata.controller.decision import MAX_ITEMS
+from metadata.records import ConfigResourceType
+
+BOUND_MS = 20
+TOPICS = 3000
+MEMBERS = 1000
+PATIENCE = 120
+AFTERMATH = 0.1
+"""Seconds after a response in which a node's work still counts for the request."""
+PROGRAM = (sys.executable, "-m", "benchmarks.holds.metered_node")
+SETTINGS = {
+    "broker.session.timeout.ms": "600000",
+    "broker.disconnect.grace.ms": "600000",
+    "offsets.topic.replication.factor": "1",
+    "offsets.topic.num.partitions": "1",
+}
+
+_Topic = CreateTopicsRequest.CreatableTopic
+
+
+class MeteredBroker:
+    """A connection to broker 1, and the figures of the loads so far."""
+
+    def __init__(
+        self, cluster: LocalCluster, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        self._reader, self._writer = reader, writer
+        names = [cluster.processes[node_id].name for node_id in (1, FIRST_CONTROLLER_ID)]
+        self._reports = [TurnReports(cluster.plan.directory / f"{name}.log") for name in names]
+        self.figures: list[Figure] = []
+
+    @contextlib.asynccontextmanager
+    async def load(self, name: str) -> AsyncIterator[None]:
+        """Add a figure for the longest turn during the block."""
+        for each in self._reports:
+            each.longest()
+        async with asyncio.timeout(PATIENCE):
+            yield
+        await asyncio.sleep(AFTERMATH)
+        broker, controller = (each.longest() for each in self._reports)
+        note = f"broker {broker:.0f}, controller {controller:.0f}"
+        self.figures.append(
+            Figure(f"longest turn: {name}", max(broker, controller), "CPU-ms", BOUND_MS, note)
+        )
+
+    async def exchange(self, frame: bytes) -> bytes:
+        """Send a request frame, and return the response's bytes."""
+        self._writer.write(frame)
+        return await self._reader.readexactly(int.from_bytes(await self._reader.readexactly(4)))
+
+    async def ask(self, key: ApiKey, **fields: object) -> Any:
+        """Send a request in its newest version, and decode the response."""
+        return decode_response(key, APIS[key].max_version, await self.exchange(_request(key, **fields)))
+
+    async def create(self, names: list[str], partitions: int, broker_id: int) -> None:
+        """Create topics whose partitions all lie on one broker."""
+        places = [_Topic.CreatableReplicaAssignment(index, [broker_id]) for index in range(partitions)]
+        topics = [_Topic(name, -1, -1, places) for name in names]
+        response = await self.ask(ApiKey.CREATE_TOPICS, topics=topics, timeout_ms=PATIENCE * 1000)
+        for topic in response.topics:
+            if topic.error_code:
+                raise ClientFailedError(f"{topic.name} was not created: {topic.error_message}")
+
+    async def join(self, member_id: str) -> None:
+        """Join a KIP-848 group, and retry while its coordinator loads."""
+        while (
+            await self.ask(
+                ApiKey.CONSUMER_GROUP_HEARTBEAT,
+                group_id="g",
+                member_id=member_id,
+                rebalance_timeout_ms=60_000,
+                subscribed_topic_names=["shared"],
+                topic_partitions=[],
+            )
+        ).error_code:
+            await self.ask(ApiKey.FIND_COORDINATOR, coordinator_keys=["g"])
+            await asyncio.sleep(0.05)
+
+
+def _request(key: ApiKey, **fields: object) -> bytes:
+    return encode_request(key, APIS[key].max_version, 1, request_class(key)(**fields))
+
+
+def _requests_at_limits() -> Iterator[tuple[str, bytes]]:
+    batch = build_batch([(int(time.time() * 1000), None, b"value")])
+    items = MAX_REQUEST_ITEMS - 1
+    loads: list[tuple[ApiKey, str, int, dict[str, Any]]] = [
+        (
+            ApiKey.PRODUCE,
+            "topic_data.partition_data",
+            produce.MAX_PARTITIONS,
+            {"version": 12, "acks": -1, "index": 0, "records": batch},
+        ),
+        (ApiKey.FETCH, "topics.partitions", fetch.MAX_PARTITIONS, {"version": 12, "session_epoch": 0}),
+        (ApiKey.LIST_OFFSETS, "topics.partitions", items, {"timestamp": -1}),
+        (ApiKey.DELETE_RECORDS, "topics.partitions", items, {}),
+        (ApiKey.METADATA, "topics", items, {"topic_id": None, "allow_auto_topic_creation": False}),
+        (ApiKey.DESCRIBE_CONFIGS, "resources", items, {"resource_type": ConfigResourceType.TOPIC}),
+        (ApiKey.OFFSET_FETCH, "groups.topics.partition_indexes", items - 1, {"version": 8}),
+        (ApiKey.ELECT_LEADERS, "topic_partitions.partitions", MAX_ITEMS, {}),
+        (
+            ApiKey.INCREMENTAL_ALTER_CONFIGS,
+            "resources",
+            MAX_ITEMS,
+            {"resource_type": ConfigResourceType.TOPIC},
+        ),
+    ]
+    for key, path, count, fields in loads:
+        yield f"{APIS[key].name} of {count:,} entries", long_request(key, path, count, **fields)
+    keys = [f"{number:030000}" for number in range(1000)]
+    yield "FindCoordinator of 1,000 keys of 30 KB", _request(ApiKey.FIND_COORDINATOR, coordinator_keys=keys)
+    large = build_batch([(int(time.time() * 1000), None, bytes(1_000_000))])
+    yield (
+        "Produce of 100 MB",
+        long_request(ApiKey.PRODUCE, "topic_data.partition_data", 100, 12, acks=1, index=0, records=large),
+    )
+
+
+async def _send_loads(broker: MeteredBroker, cluster: LocalCluster) -> None:
+    other = cluster.processes[2]
+    async with asyncio.timeout(PATIENCE):
+        await other.terminate()  # so that broker 1 becomes the coordinator
+        await broker.join("first")
+        await other.start()
+    await other.kill()
+    await broker.create(["shared"], MEMBERS, 2)
+    async with broker.load(f"{MEMBERS:,} members join a KIP-848 group"):
+        for number in range(1, MEMBERS):
+            await broker.join(f"member-{number}")
+    async with broker.load(f"CreateTopics of {TOPICS:,} topics"):
+        await broker.create([f"t{number}" for number in range(TOPICS)], 1, 1)
+    for name, frame in _requests_at_limits():
+        async with broker.load(name):
+            await broker.exchange(frame)
+    async with broker.load(f"CreateTopics of {MAX_ITEMS:,} assigned partitions"):
+        for number in range(3):
+            await broker.create([f"wide{number}"], MAX_ITEMS, 2)
+    async with broker.load("Metadata of 34,000 partitions"):
+        await broker.exchange(_request(ApiKey.METADATA, topics=None))
+    async with broker.load("removing a broker with 31,000 partitions"):
+        await broker.ask(ApiKey.UNREGISTER_BROKER, broker_id=2)
+        for topic in ("shared", "wide0", "wide1", "wide2"):
+            await _until_leaderless(broker, topic, (MEMBERS if topic == "shared" else MAX_ITEMS) - 1)
+
+
+async def _until_leaderless(broker: MeteredBroker, topic: str, index: int) -> None:
+    key = ApiKey.DESCRIBE_TOPIC_PARTITIONS
+    cursor = request_class(key).Cursor(topic, index)
+    while True:
+        response = await broker.ask(key, cursor=cursor, response_partition_limit=1)
+        if response.topics[0].partitions[0].leader_id < 0:
+            return
+        await asyncio.sleep(0.1)
+
+
+async def measure(bench: Bench) -> list[Figure]:
+    """One figure for each load."""
+    with bench.directory() as directory:
+        plan = plan_cluster(1, 2, directory)
+        async with LocalCluster(plan, SETTINGS, lambda _: PROGRAM) as cluster:
+            await cluster.start()
+            reader, writer = await asyncio.open_connection(HOST, plan.nodes[1].kafka_port)
+            with contextlib.closing(writer):
+                broker = MeteredBroker(cluster, reader, writer)
+                await _send_loads(broker, cluster)
+                return broker.figures
