@@ -16,8 +16,14 @@ from kafkawire.frequent.fetch_request import (
     FetchPartition,
     FetchRequest,
     decode_fetch_request,
+    decode_fetch_request_in_steps,
 )
-from kafkawire.frequent.fetch_response import FetchResult, Payload, encode_fetch_response
+from kafkawire.frequent.fetch_response import (
+    FetchResult,
+    Payload,
+    encode_fetch_response,
+    encode_fetch_response_in_steps,
+)
 
 __all__ = [
     "MAX_PARTITIONS",
@@ -26,5 +32,7 @@ __all__ = [
     "FetchResult",
     "Payload",
     "decode_fetch_request",
+    "decode_fetch_request_in_steps",
     "encode_fetch_response",
+    "encode_fetch_response_in_steps",
 ]

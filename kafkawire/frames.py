@@ -6,6 +6,7 @@ into that buffer. A frame is copied only if it crosses the buffer's end.
 
 from __future__ import annotations
 
+import mmap
 from struct import Struct
 
 _SIZE = Struct(">i")
@@ -25,6 +26,10 @@ _FIRST_CAPACITY = 16_384
 # released as soon as it is empty.
 _KEPT_MULTIPLE = 8
 _SMALL_ROUNDS = 32
+
+# Clearing and copying a larger buffer would hold the event loop. Such a buffer is mapped instead, and the
+# kernel provides its pages as bytes arrive.
+_MAPPED_ABOVE = 4 * 1024 * 1024
 
 
 class FrameError(Exception):
@@ -55,7 +60,7 @@ class FrameReader:
         self._max_frame = max_frame
         self._usual = capacity
         self._capacity = self._least = min(capacity, _FIRST_CAPACITY)
-        self._buffer = bytearray(self._capacity)
+        self._buffer: bytearray | mmap.mmap = bytearray(self._capacity)
         self._view = memoryview(self._buffer)
         self._read = 0
         self._write = 0
@@ -115,11 +120,13 @@ class FrameReader:
                 if self._capacity < self._usual:
                     self._move_to(self._usual)
                 elif needed > self._capacity and buffered + _LEAST_ROOM > self._capacity:
-                    self._move_to(self._grown(needed))
+                    self._grow(needed)
                 elif self._read:
                     self._move_to(self._capacity)
             if needed >= _READ_EXACTLY and buffered < needed:
-                return self._view[self._write : min(self._read + needed, self._capacity)]
+                room = self._view[self._write : min(self._read + needed, self._capacity)]
+                # uvloop reads up to 32 times in one turn, and fresh pages are slow.
+                return room if needed <= _MAPPED_ABOVE else room[: self._usual // 2]
         if self._capacity - self._write < _LEAST_ROOM and self._read:
             self._move_to(self._capacity)
         if self._write == self._capacity:
@@ -166,6 +173,17 @@ class FrameReader:
         (size,) = _SIZE.unpack_from(self._buffer, self._read)
         return size if 0 <= size <= self._max_frame else 0
 
+    def _grow(self, needed: int) -> None:
+        """Enlarge the buffer for a frame of `needed` bytes."""
+        capacity = self._grown(needed)
+        if needed <= _MAPPED_ABOVE:
+            self._move_to(capacity)
+            return
+        if len(self._buffer) < self._read + needed:
+            self._switch_to(mmap.mmap(-1, max(needed, capacity), access=mmap.ACCESS_COPY))
+        self._view = memoryview(self._buffer)[:capacity]
+        self._capacity = len(self._view)
+
     def _grown(self, needed: int) -> int:
         """The next capacity. A small `needed` is allocated at once, a large size as its bytes arrive."""
         if needed <= self._usual * _KEPT_MULTIPLE:
@@ -188,8 +206,10 @@ class FrameReader:
         self.full = self._is_full()
 
     def _replace(self, capacity: int) -> None:
+        self._switch_to(bytearray(max(capacity, self._write - self._read)))
+
+    def _switch_to(self, buffer: bytearray | mmap.mmap) -> None:
         buffered = self._write - self._read
-        buffer = bytearray(max(capacity, buffered))
         buffer[:buffered] = self._view[self._read : self._write]
         self._buffer, self._view, self._capacity = buffer, memoryview(buffer), len(buffer)
         self._read, self._write = 0, buffered

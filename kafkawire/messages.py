@@ -31,6 +31,9 @@ MAX_RESPONSE_ITEMS = 5_000_000
 LONG_REQUEST = 8192
 """Size in bytes from which a request's body is decoded in steps."""
 
+_PIECE = 1024 * 1024
+"""Bytes from which a response continues in a new piece, so that no step copies the whole response."""
+
 _INT32 = Struct(">i")
 _SIZE_AND_CORRELATION = Struct(">ii")
 _UNSUPPORTED_VERSION = Struct(">h").pack(ErrorCode.UNSUPPORTED_VERSION)
@@ -69,16 +72,31 @@ def encode_response(key: int, version: int, correlation_id: int, response: Messa
     """Encode a whole response frame: size, header and body."""
     response.before_encoding(version)
     body = encode(_layout(key, "Response", version), response)
-    return _response_frame(key, version, correlation_id, body)
+    return _response_head(key, version, correlation_id, len(body)) + body
 
 
 def encode_response_in_steps(
     key: int, version: int, correlation_id: int, response: Message
 ) -> Generator[None, None, bytes]:
     """Encode like `encode_response`, and yield after every few items."""
+    return b"".join((yield from encode_response_in_pieces(key, version, correlation_id, response)))
+
+
+def encode_response_in_pieces(
+    key: int, version: int, correlation_id: int, response: Message
+) -> Generator[None, None, list[bytes]]:
+    """Encode like `encode_response_in_steps`, but leave a long frame in pieces."""
     response.before_encoding(version)
-    body = yield from encode_in_steps(_layout(key, "Response", version), response)
-    return _response_frame(key, version, correlation_id, body)
+    pieces, out = [], bytearray()
+    for _ in encode_in_steps(_layout(key, "Response", version), response, out):
+        if len(out) >= _PIECE:
+            pieces.append(bytes(out))
+            out.clear()
+        yield
+    if out or not pieces:
+        pieces.append(bytes(out))
+    pieces[0] = _response_head(key, version, correlation_id, sum(map(len, pieces))) + pieces[0]
+    return pieces
 
 
 def encode_request(
@@ -113,9 +131,9 @@ def _has_header_tags(key: int, version: int) -> bool:
     return APIS[key].is_flexible(version) and key != ApiKey.API_VERSIONS
 
 
-def _response_frame(key: int, version: int, correlation_id: int, body: bytearray) -> bytes:
+def _response_head(key: int, version: int, correlation_id: int, body_size: int) -> bytes:
     tags = b"\x00" if _has_header_tags(key, version) else b""
-    return _SIZE_AND_CORRELATION.pack(4 + len(tags) + len(body), correlation_id) + tags + body
+    return _SIZE_AND_CORRELATION.pack(4 + len(tags) + body_size, correlation_id) + tags
 
 
 def _served_layout(key: int, version: int) -> Layout:

@@ -15,9 +15,15 @@ from kafkawire.frequent.produce_request import (
     ProducePartition,
     ProduceRequest,
     decode_produce_request,
+    decode_produce_request_in_steps,
+    expects_no_response,
     knows_zstd,
 )
-from kafkawire.frequent.produce_response import ProduceResult, encode_produce_response
+from kafkawire.frequent.produce_response import (
+    ProduceResult,
+    encode_produce_response,
+    encode_produce_response_in_steps,
+)
 
 __all__ = [
     "MAX_PARTITIONS",
@@ -25,6 +31,9 @@ __all__ = [
     "ProduceRequest",
     "ProduceResult",
     "decode_produce_request",
+    "decode_produce_request_in_steps",
     "encode_produce_response",
+    "encode_produce_response_in_steps",
+    "expects_no_response",
     "knows_zstd",
 ]

@@ -9,24 +9,21 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Generator
 from functools import cache
-from typing import Any, Final
+from typing import Any
 
 from kafkawire.codec import values
 from kafkawire.codec.declarations import Fixed, Message
 from kafkawire.codec.layouts import Array, Layout, Nested, Scalar, WireType
-from kafkawire.codec.primitives import invalid, read_unsigned
+from kafkawire.codec.primitives import MALFORMED, invalid, malformed, read_unsigned
 from kafkawire.codec.source import FunctionSource
-from kafkawire.errors import KafkaError
-
-_MALFORMED: Final = (IndexError, struct.error, UnicodeDecodeError)
 
 
 def decode(layout: Layout, data: memoryview, most_items: int) -> Message:
     """Decode the message at the front of `data`. Raises KafkaError(INVALID_REQUEST) and nothing else."""
     try:
         message: Message = _decoder(layout, False)(data, 0, values.ItemBudget(most_items))[0]
-    except _MALFORMED as error:
-        raise _invalid(error) from None
+    except MALFORMED as error:
+        raise malformed(error) from None
     return message
 
 
@@ -34,14 +31,9 @@ def decode_in_steps(layout: Layout, data: memoryview, most_items: int) -> Genera
     """Decode like `decode`, and yield after every few items."""
     try:
         message: Message = (yield from _decoder(layout, True)(data, 0, values.ItemBudget(most_items)))[0]
-    except _MALFORMED as error:
-        raise _invalid(error) from None
+    except MALFORMED as error:
+        raise malformed(error) from None
     return message
-
-
-def _invalid(error: Exception) -> KafkaError:
-    is_text = isinstance(error, UnicodeDecodeError)
-    return invalid("a string is not UTF-8" if is_text else "the message is cut off")
 
 
 @cache

@@ -24,9 +24,11 @@ def encode(layout: Layout, message: Message) -> bytearray:
     return out
 
 
-def encode_in_steps(layout: Layout, message: Message) -> Generator[None, None, bytearray]:
-    """Encode like `encode`, and yield after every few items."""
-    out = bytearray()
+def encode_in_steps(
+    layout: Layout, message: Message, out: bytearray | None = None
+) -> Generator[None, None, bytearray]:
+    """Encode like `encode`, and yield after every few items. The caller may empty `out` between steps."""
+    out = bytearray() if out is None else out
     yield from _encoder(layout, True)(message, out)
     return out
 

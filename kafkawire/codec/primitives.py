@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from struct import Struct
+from struct import error as struct_error
 
 from kafkawire.aliases import Buffer
 from kafkawire.codec.varints import unsigned
@@ -20,6 +21,9 @@ TopicRef = str | bytes
 MAX_SKIPPED_TAGS = 8
 """Limit of the tagged fields in a header, or in one struct of a frequent message. They are read at once."""
 
+MALFORMED = (IndexError, struct_error, UnicodeDecodeError)
+"""The exceptions of readers that `malformed` converts."""
+
 _INT16 = Struct(">h")
 
 # More topic names than a busy cluster uses; further names are encoded again. Names longer than a valid topic
@@ -31,6 +35,12 @@ _LONGEST_CACHED = 512
 def invalid(reason: str) -> KafkaError:
     """The error for a request that cannot be read."""
     return KafkaError(ErrorCode.INVALID_REQUEST, reason)
+
+
+def malformed(error: Exception) -> KafkaError:
+    """The error for a message whose reader raised one of MALFORMED."""
+    is_text = isinstance(error, UnicodeDecodeError)
+    return invalid("a string is not UTF-8" if is_text else "the message is cut off")
 
 
 class _Encodings(dict[str, bytes]):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Generator, Iterator, Sequence
 from struct import Struct
 from typing import NamedTuple, Protocol
 
-from kafkawire.codec.primitives import TopicRef, compact_string, plain_string
+from kafkawire.codec.primitives import TopicRef, compact_string
+from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
 
@@ -14,9 +15,10 @@ _FLEXIBLE = 12
 _NODE_ENDPOINTS = 16
 
 _INT32 = Struct(">i")
-_HEAD_4 = Struct(">iiii")  # frame size, correlation id, throttle time, topics
-_HEAD_7 = Struct(">iiihii")  # error code and session id before the topics
-_HEAD_12 = Struct(">iiBihiB")  # topics + 1 at the end
+_HEAD_4 = Struct(">iii")  # correlation id, throttle time, topics
+_HEAD_7 = Struct(">iihii")  # error code and session id before the topics
+_HEAD_FLEXIBLE = Struct(">ixihi")  # with the header's empty tags, without the topics
+_HEAD_12 = Struct(">iiBihiB")  # with the frame size in front, and topics + 1 at the end
 _RESULT_4 = Struct(">ihqq")
 _RESULT_5 = Struct(">ihqqq")
 _SINGLE_12 = Struct(">BihqqqBi")  # partitions + 1, the partition up to and with the preferred read replica
@@ -70,124 +72,132 @@ def encode_fetch_response(
     share one topic entry. The caller must keep the frame below 2 GiB. Versions before 7 omit `error_code` and
     `session_id`; versions before 16 omit `endpoints`.
     """
-    if version >= _FLEXIBLE:
-        if len(results) == 1:
-            topic, index, error, high, stable, log_start, aborted, preferred, records, leader = results[0]
-            if aborted is None and leader is None and not endpoints:
-                size = records.size
-                name = compact_string(topic) if isinstance(topic, str) else topic
-                middle = _SINGLE_12.pack(2, index, error, high, stable, log_start, 0, preferred)
-                length = unsigned(size + 1)
-                head = (
-                    _HEAD_12.pack(
-                        _REST_OF_SINGLE_12 + len(name) + len(length) + size,
-                        correlation_id,
-                        0,
-                        throttle_ms,
-                        error_code,
-                        session_id,
-                        2,
-                    )
-                    + name
-                    + middle
-                    + length
+    if version >= _FLEXIBLE and len(results) == 1:
+        topic, index, error, high, stable, log_start, aborted, preferred, records, leader = results[0]
+        if not aborted and leader is None and not endpoints:
+            size = records.size
+            name = compact_string(topic) if isinstance(topic, str) else topic
+            middle = _SINGLE_12.pack(2, index, error, high, stable, log_start, aborted is not None, preferred)
+            length = unsigned(size + 1)
+            head = (
+                _HEAD_12.pack(
+                    _REST_OF_SINGLE_12 + len(name) + len(length) + size,
+                    correlation_id,
+                    0,
+                    throttle_ms,
+                    error_code,
+                    session_id,
+                    2,
                 )
-                return [head, records, _END_OF_SINGLE] if size else [head + _END_OF_SINGLE]
-        segments = _Segments(_HEAD_12.pack(0, correlation_id, 0, throttle_ms, error_code, session_id, 0)[:-1])
-        _add_flexible(segments, results)
-        segments.parts.append(
-            encode_endpoints(endpoints) if endpoints and version >= _NODE_ENDPOINTS else b"\x00"
-        )
-        return segments.finish()
-    if version >= 7:
-        head = _HEAD_7.pack(0, correlation_id, throttle_ms, error_code, session_id, 0)[:-4]
-    else:
-        head = _HEAD_4.pack(0, correlation_id, throttle_ms, 0)[:-4]
-    segments = _Segments(head)
-    _add_plain(version, segments, results)
-    return segments.finish()
+                + name
+                + middle
+                + length
+            )
+            return [head, records, _END_OF_SINGLE] if size else [head + _END_OF_SINGLE]
+    segments = _Segments(version)
+    for topics in segments.write(results):
+        segments.topics = topics
+    return segments.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
+
+
+def encode_fetch_response_in_steps(
+    version: int,
+    correlation_id: int,
+    results: Sequence[FetchResult],
+    *,
+    throttle_ms: int = 0,
+    error_code: int = 0,
+    session_id: int = 0,
+    endpoints: Sequence[NodeEndpoint] = (),
+) -> Generator[None, None, list[bytes | Payload]]:
+    """Encode like `encode_fetch_response`, and yield after every few partitions."""
+    segments = _Segments(version)
+    for topics in segments.write(results):
+        segments.topics = topics
+        yield
+    return segments.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
 
 
 class _Segments:
-    """Collects bytes and payloads in order. Adjacent bytes merge into one segment."""
+    """Collects bytes and payloads in order. `out` has the bytes after the last payload."""
 
-    def __init__(self, head: bytes) -> None:
-        self.parts = [head]  # of the segment under construction; the head has room for the frame's size
+    def __init__(self, version: int) -> None:
+        self.out = bytearray()
+        self.topics = 0
+        self._version = version
         self._finished: list[bytes | Payload] = []
         self._total = 0
 
-    def add_payload(self, payload: Payload) -> None:
-        if payload.size:
-            self._close()
-            self._finished.append(payload)
-            self._total += payload.size
+    def write(self, results: Sequence[FetchResult]) -> Iterator[int]:
+        """See `write_topics`."""
+        compact = self._version >= _FLEXIBLE
+        return write_topics(
+            results, self.out, self._write_flexible if compact else self._write_plain, compact=compact
+        )
 
-    def finish(self) -> list[bytes | Payload]:
-        self._close()
+    def _write_flexible(self, results: list[FetchResult]) -> None:
+        out = self.out
+        for _, index, error, high, stable, log_start, aborted, preferred, records, leader in results:
+            out += _RESULT_12.pack(index, error, high, stable, log_start)
+            if aborted is None:
+                out.append(0)
+            else:
+                out += unsigned(len(aborted) + 1)
+                for transaction in aborted:
+                    out += _ABORTED.pack(*transaction) + b"\x00"
+            out += _INT32.pack(preferred) + unsigned(records.size + 1)
+            if records.size:
+                self._add_payload(records)
+            out += b"\x00" if leader is None else _LEADER.pack(1, 1, 9, *leader, 0)
+
+    def _write_plain(self, results: list[FetchResult]) -> None:
+        out = self.out
+        for _, index, error, high, stable, log_start, aborted, preferred, records, _ in results:
+            if self._version >= 5:
+                out += _RESULT_5.pack(index, error, high, stable, log_start)
+            else:
+                out += _RESULT_4.pack(index, error, high, stable)
+            if aborted is None:
+                out += b"\xff\xff\xff\xff"
+            else:
+                out += _INT32.pack(len(aborted))
+                for transaction in aborted:
+                    out += _ABORTED.pack(*transaction)
+            if self._version >= 11:
+                out += _INT32.pack(preferred)
+            out += _INT32.pack(records.size)
+            if records.size:
+                self._add_payload(records)
+
+    def _add_payload(self, payload: Payload) -> None:
+        self._finished += (bytes(self.out), payload)
+        self._total += len(self.out) + payload.size
+        self.out.clear()
+
+    def finish(
+        self,
+        correlation_id: int,
+        throttle_ms: int,
+        error_code: int,
+        session_id: int,
+        endpoints: Sequence[NodeEndpoint],
+    ) -> list[bytes | Payload]:
+        """All segments, with the fields before and after the topics."""
+        if self._version >= _FLEXIBLE:
+            head = _HEAD_FLEXIBLE.pack(correlation_id, throttle_ms, error_code, session_id)
+            head += unsigned(self.topics + 1)
+            has_endpoints = endpoints and self._version >= _NODE_ENDPOINTS
+            self.out += encode_endpoints(endpoints) if has_endpoints else b"\x00"
+        elif self._version >= 7:
+            head = _HEAD_7.pack(correlation_id, throttle_ms, error_code, session_id, self.topics)
+        else:
+            head = _HEAD_4.pack(correlation_id, throttle_ms, self.topics)
+        head = _INT32.pack(len(head) + self._total + len(self.out)) + head
+        if not self._finished:
+            return [head + self.out]
         first = self._finished[0]
         assert isinstance(first, bytes)
-        self._finished[0] = _INT32.pack(self._total - 4) + first[4:]
+        self._finished[0] = head + first
+        if self.out:
+            self._finished.append(bytes(self.out))
         return self._finished
-
-    def _close(self) -> None:
-        if self.parts:
-            segment = b"".join(self.parts)
-            self._finished.append(segment)
-            self._total += len(segment)
-            self.parts = []
-
-
-def _runs(results: Sequence[FetchResult]) -> list[tuple[TopicRef, list[FetchResult]]]:
-    """Group consecutive results of the same topic."""
-    runs: list[tuple[TopicRef, list[FetchResult]]] = []
-    topic = None
-    for result in results:
-        if result[0] != topic:
-            topic = result[0]
-            runs.append((topic, run := []))
-        run.append(result)
-    return runs
-
-
-def _add_flexible(segments: _Segments, results: Sequence[FetchResult]) -> None:
-    runs = _runs(results)
-    segments.parts.append(unsigned(len(runs) + 1))
-    for topic, run in runs:
-        name = compact_string(topic) if isinstance(topic, str) else topic
-        segments.parts += (name, unsigned(len(run) + 1))
-        for _, index, error, high, stable, log_start, aborted, preferred, records, leader in run:
-            parts = segments.parts
-            parts.append(_RESULT_12.pack(index, error, high, stable, log_start))
-            if aborted is None:
-                parts.append(b"\x00")
-            else:
-                parts.append(unsigned(len(aborted) + 1))
-                for transaction in aborted:
-                    parts += (_ABORTED.pack(*transaction), b"\x00")
-            parts += (_INT32.pack(preferred), unsigned(records.size + 1))
-            segments.add_payload(records)
-            segments.parts.append(b"\x00" if leader is None else _LEADER.pack(1, 1, 9, *leader, 0))
-        segments.parts.append(b"\x00")
-
-
-def _add_plain(version: int, segments: _Segments, results: Sequence[FetchResult]) -> None:
-    runs = _runs(results)
-    segments.parts.append(_INT32.pack(len(runs)))
-    for name, run in runs:
-        assert isinstance(name, str)
-        segments.parts += (plain_string(name), _INT32.pack(len(run)))
-        for _, index, error, high, stable, log_start, aborted, preferred, records, _ in run:
-            parts = segments.parts
-            if version >= 5:
-                parts.append(_RESULT_5.pack(index, error, high, stable, log_start))
-            else:
-                parts.append(_RESULT_4.pack(index, error, high, stable))
-            if aborted is None:
-                parts.append(b"\xff\xff\xff\xff")
-            else:
-                parts.append(_INT32.pack(len(aborted)))
-                parts.extend(_ABORTED.pack(*transaction) for transaction in aborted)
-            if version >= 11:
-                parts.append(_INT32.pack(preferred))
-            parts.append(_INT32.pack(records.size))
-            segments.add_payload(records)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator
 from struct import Struct
-from struct import error as struct_error
 from typing import NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
-from kafkawire.codec.primitives import TopicRef, invalid, read_unsigned, skip_tags
+from kafkawire.codec.primitives import MALFORMED, TopicRef, invalid, malformed, read_unsigned, skip_tags
+from kafkawire.codec.topic_arrays import TopicsReader
+from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.headers import parse_request_header
 
 MAX_PARTITIONS = 100_000
 """Limit of the partitions in one request. Each takes far more memory than wire bytes."""
@@ -18,7 +21,6 @@ _ZSTD = 7
 _FLEXIBLE = 9
 _TOPIC_IDS = 13
 
-_INT16 = Struct(">h")
 _INT32 = Struct(">i")
 _ACKS_TIMEOUT = Struct(">hi")
 _INDEX_LENGTH = Struct(">ii")
@@ -52,113 +54,102 @@ def decode_produce_request(version: int, body: memoryview) -> ProduceRequest:
     Raises KafkaError: INVALID_REQUEST for invalid lengths or counts, UNSUPPORTED_VERSION. Trailing bytes are
     ignored.
     """
-    if version not in _VERSIONS:
-        raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"Produce version {version}")
+    partitions: list[ProducePartition] = []
     try:
-        return _decode_flexible(version, body) if version >= _FLEXIBLE else _decode_plain(body)
-    except (IndexError, struct_error):
-        raise invalid("the Produce request is cut off") from None
-    except UnicodeDecodeError:
-        raise invalid("a name in the Produce request is not UTF-8") from None
+        request, position = _read_head(version, body, partitions)
+        position = _TOPICS[version].read(body, position, partitions)
+        if version >= _FLEXIBLE and body[position]:
+            skip_tags(body, position)
+    except MALFORMED as error:
+        raise malformed(error) from None
+    return request
 
 
-def _decode_flexible(version: int, body: memoryview) -> ProduceRequest:
-    size = len(body)
-    transactional_id, position = (None, 1) if not body[0] else _read_transactional_id(body)
+def decode_produce_request_in_steps(version: int, body: memoryview) -> Generator[None, None, ProduceRequest]:
+    """Decode like `decode_produce_request`, and yield after every few partitions."""
+    try:
+        request, position = _read_head(version, body, [])
+        position = yield from _TOPICS[version].read_in_steps(body, position, request.partitions)
+        if version >= _FLEXIBLE and body[position]:
+            skip_tags(body, position)
+    except MALFORMED as error:
+        raise malformed(error) from None
+    return request
+
+
+def expects_no_response(frame: memoryview) -> bool:
+    """Whether a frame of any API is a Produce request with acks=0, outside a transaction."""
+    try:
+        header = parse_request_header(frame)
+        if header.api_key != ApiKey.PRODUCE:
+            return False
+        request, _ = _read_head(header.api_version, frame[header.body :], [])
+    except (KafkaError, *MALFORMED):
+        return False
+    return request.acks == 0 and request.transactional_id is None
+
+
+def _read_head(
+    version: int, body: memoryview, partitions: list[ProducePartition]
+) -> tuple[ProduceRequest, int]:
+    """The request whose `partitions` are still to be read, and the position of its topics."""
+    if version not in _TOPICS:
+        raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"Produce version {version}")
+    if version >= _FLEXIBLE:
+        transactional_id, position = read_string(body, 0, True, True) if body[0] else (None, 1)
+    else:
+        transactional_id, position = read_string(body, 0, False, True) if body[0] < 0x80 else (None, 2)
     acks, timeout_ms = _ACKS_TIMEOUT.unpack_from(body, position)
-    topics, position = body[position + 6], position + 7
-    if topics > 0x7F:
-        topics, position = read_unsigned(body, position - 1)
-    if not 0 < topics <= MAX_PARTITIONS + 1:
-        raise invalid(f"{topics - 1} topics")
-    partitions: list[ProducePartition] = []
-    by_id = version >= _TOPIC_IDS
-    topic: TopicRef
-    for _ in range(topics - 1):
-        if by_id:
-            end = position + 16
-            topic = bytes(body[position:end])
-        else:
-            length, position = body[position], position + 1
-            if length > 0x7F:
+    return tuple.__new__(ProduceRequest, (transactional_id, acks, timeout_ms, partitions)), position + 6
+
+
+def _read_flexible(
+    body: memoryview, position: int, topic: TopicRef, count: int, into: list[ProducePartition]
+) -> int:
+    while count:
+        count -= 1
+        (index,) = _INT32.unpack_from(body, position)
+        length, position = body[position + 4], position + 5
+        if length > 0x7F:
+            if (second := body[position]) <= 0x7F:  # up to 16 KiB: most batches
+                length, position = length & 0x7F | second << 7, position + 1
+            else:
                 length, position = read_unsigned(body, position - 1)
+        records = None
+        if length:
             end = position + length - 1
-            if not length > 0 or end > size:
-                raise invalid(f"a topic name of {length - 1} bytes")
-            topic = str(body[position:end], "utf-8")
-        count, position = body[end], end + 1
-        if count > 0x7F:
-            count, position = read_unsigned(body, end)
-        if not 0 < count <= MAX_PARTITIONS - len(partitions) + 1:
-            raise invalid(f"{count - 1} partitions")
-        for _ in range(count - 1):
-            (index,) = _INT32.unpack_from(body, position)
-            length, position = body[position + 4], position + 5
-            if length > 0x7F:
-                if (second := body[position]) <= 0x7F:  # up to 16 KiB: most batches
-                    length, position = length & 0x7F | second << 7, position + 1
-                else:
-                    length, position = read_unsigned(body, position - 1)
-            records = None
-            if length:
-                end = position + length - 1
-                if end > size:
-                    raise invalid(f"records of {length - 1} bytes")
-                records = body[position:end]
-                position = end
-            partitions.append(tuple.__new__(ProducePartition, (topic, index, records)))
-            position = position + 1 if body[position] == 0 else skip_tags(body, position)
-        position = position + 1 if body[position] == 0 else skip_tags(body, position)
-    if body[position]:
-        skip_tags(body, position)
-    return tuple.__new__(ProduceRequest, (transactional_id, acks, timeout_ms, partitions))
+            records = body[position:end]
+            position = end
+        # Reading the tags also finds records that are cut off.
+        position = skip_tags(body, position) if body[position] else position + 1
+        into.append(tuple.__new__(ProducePartition, (topic, index, records)))
+    return position
 
 
-def _read_transactional_id(body: memoryview) -> tuple[str, int]:
-    length, position = read_unsigned(body, 0)
-    end = position + length - 1
-    if not position <= end <= len(body):
-        raise invalid(f"a transactional id of {length - 1} bytes")
-    return str(body[position:end], "utf-8"), end
+def _read_plain(
+    body: memoryview, position: int, topic: TopicRef, count: int, into: list[ProducePartition]
+) -> int:
+    while count:
+        count -= 1
+        index, length = _INDEX_LENGTH.unpack_from(body, position)
+        position += 8
+        records = None
+        if length >= 0:
+            end = position + length
+            if end > len(body):
+                raise invalid(f"records of {length} bytes")
+            records = body[position:end]
+            position = end
+        into.append(tuple.__new__(ProducePartition, (topic, index, records)))
+    return position
 
 
-def _decode_plain(body: memoryview) -> ProduceRequest:
-    size = len(body)
-    (length,) = _INT16.unpack_from(body)
-    position = 2
-    transactional_id = None
-    if length >= 0:
-        end = position + length
-        if end > size:
-            raise invalid(f"a transactional id of {length} bytes")
-        transactional_id = str(body[position:end], "utf-8")
-        position = end
-    acks, timeout_ms = _ACKS_TIMEOUT.unpack_from(body, position)
-    (topics,) = _INT32.unpack_from(body, position + 6)
-    position += 10
-    if not 0 <= topics <= MAX_PARTITIONS:
-        raise invalid(f"{topics} topics")
-    partitions: list[ProducePartition] = []
-    for _ in range(topics):
-        (length,) = _INT16.unpack_from(body, position)
-        position += 2
-        end = position + length
-        if length < 0 or end > size:
-            raise invalid(f"a topic name of {length} bytes")
-        topic = str(body[position:end], "utf-8")
-        (count,) = _INT32.unpack_from(body, end)
-        position = end + 4
-        if not 0 <= count <= MAX_PARTITIONS - len(partitions):
-            raise invalid(f"{count} partitions")
-        for _ in range(count):
-            index, length = _INDEX_LENGTH.unpack_from(body, position)
-            position += 8
-            records = None
-            if length >= 0:
-                end = position + length
-                if end > size:
-                    raise invalid(f"records of {length} bytes")
-                records = body[position:end]
-                position = end
-            partitions.append(tuple.__new__(ProducePartition, (topic, index, records)))
-    return tuple.__new__(ProduceRequest, (transactional_id, acks, timeout_ms, partitions))
+_TOPICS = {
+    version: TopicsReader(
+        _read_flexible if version >= _FLEXIBLE else _read_plain,
+        MAX_PARTITIONS,
+        compact=version >= _FLEXIBLE,
+        by_id=version >= _TOPIC_IDS,
+    )
+    for version in _VERSIONS
+}

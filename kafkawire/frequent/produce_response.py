@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Generator, Iterator, Sequence
+from functools import partial
 from struct import Struct
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from kafkawire.codec.primitives import (
     plain_nullable,
     plain_string,
 )
+from kafkawire.codec.topic_arrays import write_topics
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, encode_endpoints
 
@@ -77,9 +79,51 @@ def encode_produce_response(
                     )
                 )
             return _encode_single_plain(version, correlation_id, results[0], throttle_ms)
-    if version >= _FLEXIBLE:
-        return _encode_flexible(version, correlation_id, results, throttle_ms, endpoints)
-    return _encode_plain(version, correlation_id, results, throttle_ms)
+    out = bytearray()
+    topics = 0
+    for written in _write(version, results, out):
+        topics = written
+    return _frame(version, correlation_id, topics, out, throttle_ms, endpoints)
+
+
+def encode_produce_response_in_steps(
+    version: int,
+    correlation_id: int,
+    results: Sequence[ProduceResult],
+    throttle_ms: int = 0,
+    endpoints: Sequence[NodeEndpoint] = (),
+) -> Generator[None, None, bytes]:
+    """Encode like `encode_produce_response`, and yield after every few partitions."""
+    out = bytearray()
+    topics = 0
+    for written in _write(version, results, out):
+        topics = written
+        yield
+    return _frame(version, correlation_id, topics, out, throttle_ms, endpoints)
+
+
+def _write(version: int, results: Sequence[ProduceResult], out: bytearray) -> Iterator[int]:
+    compact = version >= _FLEXIBLE
+    return write_topics(
+        results, out, partial(_write_flexible if compact else _write_plain, version, out), compact=compact
+    )
+
+
+def _frame(
+    version: int,
+    correlation_id: int,
+    topics: int,
+    out: bytearray,
+    throttle_ms: int,
+    endpoints: Sequence[NodeEndpoint],
+) -> bytes:
+    """The frame around the `topics` items in `out`."""
+    out += _INT32.pack(throttle_ms)
+    if version < _FLEXIBLE:
+        return _HEAD_PLAIN.pack(8 + len(out), correlation_id, topics) + out
+    head = b"\x00" + unsigned(topics + 1)  # the header has no tags
+    out += encode_endpoints(endpoints) if endpoints and version >= 10 else b"\x00"
+    return _SIZE_AND_CORRELATION.pack(4 + len(head) + len(out), correlation_id) + head + out
 
 
 def _encode_single_plain(version: int, correlation_id: int, result: ProduceResult, throttle_ms: int) -> bytes:
@@ -95,65 +139,27 @@ def _encode_single_plain(version: int, correlation_id: int, result: ProduceResul
     return _HEAD_PLAIN.pack(8 + len(name) + len(rest), correlation_id, 1) + name + rest
 
 
-def _runs(results: Sequence[ProduceResult]) -> list[tuple[TopicRef, list[ProduceResult]]]:
-    """Group consecutive results of the same topic."""
-    runs: list[tuple[TopicRef, list[ProduceResult]]] = []
-    topic = None
-    for result in results:
-        if result[0] != topic:
-            topic = result[0]
-            runs.append((topic, run := []))
-        run.append(result)
-    return runs
-
-
-def _encode_plain(
-    version: int, correlation_id: int, results: Sequence[ProduceResult], throttle_ms: int
-) -> bytes:
-    runs = _runs(results)
-    parts: list[bytes] = []
-    for name, run in runs:
-        assert isinstance(name, str)
-        parts += (plain_string(name), _INT32.pack(len(run)))
-        for _, partition, error, base, append_time, log_start, message, _, invalid in run:
-            if version >= 8:
-                parts.append(_PARTITION_8.pack(partition, error, base, append_time, log_start, len(invalid)))
-                for index, reason in invalid:
-                    parts += (_INT32.pack(index), plain_nullable(reason))
-                parts.append(plain_nullable(message))
-            elif version >= 5:
-                parts.append(_PARTITION_5.pack(partition, error, base, append_time, log_start))
-            else:
-                parts.append(_PARTITION_3.pack(partition, error, base, append_time))
-    parts.append(_INT32.pack(throttle_ms))
-    body = b"".join(parts)
-    return _HEAD_PLAIN.pack(8 + len(body), correlation_id, len(runs)) + body
-
-
-def _encode_flexible(
-    version: int,
-    correlation_id: int,
-    results: Sequence[ProduceResult],
-    throttle_ms: int,
-    endpoints: Sequence[NodeEndpoint],
-) -> bytes:
-    runs = _runs(results)
-    parts = [b"\x00", unsigned(len(runs) + 1)]
-    for topic, run in runs:
-        name = compact_string(topic) if isinstance(topic, str) else topic
-        parts += (name, unsigned(len(run) + 1))
-        for _, partition, error, base, append_time, log_start, message, leader, invalid in run:
-            parts.append(_PARTITION_5.pack(partition, error, base, append_time, log_start))
-            parts.append(unsigned(len(invalid) + 1) if invalid else b"\x01")
+def _write_plain(version: int, out: bytearray, results: list[ProduceResult]) -> None:
+    for _, partition, error, base, append_time, log_start, message, _, invalid in results:
+        if version >= 8:
+            out += _PARTITION_8.pack(partition, error, base, append_time, log_start, len(invalid))
             for index, reason in invalid:
-                parts += (_INT32.pack(index), compact_nullable(reason), b"\x00")
-            parts.append(compact_nullable(message))
-            if leader is None or version < 10:
-                parts.append(b"\x00")
-            else:
-                parts.append(_LEADER.pack(1, 0, 9, *leader, 0))
-        parts.append(b"\x00")
-    parts.append(_INT32.pack(throttle_ms))
-    parts.append(encode_endpoints(endpoints) if endpoints and version >= 10 else b"\x00")
-    body = b"".join(parts)
-    return _SIZE_AND_CORRELATION.pack(4 + len(body), correlation_id) + body
+                out += _INT32.pack(index) + plain_nullable(reason)
+            out += plain_nullable(message)
+        elif version >= 5:
+            out += _PARTITION_5.pack(partition, error, base, append_time, log_start)
+        else:
+            out += _PARTITION_3.pack(partition, error, base, append_time)
+
+
+def _write_flexible(version: int, out: bytearray, results: list[ProduceResult]) -> None:
+    for _, partition, error, base, append_time, log_start, message, leader, invalid in results:
+        out += _PARTITION_5.pack(partition, error, base, append_time, log_start)
+        if message is None and leader is None and not invalid:
+            out += b"\x01\x00\x00"
+            continue
+        out += unsigned(len(invalid) + 1)
+        for index, reason in invalid:
+            out += _INT32.pack(index) + compact_nullable(reason) + b"\x00"
+        out += compact_nullable(message)
+        out += b"\x00" if leader is None or version < 10 else _LEADER.pack(1, 0, 9, *leader, 0)
