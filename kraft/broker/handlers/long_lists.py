@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from coordinator.group.parts import first_part
-from kraft.broker.network.turns import Client
+from kraft.broker.network.turns import Client, Steps, in_chunks
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -54,3 +55,19 @@ async def answer_in_parts(
         await asyncio.sleep(0)
         answers += await answer(tuple(items[start : start + size]))
     return answers
+
+
+def count_in_steps(items: Iterable[T]) -> Steps[Counter[T]]:
+    """Count the occurrences of each item."""
+    counts: Counter[T] = Counter()
+    yield from in_chunks(counts.update, items)
+    return counts
+
+
+def split_in_steps(test: Callable[[T], bool], items: Iterable[T]) -> Steps[tuple[list[T], list[T]]]:
+    """The items that fail the test, and the items that pass."""
+    split: tuple[list[T], list[T]] = [], []
+    for item in items:
+        split[test(item)].append(item)
+        yield
+    return split

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import TypeVar
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.broker.network.turns import Steps, collect
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH, check_name
 from metadata.image import TopicImage, TopicsImage
+
+P = TypeVar("P")
+T = TypeVar("T")
 
 
 def find_topic(topics: TopicsImage, name: str, topic_id: UUID | None, *, by_id: bool) -> TopicImage | None:
@@ -50,3 +55,12 @@ def why_missing(name: str) -> ErrorCode:
 def why_unknown(*, by_id: bool) -> ErrorCode:
     """The error code for an unknown topic."""
     return ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+def by_topic(make: Callable[[str, list[P]], T], results: Iterable[tuple[str, P]]) -> Steps[list[T]]:
+    """Group (topic, result of a partition) into the topics of a response, which `make` builds."""
+    topics: dict[str, list[P]] = {}
+    for name, result in results:
+        topics.setdefault(name, []).append(result)
+        yield
+    return (yield from collect(make(name, partitions) for name, partitions in topics.items()))

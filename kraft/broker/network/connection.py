@@ -6,6 +6,7 @@ import asyncio
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol, cast
 
 import msgspec
@@ -18,6 +19,7 @@ from kraft.broker.network.outgoing import Outgoing, ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_buffer import RequestBuffer
 from kraft.broker.network.request_memory import RequestMemory
+from kraft.broker.network.response_slot import ResponseSlot
 from kraft.broker.network.unread_answers import UnreadAnswers
 from kraft.events import Events
 
@@ -55,35 +57,6 @@ class Dispatch(Protocol):
     def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None: ...
 
 
-class ResponseSlot:
-    """The place of a deferred response in the connection's response order."""
-
-    __slots__ = ("_connection", "_segments", "holds", "when_lost")
-
-    def __init__(self, connection: ClientConnection, *, holds: bool) -> None:
-        self._connection = connection
-        self._segments: Sequence[ResponsePart] | None = None
-        self.holds = holds
-        self.when_lost: Callable[[], object] | None = None
-        """Called if the connection closes before the response, so that the handler can stop."""
-
-    @property
-    def segments(self) -> Sequence[ResponsePart] | None:
-        return self._segments
-
-    def release(self) -> None:
-        """Let later requests start while this response is still pending."""
-        if self.holds:
-            self.holds = False
-            self._connection.released()
-
-    def send(self, segments: Sequence[ResponsePart]) -> None:
-        """Set the response. It is written after all earlier responses."""
-        assert self._segments is None, "a request is answered once"
-        self._segments = segments
-        self._connection.reply_ready(self)
-
-
 class ClientConnection(asyncio.BufferedProtocol):
     """The protocol of one accepted socket."""
 
@@ -106,6 +79,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._reading = self._was_active = True
         self._must_not_read = self._turn_is_over = self._was_heartbeat = False
         self._inside = self._scheduled = self.closed = False
+        self.dismissed = False
+        """Whether the broker has ended the connection."""
         self.peer: tuple[str, int] = ("", 0)
         self.client_software: tuple[str, str] = ("unknown", "unknown")
         self.accepted_batches = [0] * 8
@@ -137,8 +112,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.closed = True
         self._shared.quiet.leave(self)
         self._shared.unread.end(self)
-        self._frames.leave()
-        self._shared.open.pop(self, None)
         waiting = tuple(self._waiting)
         self._waiting.clear()
         self._outgoing.close()
@@ -147,6 +120,18 @@ class ClientConnection(asyncio.BufferedProtocol):
                 reply.when_lost()
         if self.when_lost is not None:
             self.when_lost()
+        self._process_leftovers()
+
+    def _process_leftovers(self) -> None:
+        """Finish the acks=0 requests of a client that has left, then release their memory."""
+        if not self.dismissed:
+            if self._must_not_read:
+                return
+            if self._frames.dispatch_leftover(partial(self._dispatch, self)):
+                self.process_soon()
+                return
+        self._frames.leave()
+        self._shared.open.pop(self, None)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._frames.get_buffer(sizehint)
@@ -180,7 +165,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     @property
     def unread(self) -> int:
         """See `SlowClient`."""
-        return self._transport.get_write_buffer_size()
+        return self._outgoing.in_memory
 
     # -- heartbeats -------------------------------------------------------------------------------
 
@@ -253,15 +238,21 @@ class ClientConnection(asyncio.BufferedProtocol):
     def read_again(self) -> None:
         """Undo `stop_reading` once the request is answered."""
         self._must_not_read = False
+        self._process_later()
 
     def released(self) -> None:
         """Continue with the requests behind a released slot (see `ResponseSlot.release`)."""
         self._holds -= 1
+        self.release_frame()
+
+    def release_frame(self) -> None:
+        """Undo `keep_frame` before the response."""
         self._frames.end_keeping()
         self._process_later()
 
     def close(self) -> None:
         """Write the finished responses, drop the pending responses, and close."""
+        self.dismissed = True
         if not self.closed:
             self._flush()
             self._transport.close()
@@ -277,6 +268,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def abort(self) -> None:
         """Close at once, and drop unsent bytes."""
+        self.dismissed = True
         self._transport.abort()
 
     def idle_since(self) -> float:
@@ -298,7 +290,10 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _process_scheduled(self) -> None:
         self._scheduled = False
         self._shared.late.discard(self)
-        self._process()
+        if self.closed:
+            self._process_leftovers()
+        else:
+            self._process()
 
     def _process(self) -> None:
         if self._inside:

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
+from msgspec.structs import astuple
+
 from kafkawire.apis import APIS, Api, ApiKey
 from kafkawire.codec.declarations import Message
 from kafkawire.errors import ErrorCode, KafkaError
@@ -15,15 +17,23 @@ from kafkawire.messages import (
     decode_request,
     decode_request_in_steps,
     encode_response,
-    encode_response_in_steps,
+    encode_response_in_pieces,
 )
 from kafkawire.protocol.cluster.api_versions import ApiVersionsResponse
-from kraft.broker.network.connection import ClientConnection, ResponseSlot
+from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.turns import Steps, Turns
+from kraft.broker.network.request_memory import RebalanceMemory
+from kraft.broker.network.response_slot import ResponseSlot
+from kraft.broker.network.turns import CHUNK, Steps, Turns
 from kraft.events import Events
 from logstore.disk.storage import StorageError
 
+T = TypeVar("T")
+
+FREED_IN_STEPS_FROM = 128 * 1024
+"""Bytes of a request and its response from which their structs are freed in steps."""
+
+_WAIT_FOR_REBALANCES = (ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP)
 _EVENTS = Events("listener")
 
 
@@ -69,6 +79,7 @@ class Dispatcher:
         self._turns = turns
         self._on_storage_failure = on_storage_failure
         self._tasks: set[asyncio.Task[None]] = set()
+        self._rebalances = RebalanceMemory()
 
     def __call__(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka."""
@@ -83,12 +94,10 @@ class Dispatcher:
                 return frame_handler(request)
             if len(request.body) >= LONG_REQUEST:
                 connection.keep_frame()
-                self._answer_later(api, request, self._respond_to_long(api, request))
+                self._answer_later(api, request, None)
                 return None
             message = decode_request(api.key, header.api_version, request.body)
             return self._handle_message(api, request, message)
-        except KafkaError as error:
-            connection.refuse(error)
         except Exception as error:  # noqa: BLE001 - the root of every request; `_failed` tells whose failure it is
             self._failed(connection, error)
         return None
@@ -101,9 +110,9 @@ class Dispatcher:
         """
         if isinstance(error, StorageError):
             self._on_storage_failure(error)
+            connection.close()
         else:
-            _EVENTS.error("request.failed", failure=error)
-        connection.close()
+            close_after(connection, error)
 
     def _refuse_version(
         self, connection: ClientConnection, api: Api | None, header: RequestHeader
@@ -125,32 +134,44 @@ class Dispatcher:
             return None
         return [encode_response(api.key, request.version, request.header.correlation_id, result)]
 
-    async def _respond_to_long(self, api: Api, request: Request) -> Message:
-        """Decode a long request in steps, and call its handler."""
+    async def _respond_to_long(self, api: Api, request: Request) -> list[Message]:
+        """Decode a long request in steps, and call its handler. Returns the request and the response."""
         steps = decode_request_in_steps(api.key, request.version, request.body)
         message = await self._turns.finish(steps, request.connection)
+        if api.key not in _WAIT_FOR_REBALANCES:
+            return [message, await self._call_handler(api, request, message)]
+        with self._rebalances.reserved(len(request.body)):
+            request.body.release()
+            request.connection.release_frame()
+            return [message, await self._call_handler(api, request, message)]
+
+    async def _call_handler(self, api: Api, request: Request, message: Message) -> Message:
         result = self._message_handlers[api.key](request, message)
         if isinstance(result, Generator):
             return await self._turns.finish(result, request.connection)
         return result if isinstance(result, Message) else await result
 
-    def _answer_later(self, api: Api, request: Request, response: Awaitable[Message]) -> None:
+    def _answer_later(self, api: Api, request: Request, response: Awaitable[Message] | None) -> None:
+        """Send `response` when it is ready. None stands for a long request that is not decoded yet."""
         reply = request.connection.defer(hold=True)
         task = asyncio.ensure_future(self._answer(api, request, response, reply))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _answer(
-        self, api: Api, request: Request, response: Awaitable[Message], reply: ResponseSlot
+        self, api: Api, request: Request, response: Awaitable[Message] | None, reply: ResponseSlot
     ) -> None:
-        header = request.header
+        header, size = request.header, len(request.body)
         try:
-            steps = encode_response_in_steps(
-                api.key, header.api_version, header.correlation_id, await response
+            messages = await self._respond_to_long(api, request) if response is None else [await response]
+            del response  # a future keeps its result alive
+            steps = encode_response_in_pieces(
+                api.key, header.api_version, header.correlation_id, messages[-1]
             )
-            reply.send([await self._turns.finish(steps, request.connection)])
-        except KafkaError as error:
-            request.connection.refuse(error)
+            pieces = await self._turns.finish(steps, request.connection)
+            if size + len(pieces[0]) >= FREED_IN_STEPS_FROM:
+                await self._turns.finish(_free_in_steps(messages))
+            reply.send(pieces)
         except Exception as error:  # noqa: BLE001 - as in `__call__`
             self._failed(request.connection, error)
 
@@ -161,6 +182,52 @@ class Dispatcher:
             task.cancel()
         if self._tasks:
             await asyncio.wait(self._tasks)
+
+
+def continue_in_turns(
+    turns: Turns, connection: ClientConnection, steps: Steps[T], then: Callable[[T], object]
+) -> None:
+    """Take the steps of a frame handler, and pass their result to `then` unless the client has left.
+
+    A failure closes the connection.
+    """
+    _conclude(connection, lambda: turns.begin(steps, connection), then)
+
+
+def _conclude(
+    connection: ClientConnection, outcome: Callable[[], T | asyncio.Future[T]], then: Callable[[T], object]
+) -> None:
+    try:
+        result = outcome()
+        if isinstance(result, asyncio.Future):
+            result.add_done_callback(
+                lambda done: None if done.cancelled() else _conclude(connection, done.result, then)
+            )
+        elif not connection.closed:
+            then(result)
+    except Exception as error:  # noqa: BLE001 - the root of a deferred request
+        close_after(connection, error)
+
+
+def close_after(connection: ClientConnection, error: BaseException) -> None:
+    """Log a malformed or failed request, and close its connection."""
+    if isinstance(error, KafkaError):
+        connection.refuse(error)
+    else:
+        _EVENTS.error("request.failed", failure=error)
+        connection.close()
+
+
+def _free_in_steps(structs: list[Message]) -> Steps[None]:
+    """Empty a list of structs. Nested structs join the list first, so that each step frees only a few."""
+    while structs:
+        chunk = structs[-CHUNK:]
+        del structs[-CHUNK:]
+        for struct in chunk:
+            for field in astuple(struct):
+                if type(field) is list and field and isinstance(field[0], Message):
+                    structs += field
+        yield
 
 
 def _unsupported_api_versions(correlation_id: int) -> bytes:

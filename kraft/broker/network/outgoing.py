@@ -66,6 +66,12 @@ class Outgoing:
         """True while replies wait: nothing more should be produced for this client."""
         return self._paused or bool(self._queue)
 
+    @property
+    def in_memory(self) -> int:
+        """Unsent bytes, without the records that stay in their files."""
+        queued = sum([len(each) for each in self._queue if isinstance(each, bytes)])
+        return queued + self._transport.get_write_buffer_size()
+
     def has_moved(self) -> bool:
         """Whether bytes were sent or queued since the last call."""
         before = self._unsent_before

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
-from kafkawire.frames import FrameReader
+from kafkawire.frames import FrameError, FrameReader
+from kafkawire.produce import expects_no_response
 from kraft.broker.network.request_memory import Arrival, RequestMemory
 
 
@@ -91,6 +93,19 @@ class RequestBuffer(FrameReader):
     def end_of_stream(self) -> None:
         """Count as full while a whole request waits. Reading then resumes, and finds the end again."""
         self.full = self.has_frame
+
+    def dispatch_leftover(self, dispatch: Callable[[memoryview], object]) -> bool:
+        """Take the next request of a client that has left. Returns False at the end.
+
+        Only requests with acks=0 are dispatched: their producer counts them as delivered.
+        """
+        try:
+            frame = self.next_frame()
+        except FrameError:
+            return False
+        if frame is not None and expects_no_response(frame):
+            dispatch(frame)
+        return frame is not None
 
     def progress(self) -> Arrival:
         """See `Receiver`."""

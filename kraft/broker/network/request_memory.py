@@ -11,7 +11,11 @@ the memory, one of them may exceed the limit to avoid a deadlock.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, NamedTuple, Protocol
+
+from kafkawire.errors import ErrorCode, KafkaError
 
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""
@@ -21,6 +25,8 @@ INTERVAL: Final = 5.0
 LEAST_PROGRESS: Final = 64 * 1024
 """Bytes that must arrive per INTERVAL; for a longer request, SHARE of its size."""
 SHARE: Final = 60
+REBALANCE_LIMIT: Final = 256 * 1024 * 1024
+"""Bytes of all long requests that wait for a rebalance."""
 
 
 class Arrival(NamedTuple):
@@ -127,3 +133,31 @@ class RequestMemory:
             if arrived - last.arrived < max(LEAST_PROGRESS, size // SHARE):
                 receiver.abort()
         self._look_later()
+
+
+class RebalanceMemory:
+    """Bounds the long requests that wait for a rebalance.
+
+    A rebalance may take minutes, so these requests must not occupy the memory that producers wait for.
+    """
+
+    def __init__(self, limit: int = REBALANCE_LIMIT) -> None:
+        self._limit = self._free = limit
+
+    @contextmanager
+    def reserved(self, size: int) -> Iterator[None]:
+        """Count a request of `size` bytes. Raises KafkaError if memory is short.
+
+        A lone request always fits. Other requests may take half of the free memory, so smaller requests fit.
+        """
+        if self._free < self._limit and size > self._free // 2:
+            raise KafkaError(
+                ErrorCode.INVALID_REQUEST,
+                f"a request of {size} bytes does not fit beside the requests that wait for rebalances. "
+                "Send less member metadata.",
+            )
+        self._free -= size
+        try:
+            yield
+        finally:
+            self._free += size

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
+from itertools import islice
 from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
@@ -27,13 +28,38 @@ AT_ONCE_OF_MANY: Final = 0.0001
 """Replaces AT_ONCE when other requests in the same pass of the loop have proved long."""
 SLICE: Final = 0.005
 """Seconds of the event loop that long requests take in each of its passes."""
-
+CHUNK: Final = 128
+"""Items in one step of work that takes microseconds for an item."""
 
 YOUNG_FOR: Final = 0.05
 """Seconds of work after which a request moves to the queue of old requests."""
 YOUNG_AT_ONCE: Final = 32
 OLD_AT_ONCE: Final = 4
 """Maximum number of requests of each kind in progress at a time."""
+
+
+def collect(items: Iterable[T]) -> Steps[list[T]]:
+    """List a lazy iterable, one item in each step."""
+    collected = []
+    for item in items:
+        collected.append(item)
+        yield
+    return collected
+
+
+def in_chunks(work: Callable[[list[Item]], object], items: Iterable[Item]) -> Steps[None]:
+    """Pass CHUNK items to `work` in each step."""
+    rest = iter(items)
+    while chunk := list(islice(rest, CHUNK)):
+        work(chunk)
+        yield
+
+
+def clear_in_steps(items: list[Item]) -> Steps[None]:
+    """Empty a list. Freeing a hundred thousand items at once would hold the event loop."""
+    while items:
+        del items[-CHUNK:]
+        yield
 
 
 class Client(Protocol):
@@ -141,15 +167,11 @@ class Turns:
 
     async def each(self, change: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
         """Apply `change` to each item in steps. The work continues if the client disconnects."""
+        return await self.collect(map(change, items))
 
-        def steps() -> Steps[list[T]]:
-            changed = []
-            for item in items:
-                changed.append(change(item))
-                yield
-            return changed
-
-        return await self.finish(steps())
+    async def collect(self, items: Iterable[T]) -> list[T]:
+        """List a lazy iterable in steps. The work continues if the client disconnects."""
+        return await self.finish(collect(items))
 
     def _advance(self, steps: Steps[Any], seconds: float) -> None:
         """Take steps for `seconds`. Raises StopIteration with the result at the end."""
@@ -169,7 +191,7 @@ class Turns:
                 self._young_last = queue is self._young
                 self._take_turn(work, queue)
                 break
-        if len(self):
+        if len(self) and self._next_pass is None:
             self._next_pass = asyncio.get_running_loop().call_soon(self._pass)
 
     def _take_turn(self, work: _Long, queue: _Queue) -> None:

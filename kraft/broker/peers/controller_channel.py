@@ -18,6 +18,7 @@ from metadata.controller.commands.all_commands import (
     Command,
     Reply,
 )
+from metadata.controller.decision import check_items
 from metadata.serde import from_wire, to_wire
 
 RETRY_PAUSE = 0.02
@@ -50,6 +51,8 @@ class ControllerChannel:
         controller's KafkaError, or REQUEST_TIMED_OUT if no controller was active in time.
         """
         spec = COMMANDS[type(command).__name__]
+        if not isinstance(command, BrokerHeartbeat):
+            check_items(command)  # encoding an oversized command would hold the loops of both nodes
         ask = self._ask if isinstance(command, BrokerHeartbeat | AlterPartition) else self._ask_in_turn
         value = await ask(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
         return from_wire(spec.reply, value)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.fetch import FetchPartition, FetchRequest
+from kafkawire.fetch import MAX_PARTITIONS, FetchPartition, FetchRequest
 from kraft.broker.handlers.records.fetch_sessions import EVICTION_AFTER, ClientSessions
 
 KEPT = 3
@@ -113,4 +113,12 @@ def test_overlong_topic_names_are_not_cached(sessions: ClientSessions) -> None:
         session_id = sessions.open(request(0, 0), 0.0).session_id
         with pytest.raises(KafkaError):
             sessions.open(request(session_id, 1, forgotten=forgotten)._replace(partitions=overlong), 0.0)
+    assert len(sessions) == 0
+
+
+def test_a_session_cannot_grow_beyond_the_partitions_of_one_request(sessions: ClientSessions) -> None:
+    session_id = sessions.open(request(0, 0, size=MAX_PARTITIONS), 0.0).session_id
+    more = [FetchPartition("other", 0, -1, 0, -1, -1, 1000)]
+    with pytest.raises(KafkaError):
+        sessions.open(request(session_id, 1)._replace(partitions=more), 0.0)
     assert len(sessions) == 0

@@ -15,11 +15,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 
 import pytest
 
-from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection, ResponseSlot
+from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import ConnectionQuota
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
+from kraft.broker.network.response_slot import ResponseSlot
 from kraft.process import open_files
 
 LIMITS = ConnectionLimits(max_frame=1_000_000, max_unanswered=4, max_idle=0.2)

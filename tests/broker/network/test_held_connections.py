@@ -10,9 +10,10 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 import uvloop
 
-from kraft.broker.network.connection import ClientConnection, ResponseSlot
+from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
+from kraft.broker.network.response_slot import ResponseSlot
 
 LARGE = 3_000_000
 

@@ -12,11 +12,12 @@ from typing import TypeVar
 import pytest
 import uvloop
 
-from kraft.broker.network.connection import QUIET_AFTER, ClientConnection, ResponseSlot
+from kraft.broker.network.connection import QUIET_AFTER, ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.quiet_connections import QuietConnections
+from kraft.broker.network.response_slot import ResponseSlot
 
 WORTH_WHILE = 4
 BEAT, OTHER, LATER = b"b", b"o", b"l"

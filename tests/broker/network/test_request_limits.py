@@ -1,4 +1,4 @@
-"""Requests that are decoded in one step have a bounded number of topics."""
+"""Produce and Fetch requests have a bounded number of topics."""
 
 from __future__ import annotations
 

@@ -11,11 +11,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import pytest
 
+from kafkawire.errors import KafkaError
 from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.request_memory import LEAST_PROGRESS, Arrival, RequestMemory
+from kraft.broker.network.request_memory import LEAST_PROGRESS, Arrival, RebalanceMemory, RequestMemory
 
 LARGE = 1_000_000
 LIMIT = 8 * LARGE
@@ -215,3 +216,14 @@ async def test_only_the_first_waiting_connection_searches_for_unused_buffers() -
         assert not memory.take(waiting, LARGE)
         memory.wait(waiting)
     assert len(asked) == 1
+
+
+def test_requests_that_wait_for_rebalances_are_bounded_and_leave_room_for_smaller_ones() -> None:
+    memory = RebalanceMemory(100)
+    with memory.reserved(40), memory.reserved(30):
+        with pytest.raises(KafkaError, match="member metadata"), memory.reserved(30):
+            pass
+        with memory.reserved(10):
+            pass
+    with memory.reserved(200):
+        pass

@@ -36,6 +36,6 @@ def test_old_clients_hear_a_code_that_they_know(version: int, code: ErrorCode) -
     asked = topic.ListOffsetsPartition(partition_index=0, timestamp=-1, current_leader_epoch=-1)
     message = make(isolation_level=0, topics=[topic(name="t", partitions=[asked])])
     context: Any = SimpleNamespace(replicas=NewLeader(), turns=Turns(lambda: 0.0))
-    request: Any = SimpleNamespace(version=version)
+    request: Any = SimpleNamespace(body=b"", version=version)
     answer: Any = context.turns.begin(ListOffsetsHandler(context)(request, message))
     assert answer.topics[0].partitions[0].error_code == code

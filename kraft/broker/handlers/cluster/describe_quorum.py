@@ -9,6 +9,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect
 from metadata.calls import QuorumDescription, QuorumReplica
 
 _Partition = DescribeQuorumResponse.TopicData.PartitionData
@@ -32,16 +33,23 @@ class DescribeQuorumHandler:
             return DescribeQuorumResponse(
                 error_code=error.code, error_message=error.message or None, topics=[], nodes=[]
             )
+        return await self._context.turns.finish(self._answer(message, quorum), request.connection)
+
+    def _answer(
+        self, message: DescribeQuorumRequest, quorum: QuorumDescription
+    ) -> Steps[DescribeQuorumResponse]:
+        described = self._partition(quorum)
         topics = []
         for topic in message.topics:
             make = DescribeQuorumResponse.TopicData
-            partitions = [
-                self._partition(quorum)
+            partitions = yield from collect(
+                described
                 if topic.topic_name == METADATA_TOPIC and asked.partition_index == 0
                 else self._unknown(asked.partition_index)
                 for asked in topic.partitions
-            ]
+            )
             topics.append(make(topic_name=topic.topic_name, partitions=partitions))
+            yield
         nodes = [
             DescribeQuorumResponse.Node(
                 node_id=voter.node_id,

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import partial
+from itertools import islice
 from uuid import UUID
 
 from kafkawire.authorized_operations import ON_CLUSTER, ON_TOPIC
@@ -19,7 +20,7 @@ from kafkawire.versions.admin import metadata_by_id
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.topic_names import find_topic, why_missing
 from kraft.broker.network.dispatch import Eventually, Request
-from kraft.broker.network.turns import Steps
+from kraft.broker.network.turns import Steps, collect, in_chunks
 from metadata.controller.commands.all_commands import CreateTopics, CreateTopicsReply, NewTopic
 from metadata.image import INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage
 from metadata.records import NO_LEADER
@@ -67,12 +68,12 @@ class MetadataHandler:
             return await self._create_and_answer(request, message, names)
         return await self._look_and_answer(request, message)
 
-    def _refuse(self, message: MetadataRequest) -> MetadataResponse:
+    def _refuse(self, message: MetadataRequest) -> Steps[MetadataResponse]:
         """Reject topic ids in a version that does not support them."""
-        topics = [
+        topics = yield from collect(
             self._unknown(asked.name or "", asked.topic_id, ErrorCode.INVALID_REQUEST)
             for asked in message.topics or ()
-        ]
+        )
         return MetadataResponse(brokers=[], cluster_id=None, controller_id=-1, topics=topics)
 
     def _leaders_elsewhere(self, message: MetadataRequest) -> set[int]:
@@ -109,9 +110,8 @@ class MetadataHandler:
     ) -> MetadataResponse:
         internal = [name for name in names if name in INTERNAL_TOPICS]
         others = [name for name in names if name not in INTERNAL_TOPICS]
-        errors = await self._create_internal(internal)
-        if others:
-            errors |= await self._create(others)
+        errors = await self._create(others)
+        errors |= await self._create_internal(internal)
         steps = self._answer(request, message, errors)
         return await self._context.turns.finish(steps, request.connection)
 
@@ -127,11 +127,13 @@ class MetadataHandler:
 
     async def _create(self, names: Sequence[str]) -> dict[str, ErrorCode]:
         """Create topics in chunks. The client retries for topics that are not created in time."""
-        once = list(dict.fromkeys(names))
-        errors = dict.fromkeys(once, ErrorCode.LEADER_NOT_AVAILABLE)
+        errors: dict[str, ErrorCode] = {}
+        pending = ((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in names)
+        await self._context.turns.finish(in_chunks(errors.update, pending))
+        once = list(islice(errors, CREATED_AT_MOST))
         existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
         deadline = self._context.clock.monotonic() + CREATION_TIMEOUT
-        for first in range(0, min(len(once), CREATED_AT_MOST), CREATED_TOGETHER):
+        for first in range(0, len(once), CREATED_TOGETHER):
             topics = tuple(self._new_topic(name) for name in once[first : first + CREATED_TOGETHER])
             left = deadline - self._context.clock.monotonic()
             if left <= 0:
@@ -175,6 +177,7 @@ class MetadataHandler:
                 if (key := asked.topic_id or asked.name) not in once:
                     once.add(key)
                     topics.append((yield from self._asked(image, asked, errors)))
+                yield
         if message.include_topic_authorized_operations:
             for topic in topics:
                 topic.authorized_operations = ON_TOPIC
@@ -206,7 +209,6 @@ class MetadataHandler:
         topic = image.topics.get(asked.name)
         if topic is not None:
             return (yield from self._topic(image, topic))
-        yield
         code = errors.get(asked.name)
         return self._unknown(asked.name, None, why_missing(asked.name) if code is None else code)
 

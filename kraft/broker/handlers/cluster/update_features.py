@@ -20,11 +20,11 @@ class UpdateFeaturesHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
-        updates = tuple(
+        updates = await self._context.turns.collect(
             FeatureUpdate(each.feature, each.max_version_level, each.upgrade_type)
             for each in message.feature_updates
         )
-        command = UpdateFeatures(updates, bool(message.validate_only))
+        command = UpdateFeatures(tuple(updates), bool(message.validate_only))
         try:
             await self._context.controller.call(command, request_timeout(message.timeout_ms))
         except KafkaError as error:

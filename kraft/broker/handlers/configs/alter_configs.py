@@ -24,7 +24,7 @@ class AlterConfigsHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: AlterConfigsRequest) -> AlterConfigsResponse:
-        resources = tuple(
+        resources = await self._context.turns.collect(
             AlterConfigsResource(
                 resource.resource_type,
                 resource.resource_name,
@@ -34,9 +34,11 @@ class AlterConfigsHandler:
             )
             for resource in message.resources
         )
-        command = IncrementalAlterConfigs(resources, message.validate_only, replace=True)
+        command = IncrementalAlterConfigs(tuple(resources), message.validate_only, replace=True)
         results = await change_configs(self._context, command)
         make = AlterConfigsResponse.AlterConfigsResourceResponse
         return AlterConfigsResponse(
-            responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]
+            responses=await self._context.turns.collect(
+                make(each.error_code, each.error_message, each.type, each.name) for each in results
+            )
         )

@@ -13,6 +13,7 @@ from kafkawire.protocol.configs.describe_client_quotas import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect
 from metadata.controller.commands.client_commands import (
     AlterClientQuotas,
     AlterClientQuotasReply,
@@ -39,16 +40,18 @@ class DescribeClientQuotasHandler:
 
     def __call__(
         self, request: Request, message: DescribeClientQuotasRequest
-    ) -> DescribeClientQuotasResponse:
+    ) -> Steps[DescribeClientQuotasResponse]:
         code, text, entries = ErrorCode.NONE, None, None
         try:
-            entries = self._entries(self._context.metadata.image, _filter(message.components), message.strict)
+            entries = yield from self._entries(
+                self._context.metadata.image, _filter(message.components), message.strict
+            )
         except KafkaError as error:
             code, text = error.code, error.message
         return DescribeClientQuotasResponse(error_code=code, error_message=text, entries=entries)
 
-    def _entries(self, image: MetadataImage, wanted: dict[str, object], strict: bool) -> list[_Entry]:
-        return [
+    def _entries(self, image: MetadataImage, wanted: dict[str, object], strict: bool) -> Steps[list[_Entry]]:
+        return collect(
             _Entry(
                 entity=[
                     _Entry.EntityData(entity_type=part.entity_type, entity_name=part.entity_name)
@@ -58,7 +61,7 @@ class DescribeClientQuotasHandler:
             )
             for entity, quotas in image.client_quotas.items()
             if _matches(entity, wanted, strict)
-        ]
+        )
 
 
 _ANY_NAME = object()
@@ -108,7 +111,7 @@ class AlterClientQuotasHandler:
     async def __call__(
         self, request: Request, message: AlterClientQuotasRequest
     ) -> AlterClientQuotasResponse:
-        entries = tuple(
+        entries = await self._context.turns.collect(
             QuotaAlteration(
                 tuple(QuotaEntityPart(part.entity_type, part.entity_name) for part in entry.entity),
                 tuple(QuotaOp(op.key, None if op.remove else op.value) for op in entry.ops),
@@ -116,12 +119,16 @@ class AlterClientQuotasHandler:
             for entry in message.entries
         )
         try:
-            results = await self._alter(AlterClientQuotas(entries, message.validate_only))
+            results = await self._alter(AlterClientQuotas(tuple(entries), message.validate_only))
         except KafkaError as error:
-            results = tuple(QuotaResult(each.entity, error.code, error.message or None) for each in entries)
+            results = tuple(
+                await self._context.turns.collect(
+                    QuotaResult(each.entity, error.code, error.message or None) for each in entries
+                )
+            )
         make = AlterClientQuotasResponse.EntryData
         return AlterClientQuotasResponse(
-            entries=[
+            entries=await self._context.turns.collect(
                 make(
                     error_code=each.error_code,
                     error_message=each.error_message,
@@ -131,7 +138,7 @@ class AlterClientQuotasHandler:
                     ],
                 )
                 for each in results
-            ],
+            ),
         )
 
     async def _alter(self, command: AlterClientQuotas) -> tuple[QuotaResult, ...]:

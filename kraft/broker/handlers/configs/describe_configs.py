@@ -4,6 +4,7 @@ Versions 1-4."""
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -28,6 +29,12 @@ _Resource = DescribeConfigsRequest.DescribeConfigsResource
 _Result = DescribeConfigsResponse.DescribeConfigsResult
 _Config = _Result.DescribeConfigsResourceResult
 
+MAX_RESPONSE_BYTES: Final = 64 * 1024 * 1024
+"""Size of the described configs after which further resources get an error; about 40,000 plain topics."""
+_ENTRY_BYTES: Final = 10
+"""Encoded size of a config or a synonym without its texts."""
+_TOO_LARGE: Final = "The response is too large. Describe fewer resources in one request."
+
 
 class DescribeConfigsHandler:
     """Handles DescribeConfigs requests."""
@@ -35,24 +42,33 @@ class DescribeConfigsHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
 
-    def __call__(self, request: Request, message: DescribeConfigsRequest) -> Steps[DescribeConfigsResponse]:
+    async def __call__(self, request: Request, message: DescribeConfigsRequest) -> DescribeConfigsResponse:
+        # The response of a coroutine is encoded in steps. Topics share their structs, so a response that is
+        # built at once may still be long.
+        return await self._context.turns.finish(self._describe(message), request.connection)
+
+    def _describe(self, message: DescribeConfigsRequest) -> Steps[DescribeConfigsResponse]:
+        room = MAX_RESPONSE_BYTES
         plain: dict[str, _Config] = {}
         results = {}
         for resource in message.resources:
             # A resource of five bytes has a description of many kilobytes, so repetitions are dropped.
             key = (resource.resource_type, resource.resource_name, *(resource.configuration_keys or ()))
             if key not in results:
-                results[key] = self._answer(resource, message, plain)
+                result = results[key] = self._answer(resource, message, plain, room)
+                room -= sum(map(_size, result.configs))
             yield
         return DescribeConfigsResponse(results=list(results.values()))
 
     def _answer(
-        self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config]
+        self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config], room: int
     ) -> _Result:
-        """Describe one resource. `plain` caches the configs of topics without overrides."""
+        """Describe a resource if `room` is left. `plain` caches the configs of topics without overrides."""
         code, text = ErrorCode.NONE, None
         configs: list[_Config] = []
         kind, asked = resource.resource_type, resource.resource_name
+        if room <= 0:
+            return _Result(ErrorCode.POLICY_VIOLATION, _TOO_LARGE, kind, asked)
         try:
             if kind == ConfigResourceType.TOPIC and not self._has_own_configs(asked):
                 if not plain:
@@ -125,3 +141,11 @@ class DescribeConfigsHandler:
             config_type=config.key.type,
             documentation=config.key.doc if message.include_documentation else None,
         )
+
+
+def _size(config: _Config) -> int:
+    """The approximate encoded size in bytes."""
+    size = _ENTRY_BYTES + len(config.name) + len(config.value or "") + len(config.documentation or "")
+    for synonym in config.synonyms:
+        size += _ENTRY_BYTES + len(synonym.name) + len(synonym.value or "")
+    return size

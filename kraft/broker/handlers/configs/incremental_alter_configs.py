@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
@@ -11,6 +9,7 @@ from kafkawire.protocol.configs.incremental_alter_configs import (
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.configs.broker_loggers import alter_loggers
 from kraft.broker.handlers.configs.config_changes import change_configs
+from kraft.broker.handlers.long_lists import split_in_steps
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
@@ -30,7 +29,7 @@ class IncrementalAlterConfigsHandler:
     async def __call__(
         self, request: Request, message: IncrementalAlterConfigsRequest
     ) -> IncrementalAlterConfigsResponse:
-        resources = tuple(
+        resources = await self._context.turns.collect(
             AlterConfigsResource(
                 resource.resource_type,
                 resource.resource_name,
@@ -42,16 +41,21 @@ class IncrementalAlterConfigsHandler:
             for resource in message.resources
         )
         results: list[AlterConfigsResult] = []
-        if stored := tuple(each for each in resources if each.type != ConfigResourceType.BROKER_LOGGER):
-            command = IncrementalAlterConfigs(stored, message.validate_only, replace=False)
+        stored, loggers = await self._context.turns.finish(split_in_steps(_is_logger, resources))
+        if stored:
+            command = IncrementalAlterConfigs(tuple(stored), message.validate_only, replace=False)
             results += await change_configs(self._context, command)
-        for each in resources:
-            if each.type == ConfigResourceType.BROKER_LOGGER:
-                results.append(
-                    alter_loggers(self._context.node_id, each, validate_only=message.validate_only)
-                )
-                await asyncio.sleep(0)  # a long list must not hold the event loop
+        results += await self._context.turns.collect(
+            alter_loggers(self._context.node_id, each, validate_only=message.validate_only)
+            for each in loggers
+        )
         make = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse
         return IncrementalAlterConfigsResponse(
-            responses=[make(each.error_code, each.error_message, each.type, each.name) for each in results]
+            responses=await self._context.turns.collect(
+                make(each.error_code, each.error_message, each.type, each.name) for each in results
+            )
         )
+
+
+def _is_logger(resource: AlterConfigsResource) -> bool:
+    return resource.type == ConfigResourceType.BROKER_LOGGER

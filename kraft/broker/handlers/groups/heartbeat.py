@@ -15,9 +15,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import decode_heartbeat_request, encode_heartbeat_response
 from kafkawire.headers import RequestHeader
 from kraft.broker.context import BrokerContext
-from kraft.broker.network.connection import ResponseSlot
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.outgoing import ResponsePart
+from kraft.broker.network.response_slot import ResponseSlot
 
 _KEPT: Final = 16_384
 _LONGEST_KEPT: Final = 512

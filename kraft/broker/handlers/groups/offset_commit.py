@@ -29,8 +29,9 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.committed_offsets import answered_topics, existing_offsets, partition_error
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.broker.handlers.topic_names import are_same, find_topic
-from kraft.broker.network.connection import ClientConnection, ResponseSlot
+from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.response_slot import ResponseSlot
 from kraft.broker.network.turns import Steps
 from kraft.events import Events
 from metadata.image import MetadataImage

@@ -1,22 +1,28 @@
-"""An acks=all Produce request whose batches are appended and wait for replication."""
+"""The response to a Produce request whose batches are appended, and may wait for replication."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProduceResult
-from kraft.broker.network.connection import ResponseSlot
-from kraft.broker.network.dispatch import Request
+from kraft.broker.network.dispatch import Request, continue_in_turns
 from kraft.broker.network.outgoing import ResponsePart
+from kraft.broker.network.response_slot import ResponseSlot
+from kraft.broker.network.turns import Steps, Turns, clear_in_steps
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
+
+MOST_AT_ONCE: Final = 200
+"""Maximum partitions of a request to append to, or to respond to, in one turn of the event loop."""
 
 
 class ProduceResponses(Protocol):
     """Makes the parts of a Produce response, and its frame."""
+
+    turns: Turns
 
     def failed(
         self, topic: TopicRef, partition: int, code: ErrorCode, message: str | None
@@ -26,16 +32,20 @@ class ProduceResponses(Protocol):
         self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
     ) -> Sequence[ResponsePart]: ...
 
+    def encode_in_steps(
+        self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
+    ) -> Steps[bytes]: ...
+
 
 class AwaitedProduce:
-    """A pending acks=all request, which completes with its last partition (see `Acknowledgement`)."""
+    """A pending request, which completes with its last partition (see `Acknowledgement`)."""
 
     __slots__ = (
         "_connection",
         "_correlation_id",
         "_deadline",
+        "_errors",
         "_left",
-        "_positions",
         "_reply",
         "_responses",
         "_results",
@@ -53,8 +63,8 @@ class AwaitedProduce:
         self._left = 0
         self._reply: ResponseSlot | None = None
         self._results = results
-        self._positions: dict[tuple[TopicRef, int], list[int]] | None = None
-        """Positions in the results by partition; built at the first failure."""
+        self._errors: dict[tuple[TopicRef, int], ErrorCode] = {}
+        """Failures after the append, under the topic's name and under its id."""
 
     def on(self, partition: LocalReplica, next_offset: int, role: ReplicaRole) -> None:
         """Wait until the records below `next_offset` are committed.
@@ -67,28 +77,39 @@ class AwaitedProduce:
         elif not partition.await_commit(next_offset, self._deadline, self):
             self._left += 1
 
-    def begin(self, reply: ResponseSlot | None) -> bool:
-        """Return True if the response is deferred; it then goes to `reply`, if given."""
+    def begin(self, reply: ResponseSlot) -> None:
+        """Respond to `reply` as soon as no partition is awaited."""
+        self._reply = reply
         if not self._left:
-            return False
-        self._reply = reply or self._connection.defer(hold=False)
-        return True
+            self._respond(reply)
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         self._left -= 1
         if error:
             self._refuse(partition, error)
         if not self._left and self._reply is not None:
-            listener = self._connection.listener
-            self._reply.send(
-                self._responses.encode(listener, self._version, self._correlation_id, self._results)
-            )
+            self._respond(self._reply)
 
     def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
-        if self._positions is None:
-            self._positions = {}
-            for position, result in enumerate(self._results):
-                self._positions.setdefault((result.topic, result.partition), []).append(position)
         for topic in (partition.topic, partition.key[0]):
-            for position in self._positions.pop((topic, partition.index), ()):
-                self._results[position] = self._responses.failed(topic, partition.index, error, None)
+            self._errors.setdefault((topic, partition.index), error)
+
+    def _respond(self, reply: ResponseSlot) -> None:
+        if self._errors or len(self._results) > MOST_AT_ONCE:
+            continue_in_turns(self._responses.turns, self._connection, self._encode_in_steps(), reply.send)
+        else:
+            listener = self._connection.listener
+            reply.send(self._responses.encode(listener, self._version, self._correlation_id, self._results))
+
+    def _encode_in_steps(self) -> Steps[Sequence[ResponsePart]]:
+        results, listener = self._results, self._connection.listener
+        if self._errors:
+            for position, result in enumerate(results):
+                if error := self._errors.get((result.topic, result.partition)):
+                    results[position] = self._responses.failed(result.topic, result.partition, error, None)
+                yield
+        frame = yield from self._responses.encode_in_steps(
+            listener, self._version, self._correlation_id, results
+        )
+        yield from clear_in_steps(results)
+        return [frame]

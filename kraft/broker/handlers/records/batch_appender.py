@@ -123,7 +123,7 @@ class BatchAppender:
         """Prepare a batch in steps, then append it. Starts again if the topic's configuration changes."""
         clock = self._context.clock
         is_trusted = min(request.connection.accepted_batches) >= 0
-        while not request.connection.closed:
+        while is_wanted(request, produce):
             try:
                 records = await self._records.prepare(batch, is_trusted=is_trusted)
             except KafkaError as error:
@@ -169,6 +169,12 @@ class BatchAppender:
         return ProduceResult(
             topic, partition, code, _NO_OFFSET, _NO_OFFSET, _NO_OFFSET, message or None, hint
         )
+
+
+def is_wanted(request: Request, produce: ProduceRequest) -> bool:
+    """Whether to go on appending. A producer with acks=0 may leave once its request is sent."""
+    connection = request.connection
+    return not connection.closed or not (produce.acks or produce.transactional_id or connection.dismissed)
 
 
 def _check_flags(request: Request, produce: ProduceRequest, flags: int) -> None:

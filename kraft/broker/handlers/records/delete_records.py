@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
 
 import msgspec
 
@@ -15,7 +14,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
-from kraft.broker.network.dispatch import Eventually, Request
+from kraft.broker.handlers.topic_names import by_topic
+from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import clear_in_steps, in_chunks
 from metadata.controller.topics.topic_names import check_not_internal
 from replication.log_starts import delete_records, low_watermark
 from replication.partition import LocalReplica
@@ -24,8 +25,6 @@ _Partition = DeleteRecordsResponse.DeleteRecordsTopicResult.DeleteRecordsPartiti
 
 LOOK_INTERVAL = 0.5
 """Seconds between checks. Polling is needed because a dying replica triggers no notification."""
-MANY = 50
-"""Number of partitions above which a request is processed in steps."""
 _UNKNOWN = -1
 
 
@@ -91,32 +90,31 @@ class DeleteRecordsHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
 
-    def __call__(self, request: Request, message: DeleteRecordsRequest) -> Eventually[DeleteRecordsResponse]:
-        # As in Kafka, the last entry of a repeated partition wins.
-        offsets = {
-            (topic.name, asked.partition_index): asked.offset
+    async def __call__(self, request: Request, message: DeleteRecordsRequest) -> DeleteRecordsResponse:
+        turns = self._context.turns
+        entries = (
+            ((topic.name, asked.partition_index), asked.offset)
             for topic in message.topics
             for asked in topic.partitions
-        }
-        if len(offsets) > MANY:
-            return self._delete_many(offsets, request_timeout(message.timeout_ms))
-        deletions = [self._delete(*place, offset) for place, offset in offsets.items()]
-        if [each for each in deletions if not each.look()]:
-            return self._answer_later(deletions, request_timeout(message.timeout_ms))
-        return self._answer(deletions)
-
-    async def _delete_many(
-        self, offsets: Mapping[tuple[str, int], int], timeout: float
-    ) -> DeleteRecordsResponse:
-        """Delete in steps. The work continues if the client disconnects."""
-        deletions = await self._context.turns.each(
-            lambda each: self._delete(*each[0], each[1]), offsets.items()
         )
-        return await self._answer_later(deletions, timeout)
-
-    async def _answer_later(self, deletions: list[_Deletion], timeout: float) -> DeleteRecordsResponse:
-        await _Waiting(deletions).wait(timeout)
-        return self._answer(deletions)
+        # As in Kafka, the last entry of a repeated partition wins.
+        offsets: dict[tuple[str, int], int] = {}
+        await turns.finish(in_chunks(offsets.update, entries))
+        deletions = await turns.collect(self._delete(*place, offset) for place, offset in offsets.items())
+        begun = [each for each in deletions if each.partition is not None]
+        await _Waiting(begun).wait(request_timeout(message.timeout_ms))
+        results = (
+            (
+                each.topic,
+                _Partition(
+                    partition_index=each.index, low_watermark=each.low_watermark, error_code=each.error
+                ),
+            )
+            for each in deletions
+        )
+        topics = await turns.finish(by_topic(DeleteRecordsResponse.DeleteRecordsTopicResult, results))
+        await turns.finish(clear_in_steps(deletions))
+        return DeleteRecordsResponse(topics=topics)
 
     def _delete(self, topic: str, index: int, offset: int) -> _Deletion:
         try:
@@ -126,16 +124,3 @@ class DeleteRecordsHandler:
         except KafkaError as error:
             return _Deletion(topic, index, error.code)
         return _Deletion(topic, index, wanted=wanted, partition=partition)
-
-    def _answer(self, deletions: list[_Deletion]) -> DeleteRecordsResponse:
-        make = DeleteRecordsResponse.DeleteRecordsTopicResult
-        topics: dict[str, list[_Partition]] = {}
-        for each in deletions:
-            topics.setdefault(each.topic, []).append(
-                _Partition(
-                    partition_index=each.index, low_watermark=each.low_watermark, error_code=each.error
-                )
-            )
-        return DeleteRecordsResponse(
-            topics=[make(name=name, partitions=partitions) for name, partitions in topics.items()],
-        )

@@ -8,7 +8,8 @@ this API: they fetch over the links between nodes.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import cast
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -17,26 +18,38 @@ from kafkawire.fetch import (
     FetchRequest,
     FetchResult,
     decode_fetch_request,
+    decode_fetch_request_in_steps,
     encode_fetch_response,
+    encode_fetch_response_in_steps,
 )
+from kafkawire.messages import LONG_REQUEST
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.client_reads import ClientReads
-from kraft.broker.handlers.records.fetch_sessions import ClientSession, ClientSessions
+from kraft.broker.handlers.records.fetch_sessions import (
+    ClientSession,
+    ClientSessions,
+    WantedPartitions,
+    by_partition,
+)
 from kraft.broker.handlers.records.fetched import PARTITIONS_A_STEP, FetchResults
-from kraft.broker.handlers.records.leader_hints import endpoints_of_hints
+from kraft.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
 from kraft.broker.handlers.request_timeouts import LONGEST
-from kraft.broker.network.connection import ClientConnection, ResponseSlot
-from kraft.broker.network.dispatch import Request
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.dispatch import Request, continue_in_turns
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.turns import Steps
+from kraft.broker.network.response_slot import ResponseSlot
+from kraft.broker.network.turns import Steps, clear_in_steps, in_chunks
 from replication.partition import LocalReplica
 
 MANY = 100
 """Number of partitions above which a request is processed in steps."""
+MAX_WAITING_PARTITIONS = 1_000_000
+"""Partitions of all waiting fetches above MANY; each takes some 500 bytes. Further fetches do not wait."""
 FRESH_FOR = 10.0
 """Age in seconds after which results are read again before sending, since their files may be gone."""
 BEGINNER_WAITS = 0.01
 """Longest wait in seconds of a fetch that omits partitions whose offsets the client has just listed."""
+_FROM_REPLICA = "replicas of this cluster fetch from node to node"
 
 _Place = tuple[int, int]
 """Version and correlation id of a request, which its answer needs."""
@@ -54,20 +67,30 @@ class FetchHandler:
         self._sessions = sessions
         self._reads = ClientReads(context)
         self._max_bytes = max_bytes
+        self.turns = context.turns
+        self.waiting_partitions = 0
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
+        if len(request.body) >= LONG_REQUEST:
+            request.connection.keep_frame()
+            reply = request.connection.defer(hold=True)
+            steps = self._open_in_steps(request, reply)
+            continue_in_turns(self.turns, request.connection, steps, lambda proceed: proceed())
+            return None
         fetch = decode_fetch_request(request.version, request.body)
         if fetch.replica_id >= 0:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, "replicas of this cluster fetch from node to node")
+            raise KafkaError(ErrorCode.INVALID_REQUEST, _FROM_REPLICA)
         try:
             session = self._sessions.open(fetch, self._context.clock.monotonic())
         except KafkaError as error:
             return self.encode(request.connection, _place(request), [], error.code, 0)
         if fetch.topic_ids and fetch.partitions:
-            session.note_names(fetch, self._context.metadata.image.topics)
+            session.note_names(fetch.partitions, self._context.metadata.image.topics)
         fetched = self.fetched(fetch, session)
         if session.size > MANY:
-            _Attempt(self, request, fetch, session, fetched).begin_in_steps()
+            _Attempt(self, request, fetch, session, fetched).begin_in_steps(
+                request.connection.defer(hold=True)
+            )
             return None
         fetched.read()
         if fetched.is_enough or fetch.max_wait_ms <= 0:
@@ -76,6 +99,26 @@ class FetchHandler:
         _Attempt(self, request, fetch, session, fetched).wait()
         return None
 
+    def _open_in_steps(self, request: Request, reply: ResponseSlot) -> Steps[Callable[[], None]]:
+        """Decode a long request, and open its session. Returns the call that reads or refuses."""
+        fetch = yield from decode_fetch_request_in_steps(request.version, request.body)
+        if fetch.replica_id >= 0:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, _FROM_REPLICA)
+        wanted: WantedPartitions = {}
+        yield from in_chunks(lambda parts: wanted.update(by_partition(parts)), fetch.partitions)
+        try:
+            session = self._sessions.open(fetch, self._context.clock.monotonic(), wanted)
+        except KafkaError as error:
+            return partial(reply.send, self.encode(request.connection, _place(request), [], error.code, 0))
+        yield
+        if fetch.topic_ids:
+            topics = self._context.metadata.image.topics
+            yield from in_chunks(lambda parts: session.note_names(parts, topics), fetch.partitions)
+        yield from clear_in_steps(fetch.forgotten)
+        request.connection.release_frame()
+        attempt = _Attempt(self, request, fetch, session, self.fetched(fetch, session))
+        return partial(attempt.begin_in_steps, reply)
+
     def fetched(self, fetch: FetchRequest, session: ClientSession) -> FetchResults:
         """Create the request's empty results."""
         return FetchResults(self._reads, fetch, session.wanted(), session.names, self._max_bytes)
@@ -83,10 +126,6 @@ class FetchHandler:
     def partition(self, part: FetchPartition) -> LocalReplica | None:
         """The local replica, if there is one, to watch."""
         return self._reads.partition(part)
-
-    def in_turns(self, steps: Steps[None], client: ClientConnection) -> asyncio.Future[None] | None:
-        """Take steps in turns with other long requests. Returns None if that is done at once."""
-        return self._context.turns.begin(steps, client)
 
     def encode(
         self,
@@ -108,6 +147,15 @@ class FetchHandler:
                 endpoints=endpoints_of_hints(image, listener, hints) if hints else (),
             ),
         )
+
+    def encode_in_steps(
+        self, connection: ClientConnection, place: _Place, results: Sequence[FetchResult], session_id: int
+    ) -> Steps[list[ResponsePart]]:
+        """Encode like `encode`, for many results."""
+        hints = yield from hints_in_steps(results)
+        endpoints = endpoints_of_hints(self._context.metadata.image, connection.listener, hints)
+        steps = encode_fetch_response_in_steps(*place, results, session_id=session_id, endpoints=endpoints)
+        return cast("list[ResponsePart]", (yield from steps))
 
 
 class _Attempt:
@@ -134,6 +182,8 @@ class _Attempt:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._began = 0.0
+        self._counted = 0
+        """This request's share of the handler's `waiting_partitions`."""
         self._scheduled = False
         self._is_reading = False
         self._is_over = False
@@ -143,15 +193,26 @@ class _Attempt:
         results = self._session.answer(self.fetched.results)
         return self._handler.encode(self._connection, self._place, results, 0, self._session.session_id)
 
+    def _encode_in_steps(self) -> Steps[Sequence[ResponsePart]]:
+        session = self._session
+        news: list[FetchResult] = []
+        yield from in_chunks(lambda some: news.extend(session.answer(some)), self.fetched.results)
+        parts = yield from self._handler.encode_in_steps(
+            self._connection, self._place, news, session.session_id
+        )
+        news.clear()
+        yield from clear_in_steps(self.fetched.results)
+        return parts
+
     def wait(self) -> None:
         """Respond when `min_bytes` are available or the wait expires."""
-        self._defer()
-        for index, part in enumerate(self._session.wanted()):
+        self._defer(self._connection.defer(hold=True))
+        for index, part in enumerate(self.fetched.wanted):
             self._watch(index, part)
         self._timer = self._loop.call_later(self._longest_wait(), self._finish)
 
-    def _defer(self) -> None:
-        self._reply = self._connection.defer(hold=True)
+    def _defer(self, reply: ResponseSlot) -> None:
+        self._reply = reply
         self._reply.when_lost = self._stop
         self._began = self._loop.time()
 
@@ -161,44 +222,42 @@ class _Attempt:
             partition.watchers[self] = None
             self._watched[partition] = index
 
-    def begin_in_steps(self) -> None:
+    def begin_in_steps(self, reply: ResponseSlot) -> None:
         """Process the request in turns with other long requests."""
-        self._defer()
+        self._defer(reply)
         self._read(self._watch_in_steps())
 
     def _watch_in_steps(self) -> Steps[None]:
-        for index, part in enumerate(self._session.wanted()):
+        for index, part in enumerate(self.fetched.wanted):
             self._watch(index, part)
             if index % PARTITIONS_A_STEP == 0:
                 yield
-        if self._fetch.max_wait_ms <= 0:
+        size = len(self.fetched.wanted)
+        if self._fetch.max_wait_ms <= 0 or self._handler.waiting_partitions + size > MAX_WAITING_PARTITIONS:
             self._is_over = True
         else:
+            self._counted = size
+            self._handler.waiting_partitions += size
             self._timer = self._loop.call_later(self._longest_wait(), self._finish)
+        yield from self._read_all()
 
-    def _read(self, before: Steps[None] | None = None) -> None:
-        """Read all partitions in steps, after any preparatory steps."""
+    def _read_all(self) -> Steps[None]:
+        self._changed.clear()
+        yield from self.fetched.read_in_steps()
 
-        def steps() -> Steps[None]:
-            if before is not None:
-                yield from before
-            self._changed.clear()
-            yield from self.fetched.read_in_steps()
+    def _read_changed(self, changed: Iterable[LocalReplica]) -> None:
+        for partition in changed:
+            self.fetched.read_again(self._watched[partition])
 
+    def _read(self, steps: Steps[None]) -> None:
+        """Take steps that read partitions. Notifications wait meanwhile."""
         self._is_reading = True
-        reading = self._handler.in_turns(steps(), self._connection)
-        if reading is None:
-            self._have_read()
-        else:
-            reading.add_done_callback(self._have_read)
+        continue_in_turns(self._handler.turns, self._connection, steps, self._have_read)
 
-    def _have_read(self, reading: asyncio.Future[None] | None = None) -> None:
+    def _have_read(self, _: None) -> None:
         self._is_reading = False
-        if self._reply is None:  # the client has left
-            return
-        if reading is not None and reading.exception() is not None:
-            self._connection.abort()
-            reading.result()
+        if len(self._changed) > MANY and (self._is_over or self.fetched.is_enough):
+            self._changed.clear()  # busy partitions must not put off the response for ever
         self._look_again()
 
     def _longest_wait(self) -> float:
@@ -228,8 +287,10 @@ class _Attempt:
         if self._reply is None or self._is_reading:
             return
         changed, self._changed = self._changed, {}
-        for partition in changed:
-            self.fetched.read_again(self._watched[partition])
+        if len(changed) > MANY:
+            self._read(in_chunks(self._read_changed, changed))
+            return
+        self._read_changed(changed)
         if self._is_over or self.fetched.is_enough:
             self._answer()
 
@@ -242,18 +303,29 @@ class _Attempt:
             self._began = self._loop.time()
             self._is_over = True
             self.fetched = self._handler.fetched(self._fetch, self._session)
-            self._read()
+            self._read(self._read_all())
             return
         reply = self._stop()
         assert reply is not None
-        reply.send(self.encode())
+        if len(self.fetched.results) > MANY:
+            continue_in_turns(self._handler.turns, self._connection, self._encode_in_steps(), reply.send)
+        else:
+            reply.send(self.encode())
 
     def _stop(self) -> ResponseSlot | None:
         """Stop waiting, because the response is due or the client has left."""
         reply, self._reply = self._reply, None
         if self._timer is not None:
             self._timer.cancel()
-        for partition in self._watched:
-            partition.watchers.pop(self, None)
-        self._watched.clear()
+        self._handler.waiting_partitions -= self._counted
+        self._counted = 0
+        watched, self._watched = self._watched, {}
+        if len(watched) > MANY:
+            self._handler.turns.begin(in_chunks(self._unwatch, watched))
+        else:
+            self._unwatch(watched)
         return reply
+
+    def _unwatch(self, partitions: Iterable[LocalReplica]) -> None:
+        for partition in partitions:
+            partition.watchers.pop(self, None)

@@ -14,10 +14,11 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Sequence
+from operator import attrgetter
 
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
+from kafkawire.fetch import MAX_PARTITIONS, FetchPartition, FetchRequest, FetchResult
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 from metadata.image import TopicsImage
 
@@ -31,11 +32,18 @@ CLOSING_EPOCH = -1
 _LAST_EPOCH = 2**31 - 1
 _NOT_LISTED = -1
 
+WantedPartitions = dict[tuple[TopicRef, int], FetchPartition]
+
+
+def by_partition(parts: Sequence[FetchPartition]) -> WantedPartitions:
+    """The entries of a request by topic and partition. The last entry of a repeated partition wins."""
+    return {(part.topic, part.partition): part for part in parts}
+
 
 class ClientSession:
     """A consumer's partitions and their last reported state. With id 0 the session is not cached."""
 
-    def __init__(self, fetch: FetchRequest) -> None:
+    def __init__(self, fetch: FetchRequest, wanted: WantedPartitions) -> None:
         self.session_id = SESSIONLESS
         self.epoch = 1
         self.last_used = 0.0
@@ -45,7 +53,7 @@ class ClientSession:
         """The size under which `ClientSessions` lists this session as evictable."""
         self.topic_ids = fetch.topic_ids
         """Whether the client uses topic ids, which must not change within a session."""
-        self._wanted = {(part.topic, part.partition): part for part in fetch.partitions}
+        self._wanted = wanted
         self._told: dict[tuple[TopicRef, int], tuple[int, int]] = {}
         self._opening = True
         self.names: dict[TopicRef, str] = {}
@@ -56,14 +64,14 @@ class ClientSession:
         """The number of partitions."""
         return len(self._wanted)
 
-    def note_names(self, fetch: FetchRequest, topics: TopicsImage) -> None:
+    def note_names(self, parts: Sequence[FetchPartition], topics: TopicsImage) -> None:
         """Remember the current names of the topics that the request adds."""
         if self.session_id != SESSIONLESS:
-            for part in fetch.partitions:
+            for part in parts:
                 if part.topic not in self.names and (topic := topics.find(part.topic)) is not None:
                     self.names[part.topic] = topic.name
 
-    def amend(self, fetch: FetchRequest) -> None:
+    def amend(self, fetch: FetchRequest, wanted: WantedPartitions | None) -> None:
         """Apply the changes of the next request."""
         for key in fetch.forgotten:
             self._wanted.pop(key, None)
@@ -71,8 +79,11 @@ class ClientSession:
         if fetch.forgotten and self.names:
             kept = {topic for topic, _ in self._wanted}
             self.names = {topic: name for topic, name in self.names.items() if topic in kept}
-        for part in fetch.partitions:
-            self._wanted[(part.topic, part.partition)] = part
+        if wanted is None:
+            for part in fetch.partitions:
+                self._wanted[(part.topic, part.partition)] = part
+        else:
+            self._wanted |= wanted
         self.epoch = 1 if self.epoch == _LAST_EPOCH else self.epoch + 1
         self._opening = False
 
@@ -100,7 +111,7 @@ class ClientSession:
 
 def _is_cacheable(fetch: FetchRequest) -> bool:
     """Whether all topic names have a legal length. The cache counts partitions, not bytes."""
-    return all(len(part.topic) <= MAX_NAME_LENGTH for part in fetch.partitions)
+    return max(map(len, map(attrgetter("topic"), fetch.partitions)), default=0) <= MAX_NAME_LENGTH
 
 
 class ClientSessions:
@@ -118,15 +129,16 @@ class ClientSessions:
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def open(self, fetch: FetchRequest, now: float) -> ClientSession:
+    def open(self, fetch: FetchRequest, now: float, wanted: WantedPartitions | None = None) -> ClientSession:
         """The session that a request opens, continues or leaves; `now` in monotonic seconds.
 
+        `wanted` is `by_partition` of a long request, which the caller has built in steps.
         Raises KafkaError FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH,
         FETCH_SESSION_TOPIC_ID_ERROR.
         """
         if fetch.session_epoch in (OPENING_EPOCH, CLOSING_EPOCH):
             self._drop(fetch.session_id)
-            opened = ClientSession(fetch)
+            opened = ClientSession(fetch, wanted or by_partition(fetch.partitions))
             if (
                 fetch.session_epoch == OPENING_EPOCH
                 and _is_cacheable(fetch)
@@ -142,15 +154,16 @@ class ClientSessions:
         if fetch.topic_ids != session.topic_ids:
             raise KafkaError(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
         before = session.size
-        session.amend(fetch)
+        session.amend(fetch, wanted)
         grown = session.size - before
         self._room -= grown
-        if self._room < 0 or ((grown or fetch.forgotten) and not _is_cacheable(fetch)):
+        is_too_large = self._room < 0 or before + grown > MAX_PARTITIONS
+        if is_too_large or ((grown or fetch.forgotten) and not _is_cacheable(fetch)):
             self._drop(fetch.session_id)
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if not session.size:
             self._drop(fetch.session_id)
-            return ClientSession(fetch)
+            return ClientSession(fetch, {})
         session.last_used = now
         # The order of the dictionary is the order of use.
         self._sessions[fetch.session_id] = self._sessions.pop(fetch.session_id)

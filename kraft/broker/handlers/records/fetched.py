@@ -34,9 +34,9 @@ class FetchResults:
         "_read_committed",
         "_reads",
         "_size",
-        "_wanted",
         "failed",
         "results",
+        "wanted",
     )
 
     def __init__(
@@ -48,7 +48,7 @@ class FetchResults:
         most: int,
     ) -> None:
         self._reads = reads
-        self._wanted = wanted
+        self.wanted = wanted
         self._names = names
         self._read_committed = fetch.isolation_level == READ_COMMITTED
         self._most = min(fetch.max_bytes, most)
@@ -66,16 +66,16 @@ class FetchResults:
     def is_enough(self) -> bool:
         """Whether to respond now: `min_bytes` or the limit is reached, or there is an error or no
         partition."""
-        return self._found_in_all >= self._enough or self.failed or not self._wanted
+        return self._found_in_all >= self._enough or self.failed or not self.wanted
 
     def read(self) -> None:
         """Read every partition within the request's and the broker's bounds."""
-        for part in self._wanted:
+        for part in self.wanted:
             self._add(part)
 
     def read_in_steps(self) -> Steps[None]:
         """Read every partition, in steps."""
-        for number, part in enumerate(self._wanted):
+        for number, part in enumerate(self.wanted):
             self._add(part)
             if number % PARTITIONS_A_STEP == 0:
                 yield
@@ -89,7 +89,7 @@ class FetchResults:
         """Read the changed partition with this index again."""
         self._size -= self.results[index].records.size
         self._found_in_all -= self._found[index]
-        self.results[index], self._found[index] = self._look(self._wanted[index])
+        self.results[index], self._found[index] = self._look(self.wanted[index])
 
     def _look(self, part: FetchPartition) -> tuple[FetchResult, int]:
         room = self._most - self._size

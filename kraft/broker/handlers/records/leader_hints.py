@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from kafkawire.codec.primitives import TopicRef
 from kafkawire.errors import ErrorCode
+from kafkawire.fetch import FetchResult
 from kafkawire.frequent.endpoints import NodeEndpoint
+from kafkawire.produce import ProduceResult
+from kraft.broker.network.turns import Steps, in_chunks
 from metadata.image import MetadataImage
 
 _HINTED = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
@@ -23,6 +26,13 @@ def leader_hint(image: MetadataImage, topic: TopicRef, index: int, code: int) ->
     if partition is None or not partition.has_leader:
         return None
     return partition.leader, partition.leader_epoch
+
+
+def hints_in_steps(results: Sequence[ProduceResult | FetchResult]) -> Steps[set[LeaderHint]]:
+    """The distinct hints of many results."""
+    hints: set[LeaderHint] = set()
+    yield from in_chunks(lambda some: hints.update(each.leader for each in some if each.leader), results)
+    return hints
 
 
 def endpoints_of_hints(

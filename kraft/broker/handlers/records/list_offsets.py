@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.messages import LONG_REQUEST
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kafkawire.versions.offset_positions import (
     EARLIEST,
@@ -27,7 +28,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.records.fetched import READ_COMMITTED
 from kraft.broker.handlers.records.record_work import RecordWork
 from kraft.broker.network.dispatch import Eventually, Request
-from kraft.broker.network.turns import Steps
+from kraft.broker.network.turns import Steps, collect
 from logstore.log import TimestampOffset
 from logstore.steps import guarded
 from replication.partition import LocalReplica
@@ -49,19 +50,19 @@ class ListOffsetsHandler:
         self._records = RecordWork(context.turns)
 
     def __call__(self, request: Request, message: ListOffsetsRequest) -> Eventually[ListOffsetsResponse]:
-        if any(_is_search(asked) for topic in message.topics for asked in topic.partitions):
+        is_long = len(request.body) >= LONG_REQUEST
+        if is_long or any(_is_search(asked) for topic in message.topics for asked in topic.partitions):
             return self._search_and_respond(request, message)
         return self._respond(request, message, {})
 
     async def _search_and_respond(self, request: Request, message: ListOffsetsRequest) -> ListOffsetsResponse:
         read_committed = message.isolation_level == READ_COMMITTED
         searched: dict[PartitionName, _Partition] = {}
-        for topic in message.topics:
-            for asked in topic.partitions:
-                key = topic.name, asked.partition_index
-                if _is_search(asked) and key not in searched and not request.connection.closed:
-                    searched[key] = await self._search(request, topic.name, asked, read_committed)
-                    await asyncio.sleep(0)
+        searches = await self._context.turns.finish(_searches(message), request.connection)
+        for key, asked in searches.items():
+            if not request.connection.closed:
+                searched[key] = await self._search(request, key[0], asked, read_committed)
+                await asyncio.sleep(0)
         return await self._context.turns.finish(self._respond(request, message, searched), request.connection)
 
     async def _search(
@@ -100,6 +101,7 @@ class ListOffsetsHandler:
         topics: dict[str, dict[int, _Partition]] = {}
         for topic in message.topics:
             partitions = topics.setdefault(topic.name, {})
+            yield
             for asked in topic.partitions:
                 index = asked.partition_index
                 partitions[index] = (
@@ -110,7 +112,11 @@ class ListOffsetsHandler:
                 )
                 yield
         return ListOffsetsResponse(
-            topics=[make(name=name, partitions=list(told.values())) for name, told in topics.items()],
+            topics=(
+                yield from collect(
+                    make(name=name, partitions=list(told.values())) for name, told in topics.items()
+                )
+            ),
         )
 
     def _answer(
@@ -135,6 +141,18 @@ class ListOffsetsHandler:
             offset=found.offset,
             leader_epoch=found.epoch,
         )
+
+
+def _searches(message: ListOffsetsRequest) -> Steps[dict[PartitionName, _AskedPartition]]:
+    """The first search of each partition."""
+    searches: dict[PartitionName, _AskedPartition] = {}
+    for topic in message.topics:
+        yield
+        for asked in topic.partitions:
+            if _is_search(asked):
+                searches.setdefault((topic.name, asked.partition_index), asked)
+            yield
+    return searches
 
 
 def _is_search(asked: _AskedPartition) -> bool:

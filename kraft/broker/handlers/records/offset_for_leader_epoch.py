@@ -35,6 +35,7 @@ class OffsetForLeaderEpochHandler:
                 partitions.append(self._answer(topic.topic, asked))
                 yield
             topics.append(make(topic=topic.topic, partitions=partitions))
+            yield
         return OffsetForLeaderEpochResponse(topics=topics)
 
     def _answer(self, topic: str, asked: _AskedPartition) -> _EpochEnd:

@@ -14,7 +14,7 @@ in order. Leadership and sequence are checked at the append.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType
 from typing import Final
@@ -27,25 +27,28 @@ from kafkawire.produce import (
     ProduceRequest,
     ProduceResult,
     decode_produce_request,
+    decode_produce_request_in_steps,
     encode_produce_response,
+    encode_produce_response_in_steps,
 )
 from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.transaction_verification import Question
-from kraft.broker.handlers.records.awaited_produce import AwaitedProduce
-from kraft.broker.handlers.records.batch_appender import BatchAppender, Uncommitted
-from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints
-from kraft.broker.network.connection import ClientConnection, ResponseSlot
-from kraft.broker.network.dispatch import Request
+from kraft.broker.handlers.records.awaited_produce import MOST_AT_ONCE, AwaitedProduce
+from kraft.broker.handlers.records.batch_appender import BatchAppender, Uncommitted, is_wanted
+from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, hints_in_steps
+from kraft.broker.network.connection import ClientConnection
+from kraft.broker.network.dispatch import Request, close_after
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.events import Events
+from kraft.broker.network.response_slot import ResponseSlot
+from kraft.broker.network.turns import Steps, clear_in_steps, in_chunks
 from logstore.preparation import LongPreparation
+from replication.leader import ReplicaRole
+from replication.partition import LocalReplica
 
-MOST_AT_ONCE: Final = 200
-"""Maximum partitions of a request to append to in one turn of the event loop."""
 TURN: Final = 0.005
 """Seconds of the event loop that a request takes in one turn."""
-_EVENTS = Events("listener")
+_VALID_ACKS: Final = (-1, 0, 1)
 
 PartitionErrors = Mapping[PartitionName, ErrorCode]
 _NONE_REFUSED: Final[PartitionErrors] = MappingProxyType({})
@@ -60,20 +63,24 @@ class ProduceHandler:
         self._verification = context.transactions.verification
         self._appender = BatchAppender(context)
         self.failed = self._appender.failed
+        self.turns = context.turns
         self._one_at_a_time = asyncio.Lock()
         self._under_way: set[asyncio.Task[None]] = set()
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         _, header, body = request
-        produce = decode_produce_request(header.api_version, body)
-        if produce.acks not in (-1, 0, 1):
-            code = ErrorCode.INVALID_REQUIRED_ACKS
-            results = [self.failed(part.topic, part.partition, code, None) for part in produce.partitions]
-            return self._answer(request, results)
-        if produce.transactional_id is not None:
-            if len(produce.partitions) > MOST_AT_ONCE:
-                self._verify_first(request, produce, [])
+        if len(body) < LONG_REQUEST:
+            produce = decode_produce_request(header.api_version, body)
+        else:
+            decoded = self.turns.begin(decode_produce_request_in_steps(header.api_version, body))
+            if isinstance(decoded, asyncio.Future):
+                self._go_on_later(request, partial(self._produce_long, request, decoded))
                 return None
+            produce = decoded
+        if produce.acks not in _VALID_ACKS or len(produce.partitions) > MOST_AT_ONCE:
+            self._go_on_later(request, partial(self._produce_long, request, produce))
+            return None
+        if produce.transactional_id is not None:
             begins_at_zero = produce_adds_partitions(header.api_version)
             questions = self._verification.questions(produce, begins_at_zero=begins_at_zero)
             if questions:
@@ -82,7 +89,7 @@ class ProduceHandler:
         try:
             return self._produce(request, produce)
         except _Unfinished as begun:
-            self._go_on_later(request, produce, begun)
+            self._go_on_later(request, partial(self._produce_rest, request, produce, begun))
             return None
 
     def _produce(
@@ -97,8 +104,6 @@ class ProduceHandler:
         Returns the response, or None if there is none or it is deferred (to `reply`, if given). Raises
         _Unfinished if the rest needs steps.
         """
-        if len(produce.partitions) > MOST_AT_ONCE:
-            raise _Unfinished([], [])
         monotonic = self._context.clock.monotonic
         began = now = monotonic()
         results: list[ProduceResult] = []
@@ -115,50 +120,42 @@ class ProduceHandler:
         finally:
             if now - began > TURN:
                 self._context.stalls.measured(began, now)
-        if produce.acks and not uncommitted:
-            connection, header, _ = request
-            return self.encode(connection.listener, header.api_version, header.correlation_id, results)
-        return self._conclude(request, produce, results, uncommitted, now, reply)
-
-    def _conclude(
-        self,
-        request: Request,
-        produce: ProduceRequest,
-        results: list[ProduceResult],
-        uncommitted: Uncommitted,
-        now: float,
-        reply: ResponseSlot | None,
-    ) -> Sequence[ResponsePart] | None:
-        """Respond or wait for replication, once all partitions have a result. See `_produce`."""
+        connection, header, _ = request
         if uncommitted:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
             for partition, next_offset, role in uncommitted:
                 waiting.on(partition, next_offset, role)
-            if waiting.begin(reply):
-                return None
-        if produce.acks == 0:
-            if any(result.error_code for result in results):
-                request.connection.close()
-            return () if reply is not None else None
-        return self._answer(request, results)
+            waiting.begin(reply or connection.defer(hold=False))
+            return None
+        if produce.acks:
+            return self.encode(connection.listener, header.api_version, header.correlation_id, results)
+        _close_if_failed(connection, results)
+        return None if reply is None else ()
 
     # -- requests that take longer ----------------------------------------------------------------
 
-    def _go_on_later(self, request: Request, produce: ProduceRequest, begun: _Unfinished) -> None:
+    def _go_on_later(self, request: Request, rest: Callable[[ResponseSlot], Awaitable[None]]) -> None:
         """Continue in a task. Reading pauses meanwhile, since the batches lie in the connection's buffer."""
         connection = request.connection
         reply = connection.defer(hold=True)
         connection.stop_reading()
-        self._begin(connection, self._produce_later(request, produce, begun, reply))
 
-    async def _produce_later(
-        self, request: Request, produce: ProduceRequest, begun: _Unfinished, reply: ResponseSlot
+        async def go_on() -> None:
+            try:
+                await rest(reply)
+            finally:
+                connection.read_again()
+
+        self._begin(connection, go_on())
+
+    async def _produce_long(
+        self, request: Request, decoded: ProduceRequest | Awaitable[ProduceRequest], reply: ResponseSlot
     ) -> None:
-        try:
-            answer = await self._produce_rest(request, produce, begun, reply)
-        finally:
-            request.connection.read_again()
-        _send(answer, reply)
+        produce = decoded if isinstance(decoded, ProduceRequest) else await decoded
+        if produce.transactional_id is not None and produce.acks in _VALID_ACKS:
+            await self._produce_verified(request, produce, [], reply)
+        else:
+            await self._produce_rest(request, produce, _Unfinished([], []), reply)
 
     async def _produce_rest(
         self,
@@ -167,11 +164,11 @@ class ProduceHandler:
         begun: _Unfinished,
         reply: ResponseSlot,
         refused: PartitionErrors = _NONE_REFUSED,
-    ) -> Sequence[ResponsePart] | None:
-        """Continue with the partitions that have no result yet. See `_produce`."""
+    ) -> None:
+        """Continue with the partitions that have no result yet, and respond to `reply`."""
         clock = self._context.clock
         results = begun.results
-        while len(results) < len(produce.partitions) and not request.connection.closed:
+        while len(results) < len(produce.partitions) and is_wanted(request, produce):
             async with self._one_at_a_time:
                 until = clock.monotonic() + TURN
                 try:
@@ -186,7 +183,16 @@ class ProduceHandler:
             results.append(
                 await self._appender.append_prepared(request, produce, part, batch, begun.uncommitted)
             )
-        return self._conclude(request, produce, results, begun.uncommitted, clock.monotonic(), reply)
+        await self.turns.finish(clear_in_steps(produce.partitions))
+        if produce.acks:
+            waiting = AwaitedProduce(self, request, clock.monotonic() + produce.timeout_ms / 1000, results)
+            await self.turns.finish(_await_last_batches(waiting, begun.uncommitted))
+            reply.release()
+            waiting.begin(reply)
+        else:
+            await self.turns.finish(in_chunks(partial(_close_if_failed, request.connection), results))
+            await self.turns.finish(clear_in_steps(results))
+            reply.send(())
 
     def _append_or_refuse(
         self,
@@ -196,6 +202,8 @@ class ProduceHandler:
         begun: _Unfinished,
         refused: PartitionErrors,
     ) -> ProduceResult:
+        if produce.acks not in _VALID_ACKS:
+            return self.failed(part.topic, part.partition, ErrorCode.INVALID_REQUIRED_ACKS, None)
         clock = self._context.clock
         now = clock.monotonic()
         refusal = self._refusal(request, part, refused)
@@ -207,7 +215,7 @@ class ProduceHandler:
 
     def _verify_first(self, request: Request, produce: ProduceRequest, questions: list[Question]) -> None:
         """Ask, and produce then. No request behind this one is begun before, so that sequences stay in
-        order; a short body is copied, since its buffer is used again. A long request has no questions yet."""
+        order; a short body is copied, since its buffer is used again."""
         connection, header, body = request
         reply = connection.defer(hold=True)
         if len(body) >= LONG_REQUEST:
@@ -243,20 +251,20 @@ class ProduceHandler:
             late = [each for each in current if each.place not in asked]
             refused.update(dict.fromkeys((each.place for each in late), ErrorCode.NOT_ENOUGH_REPLICAS))
             questions += late
-            try:
-                answer = self._produce(request, produce, reply, refused)
-            except _Unfinished as begun:
-                # If the transaction ends meanwhile, its marker revokes the verification.
-                answer = await self._produce_rest(request, produce, begun, reply, refused)
+            # If the transaction ends during the steps, its marker revokes the verification.
+            if len(produce.partitions) > MOST_AT_ONCE:
+                await self._produce_rest(request, produce, _Unfinished([], []), reply, refused)
+            else:
+                _send(self._produce(request, produce, reply, refused), reply)
+        except _Unfinished as begun:
+            await self._produce_rest(request, produce, begun, reply, refused)
         finally:
             self._verification.settle(questions)
-        _send(answer, reply)
 
     def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
         self._under_way.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            _EVENTS.error("request.failed", failure=error)
-            connection.close()
+            close_after(connection, error)
 
     def _refusal(
         self, request: Request, part: ProducePartition, refused: PartitionErrors
@@ -265,10 +273,6 @@ class ProduceHandler:
         partition = self._replicas.get(part.topic, part.partition)
         code = None if partition is None else refused.get((partition.topic, partition.index))
         return None if code is None else self._appender.unverified(request, part, code)
-
-    def _answer(self, request: Request, results: Sequence[ProduceResult]) -> list[ResponsePart]:
-        header = request.header
-        return self.encode(request.connection.listener, header.api_version, header.correlation_id, results)
 
     def encode(
         self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
@@ -281,6 +285,14 @@ class ProduceHandler:
         endpoints = endpoints_of_hints(self._context.metadata.image, listener, hints) if hints else ()
         return [encode_produce_response(version, correlation_id, results, 0, endpoints)]
 
+    def encode_in_steps(
+        self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
+    ) -> Steps[bytes]:
+        """Encode like `encode`, for many results."""
+        hints = yield from hints_in_steps(results)
+        endpoints = endpoints_of_hints(self._context.metadata.image, listener, hints)
+        return (yield from encode_produce_response_in_steps(version, correlation_id, results, 0, endpoints))
+
 
 class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
     """The rest of a request needs steps. `results` covers its first partitions."""
@@ -289,6 +301,23 @@ class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
         super().__init__()
         self.results = results
         self.uncommitted = uncommitted
+
+
+def _await_last_batches(waiting: AwaitedProduce, uncommitted: Uncommitted) -> Steps[None]:
+    """Wait for the last batch that each role appended. Its commit covers the role's earlier batches."""
+    awaited: dict[LocalReplica, ReplicaRole] = {}
+    while uncommitted:
+        partition, next_offset, role = uncommitted.pop()
+        if awaited.get(partition) is not role:
+            awaited[partition] = role
+            waiting.on(partition, next_offset, role)
+        yield
+
+
+def _close_if_failed(connection: ClientConnection, results: list[ProduceResult]) -> None:
+    """Close after a failed append, which a producer with acks=0 cannot notice otherwise."""
+    if any(result.error_code for result in results):
+        connection.close()
 
 
 def _send(answer: Sequence[ResponsePart] | None, reply: ResponseSlot) -> None:

@@ -5,7 +5,8 @@ Credentials are stored in the metadata; no listener uses them.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections.abc import Iterable
+from itertools import chain
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.security.alter_user_scram_credentials import (
@@ -17,7 +18,9 @@ from kafkawire.protocol.security.describe_user_scram_credentials import (
     DescribeUserScramCredentialsResponse,
 )
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect
 from metadata.controller.commands.client_commands import (
     AlterUserScramCredentials,
     AlterUserScramCredentialsReply,
@@ -40,15 +43,20 @@ class DescribeUserScramCredentialsHandler:
 
     def __call__(
         self, request: Request, message: DescribeUserScramCredentialsRequest
-    ) -> DescribeUserScramCredentialsResponse:
+    ) -> Steps[DescribeUserScramCredentialsResponse]:
         found: dict[str, list[UserScramCredentialRecord]] = {}
         for key, credential in self._context.metadata.image.scram_credentials.items():
             found.setdefault(key.user, []).append(credential)
-        asked = Counter(user.name for user in message.users or ()) or Counter(found.keys())
+            yield
+        asked = yield from count_in_steps((user.name for user in message.users) if message.users else found)
         return DescribeUserScramCredentialsResponse(
             error_code=0,
             error_message=None,
-            results=[self._result(user, count, found.get(user, [])) for user, count in asked.items()],
+            results=(
+                yield from collect(
+                    self._result(user, count, found.get(user, [])) for user, count in asked.items()
+                )
+            ),
         )
 
     def _result(self, user: str, count: int, credentials: list[UserScramCredentialRecord]) -> _Described:
@@ -76,27 +84,27 @@ class AlterUserScramCredentialsHandler:
     async def __call__(
         self, request: Request, message: AlterUserScramCredentialsRequest
     ) -> AlterUserScramCredentialsResponse:
-        command = AlterUserScramCredentials(
-            tuple(ScramDeletion(each.name, each.mechanism) for each in message.deletions),
-            tuple(
-                ScramUpsertion(
-                    each.name, each.mechanism, each.iterations, bytes(each.salt), bytes(each.salted_password)
-                )
-                for each in message.upsertions
-            ),
+        turns = self._context.turns
+        deletions = await turns.collect(
+            ScramDeletion(each.name, each.mechanism) for each in message.deletions
         )
+        upsertions = await turns.collect(
+            ScramUpsertion(each.name, each.mechanism, each.iterations, each.salt, each.salted_password)
+            for each in message.upsertions
+        )
+        results: Iterable[ScramResult]
         try:
-            results = await self._alter(command)
+            results = await self._alter(AlterUserScramCredentials(tuple(deletions), tuple(upsertions)))
         except KafkaError as error:
-            named = [each.user for each in command.deletions] + [each.user for each in command.upsertions]
-            users = dict.fromkeys(named)
-            results = tuple(ScramResult(user, error.code, error.message or None) for user in users)
+            code, text = error.code, error.message or None
+            named = chain((each.user for each in deletions), (each.user for each in upsertions))
+            results = (ScramResult(user, code, text) for user in await turns.finish(count_in_steps(named)))
         make = AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
         return AlterUserScramCredentialsResponse(
-            results=[
+            results=await turns.collect(
                 make(user=each.user, error_code=each.error_code, error_message=each.error_message)
                 for each in results
-            ],
+            ),
         )
 
     async def _alter(self, command: AlterUserScramCredentials) -> tuple[ScramResult, ...]:

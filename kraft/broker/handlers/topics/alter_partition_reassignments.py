@@ -12,8 +12,9 @@ from kafkawire.protocol.topics.alter_partition_reassignments import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
-from kraft.broker.handlers.topic_names import check_name_lengths
+from kraft.broker.handlers.topic_names import by_topic, check_name_lengths
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps
 from metadata.controller.commands.partition_commands import (
     AlterPartitionReassignments,
     AlterPartitionReassignmentsReply,
@@ -33,14 +34,14 @@ class AlterPartitionReassignmentsHandler:
         self, request: Request, message: AlterPartitionReassignmentsRequest
     ) -> AlterPartitionReassignmentsResponse:
         context = self._context
-        wanted = tuple(
+        wanted = await context.turns.collect(
             Reassignment(
                 topic.name, each.partition_index, None if each.replicas is None else tuple(each.replicas)
             )
             for topic in message.topics
             for each in topic.partitions
         )
-        command = AlterPartitionReassignments(wanted, message.allow_replication_factor_change)
+        command = AlterPartitionReassignments(tuple(wanted), message.allow_replication_factor_change)
         timeout = request_timeout(message.timeout_ms)
         try:
             check_name_lengths(topic.name for topic in message.topics)
@@ -55,24 +56,19 @@ class AlterPartitionReassignmentsHandler:
             )
         offset = reply.offset
         await context.metadata.wait_until(lambda image: image.offset >= offset, timeout)
-        return self._answer(command, reply)
+        return await context.turns.finish(self._answer(command, reply))
 
     def _answer(
         self, command: AlterPartitionReassignments, reply: AlterPartitionReassignmentsReply
-    ) -> AlterPartitionReassignmentsResponse:
+    ) -> Steps[AlterPartitionReassignmentsResponse]:
         make = AlterPartitionReassignmentsResponse.ReassignableTopicResponse
-        topics: dict[str, list[_Partition]] = {}
-        for each in reply.partitions:
-            topics.setdefault(each.topic, []).append(
-                _Partition(
-                    partition_index=each.partition,
-                    error_code=each.error_code,
-                    error_message=each.error_message,
-                )
-            )
+        results = (
+            (each.topic, _Partition(each.partition, each.error_code, each.error_message))
+            for each in reply.partitions
+        )
         return AlterPartitionReassignmentsResponse(
             allow_replication_factor_change=command.allow_replication_factor_change,
             error_code=ErrorCode.NONE,
             error_message=None,
-            responses=[make(name=name, partitions=partitions) for name, partitions in topics.items()],
+            responses=(yield from by_topic(make, results)),
         )

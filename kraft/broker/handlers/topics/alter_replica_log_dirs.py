@@ -13,6 +13,7 @@ from kafkawire.protocol.topics.alter_replica_log_dirs import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect
 
 _Partition = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult.AlterReplicaLogDirPartitionResult
 
@@ -23,7 +24,9 @@ class AlterReplicaLogDirsHandler:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
 
-    def __call__(self, request: Request, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse:
+    def __call__(
+        self, request: Request, message: AlterReplicaLogDirsRequest
+    ) -> Steps[AlterReplicaLogDirsResponse]:
         make = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult
         topics: dict[str, list[_Partition]] = {}
         for directory in message.dirs:
@@ -32,8 +35,14 @@ class AlterReplicaLogDirsHandler:
                 for index in topic.partitions:
                     code = self._place(directory.path, topic.name, index)
                     results.append(_Partition(partition_index=index, error_code=code))
+                    yield
+                yield
         return AlterReplicaLogDirsResponse(
-            results=[make(topic_name=name, partitions=results) for name, results in topics.items()],
+            results=(
+                yield from collect(
+                    make(topic_name=name, partitions=results) for name, results in topics.items()
+                )
+            ),
         )
 
     def _place(self, path: str, topic: str, index: int) -> ErrorCode:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from itertools import chain
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.all_commands import (
@@ -26,14 +27,14 @@ class CreatePartitionsHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: CreatePartitionsRequest) -> CreatePartitionsResponse:
-        counts = Counter(topic.name for topic in message.topics)
-        once = [topic for topic in message.topics if counts[topic.name] == 1]
+        counts = await self._context.turns.finish(count_in_steps(topic.name for topic in message.topics))
+        once = await self._context.turns.collect(topic for topic in message.topics if counts[topic.name] == 1)
         topics = tuple(await self._context.turns.each(_new_partitions, once))
-        repeated = [
+        repeated = await self._context.turns.collect(
             CreatePartitionsResult(name, ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
             for name, count in counts.items()
             if count > 1
-        ]
+        )
         timeout = request_timeout(message.timeout_ms)
         try:
             reply = await self._context.controller.call(
@@ -42,18 +43,22 @@ class CreatePartitionsHandler:
             assert isinstance(reply, CreatePartitionsReply)
         except KafkaError as error:
             reply = CreatePartitionsReply(
-                tuple(CreatePartitionsResult(topic.name, error.code, error.message) for topic in topics)
+                tuple(
+                    await self._context.turns.collect(
+                        CreatePartitionsResult(topic.name, error.code, error.message) for topic in topics
+                    )
+                )
             )
         if not message.validate_only:
             grown = {result.name for result in reply.topics if result.error_code is ErrorCode.NONE}
             wanted = {topic.name: topic.count for topic in topics if topic.name in grown}
             await self._context.metadata.wait_until(lambda image: _has_all(image, wanted), timeout)
-        results = [
+        results = await self._context.turns.collect(
             CreatePartitionsResponse.CreatePartitionsTopicResult(
                 name=result.name, error_code=result.error_code, error_message=result.error_message
             )
-            for result in (*repeated, *reply.topics)
-        ]
+            for result in chain(repeated, reply.topics)
+        )
         return CreatePartitionsResponse(results=results)
 
 

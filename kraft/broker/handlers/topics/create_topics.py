@@ -5,13 +5,12 @@ The response waits until this broker's metadata have the topics, so the client's
 
 from __future__ import annotations
 
-from collections import Counter
-
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.all_commands import (
@@ -34,13 +33,13 @@ class CreateTopicsHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: CreateTopicsRequest) -> CreateTopicsResponse:
-        counts = Counter(topic.name for topic in message.topics)
-        once = [topic for topic in message.topics if counts[topic.name] == 1]
-        results = [
+        counts = await self._context.turns.finish(count_in_steps(topic.name for topic in message.topics))
+        once = await self._context.turns.collect(topic for topic in message.topics if counts[topic.name] == 1)
+        results = await self._context.turns.collect(
             CreateTopicResult(name, ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
             for name, count in counts.items()
             if count > 1
-        ]
+        )
         if once:
             results += await self._create(once, message.validate_only, request_timeout(message.timeout_ms))
         topics = await self._context.turns.each(self._result, results)
@@ -54,13 +53,18 @@ class CreateTopicsHandler:
         try:
             reply = await self._context.controller.call(command, timeout)
         except KafkaError as error:
-            return [CreateTopicResult(topic.name, error.code, error.message or None) for topic in topics]
+            code, text = error.code, error.message or None
+            return await self._context.turns.collect(
+                CreateTopicResult(topic.name, code, text) for topic in topics
+            )
         assert isinstance(reply, CreateTopicsReply)
         created = {result.topic_id for result in reply.topics if result.topic_id is not None}
         await self._context.metadata.wait_until(
             lambda image: all(topic_id in image.topics.by_id for topic_id in created), timeout
         )
-        return [replace(result, configs=reply.configs_of(result)) for result in reply.topics]
+        return await self._context.turns.collect(
+            replace(result, configs=reply.configs_of(result)) for result in reply.topics
+        )
 
     def _result(self, result: CreateTopicResult) -> _Result:
         configs = [

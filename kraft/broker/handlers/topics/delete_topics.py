@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from itertools import chain
 from typing import NamedTuple
 from uuid import UUID
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.broker.context import BrokerContext
+from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps
 from metadata.controller.commands.all_commands import DeleteTopicResult, DeleteTopics, DeleteTopicsReply
 
 
@@ -28,43 +30,48 @@ class DeleteTopicsHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: DeleteTopicsRequest) -> DeleteTopicsResponse:
-        asked = Counter(_Named(state.name, state.topic_id) for state in message.topics or ())
-        judged = {each: _why_not(each, count) for each, count in asked.items()}
-        refused = [
-            DeleteTopicResult(*each, ErrorCode.INVALID_REQUEST, reason)
-            for each, reason in judged.items()
-            if reason is not None
-        ]
-        named = [each for each, reason in judged.items() if reason is None]
-        command = DeleteTopics(
-            tuple(each.name for each in named if each.name is not None),
-            tuple(each.topic_id for each in named if each.topic_id is not None),
-        )
+        turns = self._context.turns
+        command, refused = await turns.finish(_command(message))
         timeout = request_timeout(message.timeout_ms)
         try:
             reply = await self._context.controller.call(command, timeout)
             assert isinstance(reply, DeleteTopicsReply)
         except KafkaError as error:
-            reply = DeleteTopicsReply(
-                tuple(DeleteTopicResult(name, None, error.code, error.message) for name in command.names)
-                + tuple(
-                    DeleteTopicResult(None, each, error.code, error.message) for each in command.topic_ids
-                )
+            failed = chain(
+                (DeleteTopicResult(name, None, error.code, error.message) for name in command.names),
+                (DeleteTopicResult(None, each, error.code, error.message) for each in command.topic_ids),
             )
+            refused += await turns.collect(failed)
+            reply = DeleteTopicsReply(())
         gone = [result.topic_id for result in reply.topics if result.error_code is ErrorCode.NONE]
         await self._context.metadata.wait_until(
             lambda image: not any(topic_id in image.topics.by_id for topic_id in gone if topic_id), timeout
         )
-        results = [
+        results = await turns.collect(
             DeleteTopicsResponse.DeletableTopicResult(
                 name=result.name,
                 topic_id=result.topic_id,
                 error_code=result.error_code,
                 error_message=result.error_message,
             )
-            for result in (*refused, *reply.topics)
-        ]
+            for result in chain(refused, reply.topics)
+        )
         return DeleteTopicsResponse(responses=results)
+
+
+def _command(message: DeleteTopicsRequest) -> Steps[tuple[DeleteTopics, list[DeleteTopicResult]]]:
+    """The command for the valid topics, and the results of the other topics."""
+    asked = yield from count_in_steps(_Named(state.name, state.topic_id) for state in message.topics or ())
+    names, topic_ids, refused = [], [], []
+    for each, count in asked.items():
+        if reason := _why_not(each, count):
+            refused.append(DeleteTopicResult(*each, ErrorCode.INVALID_REQUEST, reason))
+        elif each.name is not None:
+            names.append(each.name)
+        elif each.topic_id is not None:
+            topic_ids.append(each.topic_id)
+        yield
+    return DeleteTopics(tuple(names), tuple(topic_ids)), refused
 
 
 def _why_not(named: _Named, count: int) -> str | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.turns import Steps
+from kraft.broker.network.turns import Steps, collect, in_chunks
 from replication.partition import LocalReplica
 
 _Topic = DescribeLogDirsResponse.DescribeLogDirsResult.DescribeLogDirsTopic
@@ -36,18 +36,21 @@ class DescribeLogDirsHandler:
     def _hosted(
         self, topics: list[DescribeLogDirsRequest.DescribableLogDirTopic] | None
     ) -> Steps[dict[str, list[LocalReplica]]]:
-        wanted = None if topics is None else {(t.topic, index) for t in topics for index in t.partitions}
+        wanted: set[tuple[str, int]] = set()
+        yield from in_chunks(
+            wanted.update, ((t.topic, index) for t in topics or () for index in t.partitions)
+        )
         hosted: dict[str, list[LocalReplica]] = {}
         for partition in tuple(self._context.replicas):
             yield
-            if wanted is None or (partition.topic, partition.index) in wanted:
+            if topics is None or (partition.topic, partition.index) in wanted:
                 hosted.setdefault(partition.topic, []).append(partition)
         return hosted
 
     def _topics(self, directory: str, hosted: dict[str, list[LocalReplica]]) -> Steps[list[_Topic]]:
         topics = []
         for name, all_partitions in sorted(hosted.items()):
-            partitions = [
+            partitions = yield from collect(
                 _Topic.DescribeLogDirsPartition(
                     partition_index=partition.index,
                     partition_size=partition.log.size,
@@ -56,7 +59,7 @@ class DescribeLogDirsHandler:
                 )
                 for partition in all_partitions
                 if partition.log.directory.rpartition("/")[0] == directory
-            ]
+            )
             yield
             if partitions:
                 topics.append(_Topic(name=name, partitions=partitions))

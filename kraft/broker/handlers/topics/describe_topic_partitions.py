@@ -6,6 +6,11 @@ null, because null crashes Java's admin client.
 
 from __future__ import annotations
 
+import heapq
+from bisect import bisect_left
+from collections.abc import Iterable
+from itertools import groupby
+
 from kafkawire.authorized_operations import ON_TOPIC, bits
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.describe_topic_partitions import (
@@ -16,7 +21,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.cluster.metadata import offline_replicas
 from kraft.broker.handlers.topic_names import why_missing
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.turns import Steps
+from kraft.broker.network.turns import Steps, collect, in_chunks
 from metadata.image import MetadataImage, PartitionImage
 
 _Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
@@ -35,13 +40,14 @@ class DescribeTopicPartitionsHandler:
         self, request: Request, message: DescribeTopicPartitionsRequest
     ) -> Steps[DescribeTopicPartitionsResponse]:
         image = self._context.metadata.image
-        names = sorted({topic.name for topic in message.topics}) or sorted(image.topics.by_name)
+        asked = (topic.name for topic in message.topics) if message.topics else image.topics.by_name
+        names = yield from _sorted_distinct(asked)
         first_index = 0
         if message.cursor is not None:
-            names = [name for name in names if name >= message.cursor.topic_name]
+            names = names[bisect_left(names, message.cursor.topic_name) :]
             at_cursor = names[:1] == [message.cursor.topic_name]
             if message.cursor.partition_index < 0 or (message.topics and not at_cursor):
-                return self._refuse(message)
+                return (yield from self._refuse(message))
             if at_cursor:
                 first_index = message.cursor.partition_index
         room = min(max(message.response_partition_limit, 1), MAX_PARTITIONS)
@@ -61,9 +67,11 @@ class DescribeTopicPartitionsHandler:
             first_index = 0
         return DescribeTopicPartitionsResponse(topics=topics, next_cursor=cursor)
 
-    def _refuse(self, message: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
+    def _refuse(self, message: DescribeTopicPartitionsRequest) -> Steps[DescribeTopicPartitionsResponse]:
         """Reject a cursor that points outside the requested topics."""
-        topics = [self._failed(topic.name, ErrorCode.INVALID_REQUEST) for topic in message.topics]
+        topics = yield from collect(
+            self._failed(topic.name, ErrorCode.INVALID_REQUEST) for topic in message.topics
+        )
         return DescribeTopicPartitionsResponse(topics=topics, next_cursor=None)
 
     def _failed(self, name: str, code: ErrorCode) -> _Topic:
@@ -100,3 +108,9 @@ class DescribeTopicPartitionsHandler:
             last_known_elr=list(partition.last_known_elr),
             offline_replicas=offline_replicas(image, partition),
         )
+
+
+def _sorted_distinct(names: Iterable[str]) -> Steps[list[str]]:
+    runs: list[list[str]] = []
+    yield from in_chunks(lambda some: runs.append(sorted(set(some))), names)
+    return (yield from collect(name for name, _ in groupby(heapq.merge(*runs))))

@@ -6,11 +6,13 @@ until this broker's metadata have the new leaders.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.request_timeouts import request_timeout
-from kraft.broker.handlers.topic_names import check_name_lengths
+from kraft.broker.handlers.topic_names import by_topic, check_name_lengths
 from kraft.broker.network.dispatch import Request
 from metadata.controller.commands.partition_commands import (
     ElectionType,
@@ -33,22 +35,26 @@ class ElectLeadersHandler:
         partitions = None
         if message.topic_partitions is not None:
             partitions = tuple(
-                RequestedPartition(topic.topic, index)
-                for topic in message.topic_partitions
-                for index in topic.partitions
+                await self._context.turns.collect(
+                    RequestedPartition(topic.topic, index)
+                    for topic in message.topic_partitions
+                    for index in topic.partitions
+                )
             )
         code = ErrorCode.NONE
+        results: Iterable[ElectLeaderResult]
         try:
             check_name_lengths(topic.topic for topic in message.topic_partitions or ())
             results = await self._elect(
                 message.election_type, partitions, request_timeout(message.timeout_ms)
             )
         except KafkaError as error:
-            code = error.code
-            results = tuple(
-                ElectLeaderResult(*each, code, error.message or None) for each in partitions or ()
-            )
-        return self._answer(code, results)
+            code, text = error.code, error.message or None
+            results = (ElectLeaderResult(*each, code, text) for each in partitions or ())
+        topics = by_topic(ElectLeadersResponse.ReplicaElectionResult, map(_result, results))
+        return ElectLeadersResponse(
+            error_code=code, replica_election_results=await self._context.turns.finish(topics)
+        )
 
     async def _elect(
         self, kind: int, partitions: tuple[RequestedPartition, ...] | None, timeout: float
@@ -61,18 +67,8 @@ class ElectLeadersHandler:
         await context.metadata.wait_until(lambda image: image.offset >= reply.offset, timeout)
         return reply.partitions
 
-    def _answer(self, code: ErrorCode, results: tuple[ElectLeaderResult, ...]) -> ElectLeadersResponse:
-        make = ElectLeadersResponse.ReplicaElectionResult
-        topics: dict[str, list[_Partition]] = {}
-        for each in results:
-            topics.setdefault(each.topic, []).append(
-                _Partition(
-                    partition_id=each.partition, error_code=each.error_code, error_message=each.error_message
-                )
-            )
-        return ElectLeadersResponse(
-            error_code=code,
-            replica_election_results=[
-                make(topic=topic, partition_result=partitions) for topic, partitions in topics.items()
-            ],
-        )
+
+def _result(result: ElectLeaderResult) -> tuple[str, _Partition]:
+    return result.topic, _Partition(
+        partition_id=result.partition, error_code=result.error_code, error_message=result.error_message
+    )

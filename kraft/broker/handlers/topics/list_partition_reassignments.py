@@ -5,7 +5,7 @@ A null list means all topics. Unknown partitions and partitions without a reassi
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from kafkawire.protocol.topics.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
@@ -31,7 +31,8 @@ class ListPartitionReassignmentsHandler:
         image = self._context.metadata.image
         topics = []
         for topic, indexes in _asked(image, message.topics):
-            topics.append(self._topic(topic, indexes))
+            if topic is not None:
+                topics.append((yield from self._topic(topic, indexes)))
             yield
         return ListPartitionReassignmentsResponse(
             error_code=0,
@@ -39,9 +40,10 @@ class ListPartitionReassignmentsHandler:
             topics=[topic for topic in topics if topic.partitions],
         )
 
-    def _topic(self, topic: TopicImage, indexes: Sequence[int]) -> _Topic:
+    def _topic(self, topic: TopicImage, indexes: Sequence[int]) -> Steps[_Topic]:
         moving = []
         for index in indexes:
+            yield
             partition = topic.partition(index)
             if partition is not None and (partition.adding or partition.removing):
                 moving.append(
@@ -58,11 +60,7 @@ class ListPartitionReassignmentsHandler:
 def _asked(
     image: MetadataImage,
     topics: list[ListPartitionReassignmentsRequest.ListPartitionReassignmentsTopics] | None,
-) -> list[tuple[TopicImage, Sequence[int]]]:
+) -> Iterator[tuple[TopicImage | None, Sequence[int]]]:
     if topics is None:
-        return [(topic, range(len(topic.partitions))) for topic in image.topics]
-    return [
-        (known, each.partition_indexes)
-        for each in topics
-        if (known := image.topics.get(each.name)) is not None
-    ]
+        return ((topic, range(len(topic.partitions))) for topic in image.topics)
+    return ((image.topics.get(each.name), each.partition_indexes) for each in topics)

@@ -1,0 +1,45 @@
+"""Responses that are sent after their handler has returned."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from kraft.broker.network.outgoing import ResponsePart
+
+
+class ResponseOrder(Protocol):
+    """The connection that keeps its responses in the order of their requests."""
+
+    def released(self) -> None: ...
+
+    def reply_ready(self, reply: ResponseSlot) -> None: ...
+
+
+class ResponseSlot:
+    """The place of a deferred response in the connection's response order."""
+
+    __slots__ = ("_connection", "_segments", "holds", "when_lost")
+
+    def __init__(self, connection: ResponseOrder, *, holds: bool) -> None:
+        self._connection = connection
+        self._segments: Sequence[ResponsePart] | None = None
+        self.holds = holds
+        self.when_lost: Callable[[], object] | None = None
+        """Called if the connection closes before the response, so that the handler can stop."""
+
+    @property
+    def segments(self) -> Sequence[ResponsePart] | None:
+        return self._segments
+
+    def release(self) -> None:
+        """Let later requests start while this response is still pending."""
+        if self.holds:
+            self.holds = False
+            self._connection.released()
+
+    def send(self, segments: Sequence[ResponsePart]) -> None:
+        """Set the response. It is written after all earlier responses."""
+        assert self._segments is None, "a request is answered once"
+        self._segments = segments
+        self._connection.reply_ready(self)
