@@ -19,14 +19,17 @@ _EXPORTS = {
     "JSON": "kraft.sdk.serializers",
     "JsonValue": "kraft.sdk.serializers",
     "optional": "kraft.sdk.serializers",
+    "SchemaRegistry": "kraft.sdk.schemas.registry",
     "ErrorCode": "kafkawire.errors",
     "KafkaError": "kafkawire.errors",
     "BufferFullError": "kraft.sdk.errors",
     "ClientClosedError": "kraft.sdk.errors",
     "CommitFailedError": "kraft.sdk.errors",
     "DeserializationError": "kraft.sdk.errors",
+    "IncompatibleSchemaError": "kraft.sdk.schemas.errors",
     "OutcomeUnknownError": "kraft.client.errors",
     "RecordTooLargeError": "kraft.sdk.errors",
+    "RegistryError": "kraft.sdk.schemas.errors",
     "SecurityError": "kraft.client.errors",
     "SerializationError": "kraft.sdk.errors",
     "SettingsError": "kraft.client.errors",
@@ -64,6 +67,9 @@ if TYPE_CHECKING:
     from kraft.sdk.reading.reader import Reader as Reader
     from kraft.sdk.reading.records import Batch as Batch
     from kraft.sdk.reading.records import Record as Record
+    from kraft.sdk.schemas.errors import IncompatibleSchemaError as IncompatibleSchemaError
+    from kraft.sdk.schemas.errors import RegistryError as RegistryError
+    from kraft.sdk.schemas.registry import SchemaRegistry as SchemaRegistry
     from kraft.sdk.serializers import JSON as JSON
     from kraft.sdk.serializers import JsonValue as JsonValue
     from kraft.sdk.serializers import Serializer as Serializer

@@ -7,9 +7,12 @@ if a reader with the same type can read the value.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, get_args, is_typeddict
+from typing import TYPE_CHECKING, Any, get_args, is_typeddict
 
 import msgspec
+
+if TYPE_CHECKING:
+    import pydantic
 
 _Functions = tuple[Callable[[Any], bytes], Callable[[bytes], Any]]
 
@@ -26,11 +29,9 @@ def json_functions(kind: Any) -> _Functions:
         raise TypeError("None has no values")
     if kind is Any:
         return _dump, msgspec.json.decode
-    described = _described_types(kind)
-    custom = [each.cls for each in described if isinstance(each, msgspec.inspect.CustomType)]
-    if any(hasattr(each, "__pydantic_validator__") for each in (kind, *get_args(kind), *custom)):
+    if uses_pydantic(kind):
         encode, decode = _pydantic_functions(kind)
-    elif unknown := [each for each in custom if each is not object]:
+    elif unknown := [each for each in _custom_types(kind) if each is not object]:
         raise TypeError(f"{unknown[0]!r} has no JSON form")
     else:
         encode, decode = _msgspec_functions(kind)
@@ -43,6 +44,24 @@ def json_functions(kind: Any) -> _Functions:
         return encode(value)
 
     return encode_instance, decode
+
+
+def uses_pydantic(kind: object) -> bool:
+    """Whether a type is or contains a pydantic model."""
+    return any(
+        hasattr(each, "__pydantic_validator__") for each in (kind, *get_args(kind), *_custom_types(kind))
+    )
+
+
+def pydantic_mistake(error: pydantic.ValidationError) -> ValueError:
+    """The first mistake that pydantic has found, with the field's path in msgspec's notation."""
+    first = error.errors()[0]
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
+    return ValueError(f"{first['msg']} - at `${path}`")
+
+
+def _custom_types(kind: object) -> list[type]:
+    return [each.cls for each in _described_types(kind) if isinstance(each, msgspec.inspect.CustomType)]
 
 
 def _described_types(kind: Any) -> list[object]:
@@ -69,9 +88,7 @@ def _pydantic_functions(kind: Any) -> _Functions:
         try:
             return adapter.validate_json(data)
         except ValidationError as error:
-            first = error.errors()[0]
-            path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
-            raise ValueError(f"{first['msg']} - at `${path}`") from None
+            raise pydantic_mistake(error) from None
 
     def encode(value: object) -> bytes:
         try:

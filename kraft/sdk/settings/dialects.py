@@ -101,7 +101,7 @@ def translated(name: str, value: object, others: Mapping[str, object]) -> Iterat
         case "oauth_cb", _ if callable(value):
             value = partial(value, others.get("sasl.oauthbearer.config"))
         case "sasl_oauth_token_provider", _ if hasattr(value, "token"):
-            if extensions := getattr(value, "extensions", dict)():
+            if hasattr(value, "extensions") and (extensions := value.extensions()):
                 yield "sasl_extensions", extensions
             value = value.token
         case _ if name in _VALUE_SYNONYMS:

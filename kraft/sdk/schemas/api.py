@@ -1,0 +1,188 @@
+"""Calls Confluent's HTTP API of schema registries. Calls are rare, so no connection stays open."""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64encode
+from collections.abc import Mapping
+from http import HTTPStatus
+from ssl import SSLContext
+from typing import NamedTuple, TypeVar
+from urllib.parse import quote, unquote, urlsplit
+
+import aiohttp
+import msgspec
+
+from kraft.client.connections import failure_reason
+from kraft.client.errors import SettingsError
+from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
+
+T = TypeVar("T")
+
+MAX_RESPONSE_BYTES = 16 << 20
+_PAUSES = (0.0, 0.1, 0.4)
+"""Seconds before each round through the registry's addresses."""
+_MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
+_NOT_FOUND = (40401, 40402, 40403)
+"""The error codes for a missing subject, version and schema. A plain 404 means a wrong address."""
+
+
+class SchemaReference(msgspec.Struct, frozen=True):
+    """A schema that another schema uses under `name`."""
+
+    name: str
+    subject: str
+    version: int
+
+
+class StoredSchema(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    """A schema in requests and responses. Each response fills only some fields."""
+
+    schema: str = ""
+    schema_type: str = "AVRO"
+    references: tuple[SchemaReference, ...] | None = None
+    id: int = -1
+    version: int = -1
+
+
+class _Registration(msgspec.Struct):
+    id: int
+
+
+class _Refusal(msgspec.Struct):
+    error_code: int = 0
+    message: str | None = None
+
+
+class _Address(NamedTuple):
+    """A URL without credentials, which messages may show, and the headers for its requests."""
+
+    url: str
+    headers: dict[str, str]
+
+
+def _address(url: str, credentials: str | None, headers: Mapping[str, str]) -> _Address:
+    try:
+        parts = urlsplit(url.strip().rstrip("/"))
+        valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+    except ValueError:
+        valid = False
+    if not valid:
+        raise SettingsError('the registry\'s URL is invalid. Write a URL like "http://localhost:8081".')
+    user, _, host = parts.netloc.rpartition("@")
+    own = {"Content-Type": _MEDIA_TYPE, "Accept": f"{_MEDIA_TYPE}, application/json"}
+    if credentials := credentials or unquote(user):
+        own["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
+    return _Address(parts._replace(netloc=host).geturl(), {**own, **headers})
+
+
+class RegistryApi:
+    """The requests of serializers. Each method raises RegistryError. `credentials` is `user:password`."""
+
+    def __init__(
+        self,
+        urls: str,
+        credentials: str | None,
+        headers: Mapping[str, str],
+        tls: SSLContext | None,
+        timeout: float,
+    ) -> None:
+        self._addresses = [_address(url, credentials, headers) for url in urls.split(",")]
+        self._tls = tls
+        self._timeout = aiohttp.ClientTimeout(total=timeout)
+
+    async def by_id(self, schema_id: int) -> StoredSchema | None:
+        """The schema with an id, or None."""
+        return await self._call(StoredSchema, "GET", ("schemas", "ids", schema_id))
+
+    async def referenced(self, reference: SchemaReference) -> StoredSchema | None:
+        """The target of a reference, or None."""
+        return await self._call(
+            StoredSchema, "GET", ("subjects", reference.subject, "versions", reference.version)
+        )
+
+    async def look_up(self, subject: str, schema: StoredSchema) -> StoredSchema:
+        """The id and version that a schema has in a subject."""
+        found = await self._call(StoredSchema, "POST", ("subjects", subject), schema)
+        if found is None or found.id < 0:
+            raise RegistryError(
+                f"Subject {subject!r} does not have this schema. Pass a registered text as schema=, "
+                "or allow auto_register."
+            )
+        return found
+
+    async def register(self, subject: str, schema: StoredSchema) -> int:
+        """Add a schema to a subject unless the subject has the schema, and return the schema's id."""
+        added = await self._call(_Registration, "POST", ("subjects", subject, "versions"), schema)
+        if added is None:
+            raise RegistryError(
+                f"A schema that {subject!r} refers to is missing. Register that schema first."
+            )
+        return added.id
+
+    async def set_compatibility(self, subject: str, level: str) -> bool:
+        """Set a subject's compatibility level. Returns False if the registry needs the subject to exist."""
+        return await self._call(object, "PUT", ("config", subject), {"compatibility": level}) is not None
+
+    async def _call(
+        self, kind: type[T], method: str, steps: tuple[str | int, ...], body: object = None
+    ) -> T | None:
+        path = "".join(f"/{quote(str(step), safe='')}" for step in steps)
+        status, content = await self._retried(
+            method, path, None if body is None else msgspec.json.encode(body)
+        )
+        if status == HTTPStatus.OK:
+            try:
+                return msgspec.json.decode(content, type=kind)
+            except (msgspec.DecodeError, UnicodeError):
+                raise RegistryError(f"The response to {path} is not a registry's. Check the URL.") from None
+        code, reason = _refusal(status, content)
+        if code in _NOT_FOUND:
+            return None
+        if status == HTTPStatus.CONFLICT:
+            raise IncompatibleSchemaError(
+                f"The schema is incompatible with subject {steps[1]!r}. Give new fields a default and keep "
+                f"the types of old fields, or use another subject. The registry says: {reason}"
+            )
+        suspect = {401: "credentials", 403: "permissions", 422: "schema"}.get(status, "registry's URL")
+        raise RegistryError(f"The schema registry refused {method} {path}: {reason}. Check the {suspect}.")
+
+    async def _retried(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
+        for pause in _PAUSES:
+            await asyncio.sleep(pause)
+            for address in self._addresses:
+                try:
+                    status, content = await self._request(address, method, path, body)
+                except (aiohttp.ClientError, OSError) as error:
+                    reason = failure_reason(error)
+                    continue
+                if status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
+                    return status, content
+                _, reason = _refusal(status, content)
+        urls = ", ".join(address.url for address in self._addresses)
+        raise RegistryError(f"No schema registry serves at {urls}: {reason}. Check the URL and the registry.")
+
+    async def _request(
+        self, address: _Address, method: str, path: str, body: bytes | None
+    ) -> tuple[int, bytes]:
+        async with (
+            aiohttp.ClientSession(timeout=self._timeout, headers=address.headers) as session,
+            session.request(
+                method, address.url + path, data=body, ssl=self._tls or True, allow_redirects=False
+            ) as response,
+        ):
+            content = bytearray()
+            async for chunk in response.content.iter_any():
+                content += chunk
+                if len(content) > MAX_RESPONSE_BYTES:
+                    raise RegistryError(f"The response to {path} is larger than 16 MiB. Check the URL.")
+            return response.status, bytes(content)
+
+
+def _refusal(status: int, content: bytes) -> tuple[int, str]:
+    """The error code of a response, and its reason in one line."""
+    try:
+        refusal = msgspec.json.decode(content, type=_Refusal)
+    except (msgspec.DecodeError, UnicodeError):
+        refusal = _Refusal()
+    return refusal.error_code, " ".join(f"HTTP {status} {refusal.message or ''}".split()).rstrip(".")

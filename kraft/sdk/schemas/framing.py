@@ -1,0 +1,132 @@
+"""Confluent's wire format: a zero byte, the schema's id in four bytes, then the encoded value."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from typing import Generic, Literal, NamedTuple, TypedDict, TypeVar, get_args
+
+from kraft.sdk.errors import UsageError
+from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
+from kraft.sdk.serializers import Serializer
+
+T = TypeVar("T")
+
+_MAGIC = b"\0"
+_PREFIX_BYTES = 5
+
+Compatibility = Literal[
+    "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"
+]
+
+
+class SubjectOptions(TypedDict, total=False):
+    """The keywords of all serializers of a registry."""
+
+    subject: str
+    """The subject's name. The default is `<topic>-value` or `<topic>-key`."""
+    auto_register: bool
+    """With False, the subject must have the schema already. The default is True."""
+    compatibility: Compatibility
+    """A level to store for the subject before registering. By default, the registry's level stays."""
+
+
+class SchemaText(NamedTuple):
+    """A schema to register, with the schemas that it imports by name."""
+
+    schema_type: str
+    text: str
+    imports: tuple[tuple[str, SchemaText], ...] = ()
+
+
+class SchemaFormat(ABC, Generic[T]):
+    """Encodes and decodes the values of one type, without the prefix."""
+
+    @abstractmethod
+    def schema(self) -> SchemaText:
+        """The schema of the encoded values."""
+
+    @abstractmethod
+    def encode(self, value: T) -> bytes:
+        """Check and encode a value."""
+
+    @abstractmethod
+    def decode(self, schema_id: int, body: bytes) -> T:
+        """Decode a value that was written with the schema `schema_id`."""
+
+    async def fetch_writers(self, api: RegistryApi, schema_ids: Iterable[int]) -> None:
+        """Fetch the writers' schemas, if the format needs them for decoding."""
+
+
+class RegistrySerializer(Serializer[T]):
+    """Registers a format's schema before the first record, and puts the schema's id before each value."""
+
+    def __init__(self, api: RegistryApi, form: SchemaFormat[T], options: SubjectOptions) -> None:
+        for name in options.keys() - SubjectOptions.__annotations__.keys():
+            raise UsageError(f"{name} is not an option. Use {', '.join(SubjectOptions.__annotations__)}.")
+        if options.get("compatibility", "NONE") not in get_args(Compatibility):
+            raise UsageError(f"compatibility is invalid. Use one of {', '.join(get_args(Compatibility))}.")
+        super().__init__(self._encode, self._decode)
+        self._api = api
+        self._format = form
+        self._options = options
+        self._prefix = b""
+        self._registering = asyncio.Lock()
+
+    def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:
+        """Return the serializer for the topic's subject."""
+        subject = f"{topic}-{'key' if is_key else 'value'}"
+        return RegistrySerializer(self._api, self._format, {"subject": subject, **self._options})
+
+    async def prepare_encoding(self) -> None:
+        """Obtain the schema's id. The registry checks the evolution of a new schema."""
+        async with self._registering:
+            if not self._prefix:
+                self._prefix = _MAGIC + (await self._schema_id(self._options["subject"])).to_bytes(4)
+
+    async def _schema_id(self, subject: str) -> int:
+        schema = await self._with_references(self._format.schema(), {})
+        if not self._options.get("auto_register", True):
+            return (await self._api.look_up(subject, schema)).id
+        level = self._options.get("compatibility")
+        if level is None or await self._api.set_compatibility(subject, level):
+            return await self._api.register(subject, schema)
+        schema_id = await self._api.register(subject, schema)
+        await self._api.set_compatibility(subject, level)
+        return schema_id
+
+    async def _with_references(self, schema: SchemaText, known: dict[str, SchemaReference]) -> StoredSchema:
+        """Resolve imports. As in Java, an imported file has its own name as subject."""
+        for name, imported in schema.imports:
+            if name not in known:
+                stored = await self._with_references(imported, known)
+                if self._options.get("auto_register", True):
+                    await self._api.register(name, stored)
+                known[name] = SchemaReference(name, name, (await self._api.look_up(name, stored)).version)
+        return StoredSchema(
+            schema.text, schema.schema_type, tuple(known[name] for name, _ in schema.imports) or None
+        )
+
+    async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
+        """Fetch the schemas that the payloads name. A malformed payload fails later, in `decode`."""
+        await self._format.fetch_writers(
+            self._api, (each for each in map(_schema_id, payloads) if each is not None)
+        )
+
+    def _encode(self, value: T) -> bytes:
+        if not self._prefix:
+            raise UsageError("The schema has no id yet. Pass this serializer to topic(), and send there.")
+        return self._prefix + self._format.encode(value)
+
+    def _decode(self, data: bytes) -> T:
+        schema_id = _schema_id(data)
+        if schema_id is None:
+            raise ValueError("Expected a zero byte and a schema id, as serializers with a registry write")
+        return self._format.decode(schema_id, data[_PREFIX_BYTES:])
+
+
+def _schema_id(data: bytes) -> int | None:
+    """The id in a payload's prefix, which is a positive 32-bit integer; None without such a prefix."""
+    framed = len(data) >= _PREFIX_BYTES and data[:1] == _MAGIC and data[1] < 0x80
+    return int.from_bytes(data[1:_PREFIX_BYTES]) if framed else None

@@ -1,0 +1,91 @@
+"""JSON with a registered JSON Schema. Decoding needs only the reader's type."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any, TypeVar, cast
+
+import msgspec
+
+from kraft.sdk.json_types import json_functions, uses_pydantic
+from kraft.sdk.schemas.framing import SchemaFormat, SchemaText
+
+T = TypeVar("T")
+
+_DRAFT_7 = "http://json-schema.org/draft-07/schema#"
+_DEFINITIONS = "#/definitions/"
+
+
+class JsonSchemaFormat(SchemaFormat[T]):
+    """JSON for one type. Values are checked against the type, and against the user's schema `text`."""
+
+    def __init__(self, kind: type[T], text: str | None) -> None:
+        self._encode, self._decode = json_functions(kind)
+        self._text = json.dumps(derived_schema(kind), separators=(",", ":")) if text is None else text
+        self._check = None if text is None else _checker(json.loads(text))
+
+    def schema(self) -> SchemaText:
+        """The given or derived schema."""
+        return SchemaText("JSON", self._text)
+
+    def encode(self, value: T) -> bytes:
+        """Check and encode a value."""
+        data = self._encode(value)
+        if self._check is not None:
+            self._check(msgspec.json.decode(data))
+        return data
+
+    def decode(self, schema_id: int, body: bytes) -> T:  # noqa: ARG002
+        """Decode a value. Unknown fields are ignored, and missing fields get their defaults."""
+        return cast(T, self._decode(body))
+
+
+def derived_schema(kind: Any) -> dict[str, Any]:
+    """The schema of a type in draft 7, which all registries understand."""
+    if uses_pydantic(kind):
+        from pydantic import TypeAdapter
+
+        root = TypeAdapter(kind).json_schema(ref_template=_DEFINITIONS + "{model}")
+        definitions = root.pop("$defs", {})
+    else:
+        (root,), definitions = msgspec.json.schema_components([kind], ref_template=_DEFINITIONS + "{name}")
+    if reference := root.get("$ref"):  # draft 7 ignores everything beside a reference
+        name = reference.removeprefix(_DEFINITIONS)
+        is_recursive = json.dumps(reference) in json.dumps(definitions)
+        root = definitions[name] if is_recursive else definitions.pop(name)
+    schema = {"$schema": _DRAFT_7, **root, **({"definitions": definitions} if definitions else {})}
+    _adapt(schema)
+    return schema
+
+
+def _adapt(schema: object) -> None:
+    """Rewrite tuples for draft 7, and close objects: only a closed object can gain a property compatibly."""
+    if isinstance(schema, list):
+        for each in schema:
+            _adapt(each)
+    elif isinstance(schema, dict):
+        if "prefixItems" in schema:
+            schema.update(additionalItems=schema.get("items", True), items=schema.pop("prefixItems"))
+        if "properties" in schema:
+            schema.setdefault("additionalProperties", False)
+        _adapt([*schema.get("properties", {}).values(), *schema.get("definitions", {}).values()])
+        _adapt([schema.get(key) for key in ("items", "additionalProperties", "anyOf", "oneOf", "allOf")])
+
+
+def _checker(schema: Any) -> Callable[[Any], None]:
+    import jsonschema
+    import referencing
+
+    draft = jsonschema.validators.validator_for(schema, default=jsonschema.Draft7Validator)
+    try:
+        draft.check_schema(schema)
+    except jsonschema.SchemaError as error:
+        raise ValueError(f"The JSON Schema is invalid: {error.message}") from None
+    validator = draft(schema, registry=referencing.Registry())  # the default would download references
+
+    def check(document: Any) -> None:
+        if mistake := jsonschema.exceptions.best_match(validator.iter_errors(document)):
+            raise ValueError(f"{mistake.message} - at `{mistake.json_path}`")
+
+    return check

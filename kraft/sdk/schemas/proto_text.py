@@ -1,0 +1,127 @@
+"""Prints a file descriptor as .proto text, because only some registries understand binary descriptors.
+
+Services, extensions and custom options are left out: they do not affect a message's declared fields.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+
+from google.protobuf.descriptor_pb2 import (
+    DescriptorProto,
+    EnumDescriptorProto,
+    FieldDescriptorProto,
+    FileDescriptorProto,
+)
+from google.protobuf.message import Message
+
+from kraft.sdk.errors import UsageError
+
+
+def proto_text(file: FileDescriptorProto) -> str:
+    """The text of a proto2 or proto3 file. Raises UsageError for editions and groups."""
+    syntax = file.syntax or "proto2"
+    if syntax not in ("proto2", "proto3"):
+        raise UsageError(f"{file.name} uses Protobuf editions. Pass the file's text as schema=.")
+    lines = [f'syntax = "{syntax}";', *([f"package {file.package};"] if file.package else [])]
+    for index, name in enumerate(file.dependency):
+        lines.append(f'import {"public " if index in file.public_dependency else ""}"{name}";')
+    lines += _option_lines(file.options)
+    lines += _types(file.message_type, file.enum_type, syntax)
+    return "\n".join(lines) + "\n"
+
+
+def declared_messages(message: DescriptorProto) -> list[DescriptorProto]:
+    """The nested messages that appear in the text. protoc adds another message for each map."""
+    return [each for each in message.nested_type if not each.options.map_entry]
+
+
+def _block(head: str, body: Iterable[str]) -> list[str]:
+    return [f"{head} {{", *(f"  {line}" for line in body), "}"]
+
+
+def _types(
+    messages: Iterable[DescriptorProto], enums: Iterable[EnumDescriptorProto], syntax: str
+) -> Iterator[str]:
+    for message in messages:
+        yield from _block(f"message {message.name}", _message_body(message, syntax))
+    for enum in enums:
+        values = (f"{each.name} = {each.number}{_bracketed(_options(each.options))};" for each in enum.value)
+        yield from _block(f"enum {enum.name}", (*_option_lines(enum.options), *values, *_reserved(enum)))
+
+
+def _message_body(message: DescriptorProto, syntax: str) -> Iterator[str]:
+    yield from _option_lines(message.options)
+    # Nested types stand before maps, so that their indexes are the same with and without the maps' entries.
+    yield from _types(declared_messages(message), message.enum_type, syntax)
+    maps = {
+        f".{message.name}.{each.name}": each.field for each in message.nested_type if each.options.map_entry
+    }
+    for field in message.field:
+        entry = next((fields for name, fields in maps.items() if field.type_name.endswith(name)), None)
+        if entry is not None:
+            yield _field(f"map<{', '.join(map(_type, entry))}>", field)
+        elif field.HasField("oneof_index") and not field.proto3_optional:
+            members = [
+                each
+                for each in message.field
+                if each.HasField("oneof_index") and each.oneof_index == field.oneof_index
+            ]
+            if field == members[0]:
+                name = message.oneof_decl[field.oneof_index].name
+                yield from _block(f"oneof {name}", (_field(_type(each), each) for each in members))
+        else:
+            label = FieldDescriptorProto.Label.Name(field.label).removeprefix("LABEL_").lower()
+            is_implied = syntax == "proto3" and label == "optional" and not field.proto3_optional
+            yield _field(_type(field) if is_implied else f"{label} {_type(field)}", field)
+    yield from _reserved(message)
+    yield from (f"extensions {_range(each.start, each.end - 1)};" for each in message.extension_range)
+
+
+def _type(field: FieldDescriptorProto) -> str:
+    if field.type == field.TYPE_GROUP:
+        raise UsageError(f"The field {field.name} is a Protobuf group. Pass the file's text as schema=.")
+    return field.type_name or FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
+
+
+def _field(declared_type: str, field: FieldDescriptorProto) -> str:
+    options = _options(field.options)
+    if field.HasField("default_value"):
+        text = field.default_value
+        quoted = {field.TYPE_STRING: _literal(text), field.TYPE_BYTES: f'"{text}"'}
+        options.append(f"default = {quoted.get(field.type, text)}")
+    first, *words = field.name.split("_")
+    if field.json_name not in ("", first + "".join(word[:1].upper() + word[1:] for word in words)):
+        options.append(f"json_name = {_literal(field.json_name)}")
+    return f"{declared_type} {field.name} = {field.number}{_bracketed(options)};"
+
+
+def _reserved(owner: DescriptorProto | EnumDescriptorProto) -> Iterator[str]:
+    beyond = 1 if isinstance(owner, DescriptorProto) else 0  # only an enum's range includes its end
+    yield from (f"reserved {_range(each.start, each.end - beyond)};" for each in owner.reserved_range)
+    yield from (f'reserved "{name}";' for name in owner.reserved_name)
+
+
+def _range(first: int, last: int) -> str:
+    return str(first) if first == last else f"{first} to {last}"
+
+
+def _options(options: Message) -> list[str]:
+    return [
+        f"{key.name} = {key.enum_type.values_by_number[value].name if key.enum_type else _literal(value)}"
+        for key, value in options.ListFields()
+        if not key.is_extension and type(value) in (bool, int, str)
+    ]
+
+
+def _option_lines(options: Message) -> list[str]:
+    return [f"option {each};" for each in _options(options)]
+
+
+def _bracketed(options: list[str]) -> str:
+    return f" [{', '.join(options)}]" if options else ""
+
+
+def _literal(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)

@@ -1,0 +1,98 @@
+"""The entry to schema registries. Each format loads its library on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from ssl import SSLContext
+from typing import TypeVar, Unpack
+
+import msgspec
+
+from kraft.client.errors import SettingsError
+from kraft.sdk.errors import UsageError
+from kraft.sdk.schemas.api import RegistryApi
+from kraft.sdk.schemas.framing import RegistrySerializer, SubjectOptions
+from kraft.sdk.serializers import Serializer
+
+T = TypeVar("T")
+
+
+class SchemaRegistry:
+    """A Confluent-compatible registry, which makes serializers: `k.topic(name, value=registry.avro(Order))`.
+
+    `url` may list several addresses, separated by commas. `username` and `password` are for basic
+    authentication. `timeout` is the seconds that one request may take. A registry needs no closing.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        username: str | None = None,
+        password: str = "",
+        headers: Mapping[str, str] | None = None,
+        ssl_context: SSLContext | None = None,
+        timeout: float = 10.0,
+    ) -> None:
+        if not isinstance(timeout, int | float) or not timeout > 0:
+            raise SettingsError("the registry's timeout is invalid. Pass seconds above 0.")
+        credentials = None if username is None else f"{username}:{password}"
+        self._api = RegistryApi(str(url), credentials, headers or {}, ssl_context, timeout)
+
+    def avro(
+        self,
+        kind: type[T],
+        *,
+        schema: str | Mapping[str, object] | None = None,
+        **options: Unpack[SubjectOptions],
+    ) -> Serializer[T]:
+        """Store `kind` as Avro. Without `schema`, the type is the schema. Needs the extra `avro`."""
+        with _explained(kind, "avro"):
+            from kraft.sdk.schemas.avro import AvroFormat
+
+            form = AvroFormat(kind, _text(schema))
+        return RegistrySerializer(self._api, form, options)
+
+    def protobuf(
+        self, kind: type[T], *, schema: str | None = None, **options: Unpack[SubjectOptions]
+    ) -> Serializer[T]:
+        """Store the messages of a class that protoc has generated. Needs the extra `protobuf`.
+
+        `schema` is the text of the class's .proto file. By default, the text is derived from the class.
+        """
+        with _explained(kind, "protobuf"):
+            from kraft.sdk.schemas.protobuf import ProtobufFormat
+
+            form = ProtobufFormat(kind, schema)
+        return RegistrySerializer(self._api, form, options)
+
+    def json_schema(
+        self,
+        kind: type[T],
+        *,
+        schema: str | Mapping[str, object] | None = None,
+        **options: Unpack[SubjectOptions],
+    ) -> Serializer[T]:
+        """Store `kind` as JSON. The type is the schema; your own `schema` needs the extra `json-schema`."""
+        with _explained(kind, "json-schema"):
+            from kraft.sdk.schemas.json_schema import JsonSchemaFormat
+
+            form = JsonSchemaFormat(kind, _text(schema))
+        return RegistrySerializer(self._api, form, options)
+
+
+def _text(schema: str | Mapping[str, object] | None) -> str | None:
+    return schema if schema is None or isinstance(schema, str) else msgspec.json.encode(schema).decode()
+
+
+@contextmanager
+def _explained(kind: object, extra: str) -> Iterator[None]:
+    try:
+        yield
+    except ImportError as error:
+        raise UsageError(
+            f"The module {error.name} is missing. Install kraft-node's extra `{extra}`."
+        ) from error
+    except (TypeError, ValueError, NameError) as error:
+        raise UsageError(f"Cannot store {kind!r} as {extra}: {error}. Change the type or schema=.") from error
