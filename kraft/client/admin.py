@@ -219,7 +219,10 @@ class Admin:
         while True:
             patience = max(0.1, deadline - loop.time()) + (ANSWER_GRACE if answered is None else 0.0)
             try:
-                response = await self.cluster.call_any(key, request, patience)
+                # With ZooKeeper, one broker is the controller, and the others do not forward requests.
+                misdirected = answered is not None and answered.code is ErrorCode.NOT_CONTROLLER
+                first = (await self.cluster.metadata(())).controller_id if misdirected else -1
+                response = await self.cluster.call_any(key, request, patience, first=first)
                 check(response)
             except CONNECTION_FAILURES as failure:
                 if loop.time() > deadline:

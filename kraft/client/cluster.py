@@ -76,7 +76,8 @@ class ClusterOptions(msgspec.Struct, frozen=True):
     """A client's id, its security, and its timeouts in seconds.
 
     After `stall_check` without a response from a coordinator, the client checks whether the coordinator has
-    moved.
+    moved. If no broker responds within `metadata_timeout`, the silent brokers are asked again for
+    `slow_metadata_timeout`, unless that is None.
     """
 
     client_id: str = "kraft"
@@ -85,6 +86,7 @@ class ClusterOptions(msgspec.Struct, frozen=True):
     request_timeout: float = 30.0
     stall_check: float = 1.0
     security: Security = PLAINTEXT
+    slow_metadata_timeout: float | None = None
 
 
 def parse_bootstrap(text: str) -> tuple[tuple[str, int], ...]:
@@ -177,27 +179,36 @@ class Cluster:
         for place in [place for place in self._opening if place[2] == purpose]:
             self._opening[place].cancel()
 
-    async def call_any(self, key: ApiKey, request: Any, timeout: float | None = None) -> Any:
-        """Try the brokers in turn until one responds; raises DisconnectedError with the last failure."""
-        patience = self.options.metadata_timeout if timeout is None else timeout
+    async def call_any(
+        self, key: ApiKey, request: Any, timeout: float | None = None, *, first: int = -1
+    ) -> Any:
+        """Try the brokers in turn, beginning with `first`; raises DisconnectedError with the last failure."""
+        usual = self.options.metadata_timeout if timeout is None else timeout
+        slow = self.options.slow_metadata_timeout if timeout is None else None
         failure: BaseException = DisconnectedError("no broker is known")
-        for host, port in self._addresses():
+        attempts = [(address, usual) for address in self._addresses(first)]
+        while attempts:
+            (host, port), patience = attempts.pop(0)
+            connection = None
             try:
                 connection = await self._connect(host, port, "" if key in _LOOKUPS else "admin")
                 response = await connection.call(key, request, patience)
             except CONNECTION_FAILURES as error:
                 self._unreachable.add((host, port))
                 failure = error
+                if connection is not None and isinstance(error, TimeoutError) and slow and slow > patience:
+                    attempts.append(((host, port), slow))
             else:
                 self._unreachable.discard((host, port))
                 return response
         seeds = ", ".join(f"{host}:{port}" for host, port in self._seeds)
         raise DisconnectedError(f"no broker answers at {seeds}: {failure_reason(failure)}") from failure
 
-    def _addresses(self) -> list[tuple[str, int]]:
-        """All known addresses, recently unreachable addresses last."""
-        known = dict.fromkeys([*((b.host, b.port) for b in self.brokers.values()), *self._seeds])
-        return sorted(known, key=lambda address: address in self._unreachable)
+    def _addresses(self, first: int) -> list[tuple[str, int]]:
+        """All known addresses. Unless a broker comes `first`, recently unreachable addresses come last."""
+        brokers = sorted(self.brokers.values(), key=lambda broker: broker.node_id != first)
+        known = dict.fromkeys([*((b.host, b.port) for b in brokers), *self._seeds])
+        return sorted(known, key=lambda address: address in self._unreachable and first < 0)
 
     async def connection(self, node_id: int, purpose: str = "") -> Connection:
         """Connect to a broker, or reuse the open connection. Each `purpose` has its own connection."""

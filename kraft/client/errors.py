@@ -29,10 +29,11 @@ class TruncatedError(KafkaError):
 
 
 class SecurityError(KafkaError):
-    """The TLS handshake or the SASL authentication failed. A retry with the same settings would fail too."""
+    """TLS or the SASL login has failed, or an ACL denies a request. Retrying does not help."""
 
     def __init__(self, message: str, code: ErrorCode = ErrorCode.SASL_AUTHENTICATION_FAILED) -> None:
         super().__init__(code, message)
+        self.args = (self.message, code)
 
     def __str__(self) -> str:
         return self.message

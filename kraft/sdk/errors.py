@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import CONNECTION_FAILURES, failure_reason
-from kraft.client.errors import OutcomeUnknownError
+from kraft.client.errors import OutcomeUnknownError, SecurityError
 
 CLOSED = "The client is closed. Use the client inside its `with` block, or connect again."
 FORKED = "The client was opened before this process was forked. Connect again in the child process."
@@ -93,6 +93,7 @@ _ADVICE: dict[ErrorCode, tuple[type[ClientError], str]] = {
     ErrorCode.TOPIC_ALREADY_EXISTS: (TopicExistsError, "Pass exist_ok=True to keep the existing topic."),
     ErrorCode.REQUEST_TIMED_OUT: (UnreachableError, "Check that the brokers are running, then try again."),
 }
+_DENIED = frozenset(code for code in ErrorCode if code.name.endswith("_AUTHORIZATION_FAILED"))
 
 
 def explain(error: KafkaError, preface: str = "") -> KafkaError:
@@ -102,6 +103,9 @@ def explain(error: KafkaError, preface: str = "") -> KafkaError:
     if isinstance(error, OutcomeUnknownError):
         advice = "The record may be stored: sending the record again may duplicate it."
         return OutcomeUnknownError(error.code, f"{preface}{error.message.rstrip('.')}. {advice}")
+    if error.code in _DENIED and not isinstance(error, SecurityError):
+        advice = "Ask the cluster's operator for an ACL that allows this request."
+        return SecurityError(f"{preface}{str(error).rstrip('.')}. {advice}", error.code)
     if type(error) is not KafkaError:
         return error
     if error.code not in _ADVICE:
@@ -116,7 +120,7 @@ def explained() -> Iterator[None]:
     try:
         yield
     except KafkaError as error:
-        if type(error) is not KafkaError or error.code not in _ADVICE:
+        if error.code not in _DENIED and (type(error) is not KafkaError or error.code not in _ADVICE):
             raise
         raise explain(error) from None
     except CONNECTION_FAILURES as error:

@@ -30,7 +30,11 @@ class ClientRuntime:
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
         self.cluster = Cluster(settings["bootstrap_servers"], cluster_options(settings))
-        self.lookup = TopicLookup(self.cluster, settings.get("max_block_ms", 60_000) / 1000)
+        self.lookup = TopicLookup(
+            self.cluster,
+            settings.get("max_block_ms", 60_000) / 1000,
+            may_create=settings.get("allow_auto_create_topics", True),
+        )
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: int | None = None
         """The thread of the event loop, while the client can be used."""

@@ -19,12 +19,13 @@ _PROPAGATION = 5.0
 class TopicLookup:
     """Callers share one lookup for each topic, and continue in the order in which they came.
 
-    A lookup waits up to `max_block` seconds for a broker.
+    A lookup waits up to `max_block` seconds for a broker. Without `may_create`, no lookup creates a topic.
     """
 
-    def __init__(self, cluster: Cluster, max_block: float) -> None:
+    def __init__(self, cluster: Cluster, max_block: float, *, may_create: bool) -> None:
         self._cluster = cluster
         self._max_block = max_block
+        self._may_create = may_create
         self._lookups: dict[tuple[str, bool], tuple[asyncio.Task[int], asyncio.Event]] = {}
         self._callers: Counter[str] = Counter()
         self._closed = False
@@ -87,7 +88,8 @@ class TopicLookup:
 
     async def _ask(self, topic: str, create: bool) -> int:
         """The number of partitions, or 0 while the topic is unknown."""
-        response = await self._cluster.call_any(ApiKey.METADATA, MetadataRequest((topic,), create))
+        request = MetadataRequest((topic,), create and self._may_create)
+        response = await self._cluster.call_any(ApiKey.METADATA, request)
         for each in response.topics:
             code = ErrorCode(each.error_code)
             if code is ErrorCode.NONE:

@@ -25,6 +25,7 @@ class ProducerSettings(TypedDict, total=False):
     buffer_memory: Annotated[int, Meta(gt=0)]
     compression_type: Literal["none", "gzip", "snappy", "lz4", "zstd"]
     delivery_timeout_ms: Timeout
+    allow_auto_create_topics: bool
     max_block_ms: Delay
     max_request_size: Count
     transactional_id: Name

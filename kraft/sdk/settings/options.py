@@ -12,8 +12,9 @@ if TYPE_CHECKING:  # each function imports its part, so that a first connection 
     from kraft.client.consuming.fetcher import FetchOptions
     from kraft.client.consuming.membership import GroupOptions
     from kraft.client.producing.lanes import ProducerOptions
-    from kraft.client.producing.transactions import TransactionOptions
 
+SLOW_METADATA_TIMEOUT = 10.0
+"""Seconds for the metadata of a distant or busy cluster, unless `request_timeout_ms` is given."""
 SECURED_CONNECT_TIMEOUT = 10.0
 """Kafka's default, in seconds. TLS and SASL add up to five round trips to a new connection."""
 
@@ -39,7 +40,8 @@ def cluster_options(settings: ClientSettings) -> ClusterOptions:
         from kraft.sdk.settings.security import security_of
 
         options = {"connect_timeout": SECURED_CONNECT_TIMEOUT, "security": security_of(settings), **options}
-    return ClusterOptions(**options)
+    slow = options.get("request_timeout", SLOW_METADATA_TIMEOUT)
+    return ClusterOptions(slow_metadata_timeout=slow, **options)
 
 
 def producer_options(settings: ClientSettings) -> ProducerOptions:
@@ -58,13 +60,6 @@ def producer_options(settings: ClientSettings) -> ProducerOptions:
             metadata_max_age="metadata_max_age_ms",
         ),
     )
-
-
-def transaction_options(settings: ClientSettings) -> TransactionOptions:
-    """The options of transactions."""
-    from kraft.client.producing.transactions import TransactionOptions
-
-    return TransactionOptions(**given_options(settings, timeout="transaction_timeout_ms"))
 
 
 def fetch_options(settings: ClientSettings) -> FetchOptions:

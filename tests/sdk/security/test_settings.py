@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 import ssl
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import aiokafka
@@ -12,9 +13,11 @@ import pytest
 
 import kraft
 from kafkawire.compression import Compression
+from kraft.local_cluster import plan_cluster
 from kraft.sdk.settings import ClientSettings, cluster_options, dialects, parse_settings, with_overrides
 from kraft.sdk.settings.jaas import parse_jaas
 from kraft.sdk.settings.options import producer_options
+from tests.own_nodes import OwnNodes
 
 ADDRESS = "127.0.0.1:9092"
 LOGIN = {"sasl_username": "alice", "sasl_password": "hush"}
@@ -170,3 +173,15 @@ def test_the_page_lists_every_setting() -> None:
     names = {*ClientSettings.__annotations__, *dialects.SYNONYMS, *dialects.WITHOUT_EFFECT}
     assert {name for name in names if f"`{name}`" not in page} == set()
     assert not dialects.WITHOUT_EFFECT & ClientSettings.__annotations__.keys()
+
+
+async def test_implicit_creation_of_topics_can_be_turned_off(tmp_path: Path) -> None:
+    plan = plan_cluster(1, 1, tmp_path)
+    async with AsyncExitStack() as stack:
+        await OwnNodes(plan, stack, tmp_path, {"auto.create.topics.enable": "true"}).start(plan.nodes)
+        async with kraft.connect(plan.bootstrap, allow_auto_create_topics=False, max_block_ms=0) as k:
+            with pytest.raises(kraft.UnknownTopicError):
+                await k.topic("unwanted").send(b"a")
+        async with kraft.connect(plan.bootstrap) as k:
+            await k.topic("wanted").send(b"a")
+            assert await k.topics() == ["wanted"]

@@ -16,6 +16,7 @@ from interop.jvm import SHORT_LIVED, fetch, java, serving
 from interop.targets import SETTINGS
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.security.alter_user_scram_credentials import AlterUserScramCredentialsRequest
+from kafkawire.protocol.security.create_acls import CreateAclsRequest
 from kraft.client.cluster import Cluster, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.processes import reserve_port
@@ -35,6 +36,8 @@ BROKER_SETTINGS = {
 USER, PASSWORD = "alice", "alice-secret"
 ODD_USER, ODD_PASSWORD = "a=b,c", 'pä ß"ª'
 """A SCRAM user whose name needs escapes, and whose password SASLprep would change."""
+FORBIDDEN = "forbidden"
+"""The topic, group and transactional id that ACLs deny to every user with a login."""
 SESSION_SECONDS = 1.5
 """The lifetime of SASL sessions on the listener EXPIRING."""
 
@@ -77,6 +80,8 @@ async def running_kafka(directory: Path, *, oldest: bool = False) -> AsyncIterat
     settings = {
         **BROKER_SETTINGS,
         **security_settings(directory / "certificates"),
+        "allow.everyone.if.no.acl.found": "true",
+        "super.users": "User:ANONYMOUS",
         "num.network.threads": "1",
         "log.cleaner.dedupe.buffer.size": "4000000",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
@@ -85,8 +90,10 @@ async def running_kafka(directory: Path, *, oldest: bool = False) -> AsyncIterat
         if oldest:
             keeper = await stack.enter_async_context(zookeeper(jars, directory))
             settings |= {"zookeeper.connect": keeper, "broker.id": "1", "listeners": listeners}
+            settings["authorizer.class.name"] = "kafka.security.authorizer.AclAuthorizer"
         else:
             settings |= apache_kafka.quorum_settings(listeners)
+            settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
         await stack.enter_async_context(apache_kafka.broker(jars, directory, settings, SHORT_LIVED))
         await prepare(addresses["PLAINTEXT"])
         yield ApacheKafka(apache_kafka.version(jars), addresses, str(directory / "certificates"))
@@ -146,7 +153,7 @@ async def zookeeper(jars: Path, directory: Path) -> AsyncIterator[str]:
 
 
 async def prepare(bootstrap: str) -> None:
-    """Create internal topics and SCRAM users. A broker that has the last topic knows the users too."""
+    """Create internal topics, ACLs and SCRAM users. A broker that has the last topic knows them all."""
     upsertions = [
         AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
             user, mechanism, 4096, b"salt", hashlib.pbkdf2_hmac(digest, password.encode(), b"salt", 4096)
@@ -157,6 +164,13 @@ async def prepare(bootstrap: str) -> None:
     options = ClusterOptions(connect_timeout=60, metadata_timeout=60)
     async with asyncio.timeout(120), Cluster(bootstrap, options) as cluster:
         await Coordinator(cluster, CoordinatorType.GROUP, "first").connection()
+        topic, group, transactional_id, every_operation, deny = 2, 3, 5, 2, 2
+        denial = {"principal": "User:*", "host": "*", "operation": every_operation, "permission_type": deny}
+        acls = [
+            CreateAclsRequest.AclCreation(kind, FORBIDDEN, **denial)
+            for kind in (topic, group, transactional_id)
+        ]
+        await cluster.call_any(ApiKey.CREATE_ACLS, CreateAclsRequest(acls))
         for upsertion in upsertions:
             request = AlterUserScramCredentialsRequest(upsertions=[upsertion])
             response = await cluster.call_any(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, request)

@@ -1,0 +1,49 @@
+"""Brokers that differ from kraft-node: older versions, ZooKeeper's controller, and slow lookups."""
+
+from __future__ import annotations
+
+import struct
+from typing import Any
+
+from msgspec.structs import replace
+
+from kafkawire import messages
+from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
+from kraft.client.admin import Admin
+from kraft.client.cluster import Cluster, ClusterOptions
+
+
+async def test_an_older_broker_is_asked_in_its_newest_version_of_api_versions(fake: Any) -> None:
+    answer, asked = fake.answer, []
+    response = messages.response_class(ApiKey.API_VERSIONS)
+    refusal = response(ErrorCode.UNSUPPORTED_VERSION, [response.ApiVersion(ApiKey.API_VERSIONS, 0, 3)])
+
+    def answer_as_kafka_2_8(node_id: int, frame: bytes) -> bytes | None:
+        key, version, correlation_id = struct.unpack_from(">hhi", frame)
+        if key == ApiKey.API_VERSIONS:
+            asked.append(version)
+            if version > 3:
+                return messages.encode_response(key, 0, correlation_id, refusal)
+        return answer(node_id, frame)
+
+    fake.answer = answer_as_kafka_2_8
+    async with Cluster(fake.bootstrap) as cluster:
+        await cluster.refresh()
+    assert asked == [4, 3]
+
+
+async def test_a_change_goes_to_the_controller_if_brokers_do_not_forward(fake: Any) -> None:
+    metadata = fake.metadata
+    fake.metadata = lambda *request: replace(metadata(*request), controller_id=2)
+    fake.before = lambda node_id, key: setattr(fake, "controller_misses", int(node_id != 2))
+    async with Cluster(fake.bootstrap) as cluster:
+        await Admin(cluster, timeout=5).create_topic("new")
+    assert [node_id for node_id, key in fake.requests if key is ApiKey.CREATE_TOPICS] == [1, 2]
+
+
+async def test_a_lookup_gets_more_time_if_all_brokers_are_slow(fake: Any) -> None:
+    options = ClusterOptions(metadata_timeout=0, slow_metadata_timeout=10)
+    async with Cluster(fake.bootstrap, options) as cluster:
+        await cluster.refresh()
+    assert set(cluster.brokers) == {1, 2}
