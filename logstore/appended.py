@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+import msgspec
 
 
-class LogAppendInfo(NamedTuple):
+class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
     """The offsets of an append. An empty append has `last_offset` below `first_offset`."""
 
     first_offset: int

@@ -206,8 +206,7 @@ class Log:
         content.end_offset = next_offset
         if header.producer_id >= 0:
             content.note_producer(header, control, first_offset)
-        appended = (first_offset, next_offset - 1, append_time, content.start_offset, False)
-        return tuple.__new__(LogAppendInfo, appended)
+        return LogAppendInfo(first_offset, next_offset - 1, append_time, content.start_offset, False)
 
     def _answer_again(self, known: RememberedBatch) -> LogAppendInfo:
         append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1

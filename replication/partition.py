@@ -133,9 +133,8 @@ class LocalReplica:
         self._notify()
 
     def _notify(self) -> None:
-        if self.watchers:
-            for watcher in tuple(self.watchers):
-                watcher.notify(self)
+        for watcher in tuple(self.watchers):
+            watcher.notify(self)
 
     # -- the leader: clients ----------------------------------------------------------------------
 
@@ -163,7 +162,8 @@ class LocalReplica:
             if self.settings.sync_before_acknowledging or self._syncs.is_full():
                 self.outbox.want_sync(self)
             self._advance(leader, now)
-            self._notify()
+            if self.watchers:
+                self._notify()
         return appended
 
     def await_commit(self, next_offset: int, deadline: float, waiter: Acknowledgement[LocalReplica]) -> bool:
@@ -357,8 +357,9 @@ class LocalReplica:
         if end <= self.high_watermark:
             return
         self.high_watermark = end
-        self.acknowledgements.release(self, end, ErrorCode.NONE)
-        self._notify()
+        self.acknowledgements.release(self, end)
+        if self.watchers:
+            self._notify()
 
     # -- the follower -----------------------------------------------------------------------------
 

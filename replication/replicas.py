@@ -312,7 +312,9 @@ class Replicas:
 
     def tick(self, now: float) -> None:
         """Check the partitions' deadlines."""
-        run(self.tick_steps(now))
+        self._now = now
+        if self.outbox.awake:
+            run(self.tick_steps(now))
 
     def tick_steps(self, now: float) -> LogSteps[None]:
         """Check deadlines in steps. Idle partitions are skipped."""

@@ -44,7 +44,7 @@ class Acknowledgements(Generic[P]):
         """Wait until the high watermark is at least `offset`, or `deadline` (monotonic seconds) is over."""
         self._waits.append(_Wait(offset, deadline, waiter))
 
-    def release(self, partition: P, high_watermark: int, error: ErrorCode) -> None:
+    def release(self, partition: P, high_watermark: int, error: ErrorCode = ErrorCode.NONE) -> None:
         """Complete the requests that `high_watermark` covers."""
         waits = self._waits
         while waits and waits[0].offset <= high_watermark:

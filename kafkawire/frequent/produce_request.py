@@ -20,10 +20,13 @@ _VERSIONS = range(APIS[ApiKey.PRODUCE].min_version, APIS[ApiKey.PRODUCE].max_ver
 _ZSTD = 7
 _FLEXIBLE = 9
 _TOPIC_IDS = 13
+_FLEXIBLE_VERSIONS = frozenset(range(_FLEXIBLE, _VERSIONS.stop))
 
 _INT32 = Struct(">i")
 _ACKS_TIMEOUT = Struct(">hi")
 _INDEX_LENGTH = Struct(">ii")
+_SINGLE_HEAD = Struct(">BhiBB")
+_SINGLE_PARTITION = Struct(">xiBB")
 
 
 class ProducePartition(NamedTuple):
@@ -56,6 +59,8 @@ def decode_produce_request(version: int, body: memoryview) -> ProduceRequest:
     """
     partitions: list[ProducePartition] = []
     try:
+        if version in _FLEXIBLE_VERSIONS and (single := _decode_single(version, body)) is not None:
+            return single
         request, position = _read_head(version, body, partitions)
         position = _TOPICS[version].read(body, position, partitions)
         if version >= _FLEXIBLE and body[position]:
@@ -87,6 +92,32 @@ def expects_no_response(frame: memoryview) -> bool:
     except (KafkaError, *MALFORMED):
         return False
     return request.acks == 0 and request.transactional_id is None
+
+
+def _decode_single(version: int, body: memoryview) -> ProduceRequest | None:
+    """Decode the commonest request faster: one batch below 16 KiB, no transaction, no tags. Else None."""
+    in_transaction, acks, timeout_ms, topics, name_length = _SINGLE_HEAD.unpack_from(body)
+    if in_transaction or topics != 2:
+        return None
+    topic: TopicRef
+    if version >= _TOPIC_IDS:
+        topic, start = body[8:24].tobytes(), 24
+    elif 0 < name_length <= 0x7F:
+        start = 8 + name_length
+        topic = body[9:start].tobytes().decode()
+    else:
+        return None
+    if body[start] != 2:
+        return None
+    index, low, high = _SINGLE_PARTITION.unpack_from(body, start)
+    start += 7
+    if low <= 0x7F:
+        start, high = start - 1, 0
+    end = start + (low & 0x7F | high << 7) - 1
+    if high > 0x7F or end < start or body[end] or body[end + 1] or body[end + 2]:
+        return None
+    partition = tuple.__new__(ProducePartition, (topic, index, body[start:end]))
+    return tuple.__new__(ProduceRequest, (None, acks, timeout_ms, [partition]))
 
 
 def _read_head(

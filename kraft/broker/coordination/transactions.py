@@ -74,6 +74,7 @@ class TransactionCoordinator:
         self._partition_count = partition_count
         self._next_producer_id = next_producer_id
         self._shards: dict[int, TransactionShard] = {}
+        self._had_shards = asyncio.Event()
         self._endings: dict[tuple[int, str], asyncio.Event] = {}
         self._markers = MarkerSender(leader_of, send, self._told, catch_up)
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
@@ -209,6 +210,7 @@ class TransactionCoordinator:
     def loaded(self, index: int, shard: TransactionShard) -> None:
         """See `Following`. Prepared transactions arrive through `committed`."""
         self._shards[index] = shard
+        self._had_shards.set()
 
     def unloaded(self, index: int) -> None:
         """See `Following`."""
@@ -229,6 +231,7 @@ class TransactionCoordinator:
 
     async def _watch(self) -> None:
         while True:
+            await self._had_shards.wait()
             await asyncio.sleep(WATCH_INTERVAL)
             for index, shard in tuple(self._shards.items()):
                 if shard.undelivered():

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
+import msgspec
 from msgspec.structs import astuple
 
 from kafkawire.apis import APIS, Api, ApiKey
@@ -37,7 +38,7 @@ _WAIT_FOR_REBALANCES = (ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP)
 _EVENTS = Events("listener")
 
 
-class Request(NamedTuple):
+class Request(msgspec.Struct, frozen=True):
     """A request as a handler sees it.
 
     `body` is a view into the connection's buffer, valid until the handler returns or awaits.
@@ -88,7 +89,7 @@ class Dispatcher:
             api = APIS.get(header.api_key)
             if api is None or not api.min_version <= header.api_version <= api.max_version:
                 return self._refuse_version(connection, api, header)
-            request = tuple.__new__(Request, (connection, header, frame[header.body :]))
+            request = Request(connection, header, frame[header.body :])
             frame_handler = self._frame_handlers.get(api.key)
             if frame_handler is not None:
                 return frame_handler(request)

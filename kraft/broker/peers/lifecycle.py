@@ -127,11 +127,11 @@ class BrokerLifecycle:
                 self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
                 await asyncio.sleep(_RETRY_PAUSE)
                 continue
+            timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
             try:
-                async with asyncio.timeout(self._settings.interval):
-                    await self._wake.wait()
-            except TimeoutError:
-                continue
+                await self._wake.wait()
+            finally:
+                timer.cancel()
 
     async def _beat(self) -> None:
         heartbeat = BrokerHeartbeat(

@@ -103,12 +103,13 @@ class BatchAppender:
         except StorageError as error:
             self._context.on_storage_failure(error)
             return self.failed(topic, index, ErrorCode.KAFKA_STORAGE_ERROR, None)
-        first_offset, last_offset, append_time_ms, log_start, duplicate = appended
-        if not duplicate:
+        first_offset, last_offset = appended.first_offset, appended.last_offset
+        if not appended.duplicate:
             enough = 0 <= count < FIRST_BATCHES and last_offset - first_offset + 1 >= ENOUGH_RECORDS
             accepted[codec] = FIRST_BATCHES if enough else count + 1
         if produce.acks == -1 and partition.high_watermark <= last_offset:
             uncommitted.append((partition, last_offset + 1, partition.role))
+        append_time_ms, log_start = appended.log_append_time_ms, appended.log_start_offset
         result = (topic, index, 0, first_offset, append_time_ms, log_start, None, None, ())
         return tuple.__new__(ProduceResult, result)
 

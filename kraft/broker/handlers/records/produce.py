@@ -68,7 +68,7 @@ class ProduceHandler:
         self._under_way: set[asyncio.Task[None]] = set()
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
-        _, header, body = request
+        header, body = request.header, request.body
         if len(body) < LONG_REQUEST:
             produce = decode_produce_request(header.api_version, body)
         else:
@@ -120,7 +120,7 @@ class ProduceHandler:
         finally:
             if now - began > TURN:
                 self._context.stalls.measured(began, now)
-        connection, header, _ = request
+        connection, header = request.connection, request.header
         if uncommitted:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
             for partition, next_offset, role in uncommitted:
@@ -216,7 +216,7 @@ class ProduceHandler:
     def _verify_first(self, request: Request, produce: ProduceRequest, questions: list[Question]) -> None:
         """Ask, and produce then. No request behind this one is begun before, so that sequences stay in
         order; a short body is copied, since its buffer is used again."""
-        connection, header, body = request
+        connection, header, body = request.connection, request.header, request.body
         reply = connection.defer(hold=True)
         if len(body) >= LONG_REQUEST:
             connection.keep_frame()
@@ -278,6 +278,8 @@ class ProduceHandler:
         self, listener: str, version: int, correlation_id: int, results: Sequence[ProduceResult]
     ) -> list[ResponsePart]:
         """The response frame, for a client of this listener."""
+        if len(results) == 1 and results[0].leader is None:
+            return [encode_produce_response(version, correlation_id, results)]
         hints: list[LeaderHint] = []
         for result in results:
             if result.leader is not None:
