@@ -1,0 +1,90 @@
+"""The order of each key, and the offsets that concurrent handling may commit."""
+
+from __future__ import annotations
+
+import random
+
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
+
+FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)
+
+
+def queued(keys: str, capacity: int = 1000) -> KeyQueues:
+    """Queue a record of one byte for each letter; a dash stands for a record without a key."""
+    queues = KeyQueues(capacity)
+    for offset, key in enumerate(keys):
+        queues.add(KeyedJob(key, FIRST, offset, None if key == "-" else key.encode(), 1))
+    return queues
+
+
+def started(queues: KeyQueues, now: float = 0) -> list[KeyedJob]:
+    return list(iter(lambda: queues.start(now), None))
+
+
+def test_one_record_of_each_key_runs_and_records_without_a_key_are_independent() -> None:
+    assert [job.offset for job in started(queued("aab--b"))] == [0, 2, 3, 4]
+
+
+def test_a_retry_holds_back_its_key_and_the_offset() -> None:
+    queues = queued("aab")
+    a, b = started(queues)
+    queues.retry(a, at=5)
+    assert queues.finish(b, "letter") == (0, [])
+    assert started(queues, 4.9) == []
+    assert started(queues, 5) == [a]
+    assert queues.finish(a) == (1, [])
+    assert queues.finish(queues.start(5)) == (3, ["letter"])
+
+
+def test_winding_down_fills_the_gaps_and_starts_nothing_newer() -> None:
+    queues = queued("aabac")
+    a, b = queues.start(0), queues.start(0)
+    queues.wind_down([FIRST, SECOND])
+    queues.finish(a)
+    queues.finish(b)
+    assert not queues.is_finished([FIRST])
+    (gap,) = started(queues)
+    assert queues.finish(gap) == (3, [])
+    assert queues.is_finished([FIRST, SECOND])
+    assert started(queues) == []
+
+
+def test_a_dropped_record_is_not_mistaken_for_the_same_offset_read_again() -> None:
+    queues = queued("abc")
+    a, b = queues.start(0), queues.start(0)
+    queues.retry(b, at=1)
+    assert not queues.follows(FIRST, 0)
+    queues.drop([FIRST])
+    queues.add(again := KeyedJob("a", FIRST, 0, b"a", 1))
+    assert not queues.holds(a)
+    assert started(queues, 2) == [again]
+
+
+def test_a_full_partition_leaves_the_others_their_share_and_dead_letters_count() -> None:
+    queues = queued("ab", capacity=4)
+    assert not queues.full
+    queues.add(KeyedJob("c", SECOND, 0, b"c", 1))
+    a, b, _ = started(queues)
+    queues.finish(b, "letter")
+    assert queues.full == {FIRST}
+    queues.finish(a)
+    assert not queues.full
+
+
+def test_in_any_order_of_events_keys_stay_ordered_and_offsets_pass_only_finished_records() -> None:
+    for chance in map(random.Random, range(100)):
+        keys = "".join(chance.choices("abc", k=20))
+        queues, running, unfinished, letters = queued(keys), [], set(range(20)), []
+        while unfinished:
+            running += started(queues)
+            job = running.pop(chance.randrange(len(running)))
+            assert job.offset == min(each for each in unfinished if keys[each] == job.record)
+            if chance.random() < 0.3:
+                queues.retry(job, at=0)
+                continue
+            unfinished.remove(job.offset)
+            offset, passed = queues.finish(job, None if job.offset % 3 else job.offset)
+            letters += passed
+            assert offset == min(unfinished, default=20)
+            assert letters == list(range(0, offset, 3))
