@@ -13,6 +13,9 @@ _EXPORTS = {
     "ReadOptions": "kraft.sdk.reading.options",
     "Record": "kraft.sdk.reading.records",
     "Batch": "kraft.sdk.reading.records",
+    "Processor": "kraft.sdk.flows.processing",
+    "RecordTransaction": "kraft.sdk.flows.processing",
+    "Transaction": "kraft.sdk.flows.transactions",
     "TopicPartition": "kraft.client.consuming.offset_lookup",
     "RecordMetadata": "kraft.sdk.outgoing",
     "Serializer": "kraft.sdk.serializers",
@@ -27,13 +30,17 @@ _EXPORTS = {
     "CommitFailedError": "kraft.sdk.errors",
     "DeserializationError": "kraft.sdk.errors",
     "IncompatibleSchemaError": "kraft.sdk.schemas.errors",
+    "HandlerError": "kraft.sdk.errors",
+    "HandlerTimeoutError": "kraft.sdk.errors",
     "OutcomeUnknownError": "kraft.client.errors",
+    "ProducerFencedError": "kraft.sdk.errors",
     "RecordTooLargeError": "kraft.sdk.errors",
     "RegistryError": "kraft.sdk.schemas.errors",
     "SecurityError": "kraft.client.errors",
     "SerializationError": "kraft.sdk.errors",
     "SettingsError": "kraft.client.errors",
     "TopicExistsError": "kraft.sdk.errors",
+    "TransactionAbortedError": "kraft.sdk.errors",
     "UnknownTopicError": "kraft.sdk.errors",
     "UnreachableError": "kraft.sdk.errors",
     "UsageError": "kraft.sdk.errors",
@@ -56,12 +63,19 @@ if TYPE_CHECKING:
     from kraft.sdk.errors import ClientClosedError as ClientClosedError
     from kraft.sdk.errors import CommitFailedError as CommitFailedError
     from kraft.sdk.errors import DeserializationError as DeserializationError
+    from kraft.sdk.errors import HandlerError as HandlerError
+    from kraft.sdk.errors import HandlerTimeoutError as HandlerTimeoutError
+    from kraft.sdk.errors import ProducerFencedError as ProducerFencedError
     from kraft.sdk.errors import RecordTooLargeError as RecordTooLargeError
     from kraft.sdk.errors import SerializationError as SerializationError
     from kraft.sdk.errors import TopicExistsError as TopicExistsError
+    from kraft.sdk.errors import TransactionAbortedError as TransactionAbortedError
     from kraft.sdk.errors import UnknownTopicError as UnknownTopicError
     from kraft.sdk.errors import UnreachableError as UnreachableError
     from kraft.sdk.errors import UsageError as UsageError
+    from kraft.sdk.flows.processing import Processor as Processor
+    from kraft.sdk.flows.processing import RecordTransaction as RecordTransaction
+    from kraft.sdk.flows.transactions import Transaction as Transaction
     from kraft.sdk.outgoing import RecordMetadata as RecordMetadata
     from kraft.sdk.reading.options import ReadOptions as ReadOptions
     from kraft.sdk.reading.reader import Reader as Reader

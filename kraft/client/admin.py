@@ -128,8 +128,19 @@ class Admin:
 
     async def topic_configs(self, name: str) -> dict[str, str]:
         """The configuration overrides of a topic; raises KafkaError."""
+        dynamic_topic_config = 1
+        described = await self._describe_configs(name, None)
+        return {
+            each.name: each.value or "" for each in described if each.config_source == dynamic_topic_config
+        }
+
+    async def effective_configs(self, name: str, keys: Sequence[str]) -> dict[str, str]:
+        """The values of a topic's `keys`, including defaults; raises KafkaError."""
+        return {each.name: each.value or "" for each in await self._describe_configs(name, list(keys))}
+
+    async def _describe_configs(self, name: str, keys: list[str] | None) -> Any:
         resource = DescribeConfigsRequest.DescribeConfigsResource(
-            resource_type=_TOPIC_RESOURCE, resource_name=name, configuration_keys=None
+            resource_type=_TOPIC_RESOURCE, resource_name=name, configuration_keys=keys
         )
         request = DescribeConfigsRequest(
             resources=[resource], include_synonyms=False, include_documentation=False
@@ -137,12 +148,7 @@ class Admin:
         response = await self.cluster.call_any(ApiKey.DESCRIBE_CONFIGS, request)
         (result,) = response.results
         _check(result.error_code, result.error_message)
-        dynamic_topic_config = 1
-        return {
-            each.name: each.value or ""
-            for each in result.configs
-            if each.config_source == dynamic_topic_config
-        }
+        return result.configs
 
     async def min_insync_replicas(self, names: Sequence[str]) -> dict[str, int]:
         """The effective `min.insync.replicas` of each topic; unknown topics are left out."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Generator, Iterable
+from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Self, Unpack, overload
 
 from kraft.client.cluster import describe_topics
@@ -15,6 +16,7 @@ from kraft.sdk.topic import Topic
 from kraft.sdk.typed_topic import K, V
 
 if TYPE_CHECKING:
+    from kraft.sdk.flows.transactions import Transaction
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import Reader
 
@@ -88,6 +90,16 @@ class AsyncClient:
         from kraft.sdk.reading.selection import reader_of
 
         return reader_of(self.runtime, topics, lambda name: self.topic(name, value=value, key=key), options)
+
+    def transaction(self) -> AbstractAsyncContextManager[Transaction]:
+        """Send records atomically: `async with k.transaction() as tx`, then `await tx.send(topic, value)`.
+
+        Leaving the block commits, and an exception aborts. After an OutcomeUnknownError or a cancelled
+        commit, the transaction may be committed. After any other error, no record is visible.
+        """
+        from kraft.sdk.flows.transactions import TransactionPool
+
+        return self.runtime.part(TransactionPool).transaction()
 
     async def topics(self) -> list[str]:
         """List the names of the cluster's topics, without internal topics."""

@@ -79,6 +79,26 @@ class CommitFailedError(ClientError):
     CODE = ErrorCode.ILLEGAL_GENERATION
 
 
+class HandlerError(ClientError):
+    """A record has failed in its last attempt, and is not committed. `__cause__` is the handler's error."""
+
+
+class HandlerTimeoutError(HandlerError):
+    """A handler has not finished a record within its timeout."""
+
+
+class TransactionAbortedError(ClientError):
+    """No record of the transaction is visible. Repeating the transaction is safe."""
+
+    CODE = ErrorCode.TRANSACTION_ABORTABLE
+
+
+class ProducerFencedError(ClientError):
+    """Another client has taken over the `transactional_id`, or a transaction with that id has timed out."""
+
+    CODE = ErrorCode.PRODUCER_FENCED
+
+
 class UnreachableError(ClientError):
     """No broker responded in time."""
 

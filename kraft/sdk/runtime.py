@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import cached_property
 from threading import get_ident
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar, cast
 from weakref import WeakSet
 
 from kraft.client.cluster import Cluster
@@ -20,6 +20,8 @@ from kraft.sdk.topic_lookup import TopicLookup
 
 if TYPE_CHECKING:
     from kraft.sdk.sender import RecordSender
+
+P = TypeVar("P")
 
 Closer = Callable[[], Awaitable[None]]
 
@@ -40,6 +42,7 @@ class ClientRuntime:
         """The thread of the event loop, while the client can be used."""
         self.is_forked = False
         self._closed = False
+        self._parts: dict[object, object] = {}
         self._closers: list[Closer] = []
         self._guard: AsyncGenerator[None, None] | None = None
 
@@ -49,6 +52,12 @@ class ClientRuntime:
         from kraft.sdk.sender import RecordSender
 
         return RecordSender(self.cluster, self.lookup, self.settings)
+
+    def part(self, kind: Callable[[ClientRuntime], P]) -> P:
+        """The client's only instance of a class that builds on the runtime, made on first use."""
+        if kind not in self._parts:
+            self._parts[kind] = kind(self)
+        return cast(P, self._parts[kind])
 
     def clock_ms(self) -> int:
         """Milliseconds since the epoch."""

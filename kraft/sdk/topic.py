@@ -16,9 +16,11 @@ from kraft.sdk.outgoing import (
     encode_headers,
     epoch_ms,
 )
-from kraft.sdk.typed_topic import K, TypedTopic, V
+from kraft.sdk.typed_topic import K, TypedTopic, V, checked_name
 
 if TYPE_CHECKING:
+    from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.flows.processing import Processor
     from kraft.sdk.reading.options import ReadOptions
     from kraft.sdk.reading.reader import Reader
     from kraft.sdk.sender import Pending
@@ -35,14 +37,22 @@ class AsyncTopic(TypedTopic[K, V]):
         headers: HeadersLike | None = None,
         partition: int | None = None,
         timestamp: datetime | int | None = None,
+        after: Duration | None = None,
     ) -> RecordMetadata:
         """Send a record, and return when all in-sync replicas have stored the record.
 
         The key selects the partition as in Java's client. An int `timestamp` is milliseconds since 1970.
         After a cancellation or an OutcomeUnknownError, the record may be stored. After any other error, the
         record is not stored.
+
+        With `after`, a timedelta or seconds, the record waits that long in the topic's delay topic. The
+        result is then the record's place in the delay topic.
         """
         record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        if after is not None:
+            from kraft.sdk.flows.delays import DelayedSending
+
+            record = await self.runtime.part(DelayedSending).divert(record, after)
         return await self.runtime.sender.send(record)
 
     async def send_soon(
@@ -110,6 +120,37 @@ class AsyncTopic(TypedTopic[K, V]):
 
         return Reader(self.runtime, [self.name], lambda _: self, options)
 
+    def process(self, *, until_end: bool = False, **options: Unpack[ReadOptions]) -> Processor[K, V]:
+        """Turn records into records exactly once: `async for tx in topic.process(group="billing")`.
+
+        The offset of `tx.record` and the records of `tx.send` are committed in one transaction. With
+        `until_end`, the loop ends when the group has committed the records that existed at its start.
+        """
+        from kraft.sdk.flows.processing import Processor
+
+        return Processor(self, options, until_end=until_end)
+
+    async def replay(self, *, to: str | None = None, group: str | None = None) -> int:
+        """Send each dead letter of this topic back once, and return the number of records sent.
+
+        A record goes to the partition in which it failed, or else `to` another topic. `group` remembers the
+        replayed records, and is "kraft-replay." and this topic's name by default.
+        """
+        from kraft.sdk.flows.processing import replay
+
+        return await replay(
+            self, group or f"kraft-replay.{self.name}", None if to is None else checked_name(to)
+        )
+
+    async def deliver_delayed(self) -> None:
+        """Deliver the records of `send(after=...)` when they are due, until cancelled.
+
+        The SDK's senders and readers of the topic do this by themselves while they are open.
+        """
+        from kraft.sdk.flows.delays import deliver_delayed
+
+        await deliver_delayed(self.runtime, self.name)
+
     async def create(
         self,
         *,
@@ -147,13 +188,15 @@ class AsyncTopic(TypedTopic[K, V]):
             await self.runtime.cluster.partition_count(self.name)
 
     async def delete(self) -> None:
-        """Delete the topic with all its records; raises UnknownTopicError."""
+        """Delete the topic with all its records, including delayed records; raises UnknownTopicError."""
         from kraft.client.admin import Admin
+        from kraft.sdk.flows.delays import delete_delayed
 
         self.runtime.check()
         with explained():
             await Admin(self.runtime.cluster).delete_topic(self.name)
-        self.runtime.cluster.topics.pop(self.name, None)
+            self.runtime.cluster.topics.pop(self.name, None)
+            await delete_delayed(self.runtime, self.name)
 
     async def partitions(self) -> int:
         """Ask the cluster for the number of the topic's partitions; raises UnknownTopicError."""

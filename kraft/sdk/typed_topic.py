@@ -29,14 +29,19 @@ _CHUNK_BYTES = 256 * 1024
 _FIRST_CHUNK_RECORDS = 32
 
 
+def checked_name(name: str) -> str:
+    """Return a legal topic name; raises UsageError for anything else."""
+    if not isinstance(name, str) or not re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name):
+        raise UsageError(f"{name!r} is not a topic name. Use 1 to 249 letters, digits, '.', '_' or '-'.")
+    return name
+
+
 class TypedTopic(Generic[K, V]):
     """The base of `Topic`, on which readers and transactions depend."""
 
     def __init__(self, runtime: ClientRuntime, name: str, key: Serializer[K], value: Serializer[V]) -> None:
-        if not isinstance(name, str) or not re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name):
-            raise UsageError(f"{name!r} is not a topic name. Use 1 to 249 letters, digits, '.', '_' or '-'.")
         self.runtime = runtime
-        self.name = name
+        self.name = checked_name(name)
         self.key_serializer = key.bind(name, is_key=True)
         self.value_serializer = value.bind(name, is_key=False)
         self.is_prepared = False

@@ -13,7 +13,10 @@ from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import TopicPartition
 
 TopicSelection = Sequence[str] | re.Pattern[str]
-"""Topic names, or a pattern that matches whole names. A pattern never selects internal topics."""
+"""Topic names, or a pattern that matches whole names. A pattern never selects internal or delay topics."""
+
+DELAY_PREFIX = "kraft-delayed."
+"""The start of the name of a topic in which delayed records wait."""
 
 _MISSES = 3
 """Consecutive metadata responses without a topic before the topic counts as missing. A broker may lag."""
@@ -66,7 +69,11 @@ class WatchedTopics:
             listed = describe_topics(await self._cluster.metadata(None))
             names -= set(self.missing)
             names |= {
-                each.name for each in listed if not each.internal and self._pattern.fullmatch(each.name)
+                each.name
+                for each in listed
+                if not each.internal
+                and not each.name.startswith(DELAY_PREFIX)
+                and self._pattern.fullmatch(each.name)
             }
         await self._cluster.refresh(names)
         if self._has_matched:

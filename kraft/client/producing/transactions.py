@@ -133,9 +133,13 @@ class TransactionalProducer:
             if error is None:
                 raise
         finally:
-            await self._outbox.close()
-            for coordinator in (self._coordinator, *self._groups.values()):
-                coordinator.close()
+            await self.close()
+
+    async def close(self) -> None:
+        """Disconnect without aborting. An open transaction ends at its timeout, or by the next `init`."""
+        for coordinator in (self._coordinator, *self._groups.values()):
+            coordinator.close()
+        await self._outbox.close()
 
     async def init(self) -> None:
         """Take over the transactional id: fence its previous producer, and abort its open transaction."""
@@ -278,6 +282,9 @@ class TransactionalProducer:
         request = requests.end_request(self.transactional_id, self._producer, commit=commit)
         try:
             response = await self._ask(ApiKey.END_TXN, request, top_error, None if self._implicit else 4)
+        except asyncio.CancelledError:
+            self.state = Uninitialized()  # the request may be executed
+            raise
         except OutcomeUnknownError as error:
             self.state = Dead(error) if error.code in _FATAL else Uninitialized()
             raise

@@ -1,0 +1,1 @@
+"""Flows of records: transactions, exactly-once processing, retries, dead letters and delays."""

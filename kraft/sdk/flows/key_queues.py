@@ -59,6 +59,16 @@ class KeyQueues(Generic[R, L]):
         self._ready: list[tuple[int, KeyedJob[R]]] = []
         self._retries: list[tuple[float, int, KeyedJob[R]]] = []
 
+    def __contains__(self, partition: object) -> bool:
+        """Whether the partition has an unfinished record."""
+        window = self._windows.get(partition) if isinstance(partition, TopicPartition) else None
+        return window is not None and bool(window.unfinished)
+
+    @property
+    def partitions(self) -> tuple[TopicPartition, ...]:
+        """The partitions that have got a record, and were not dropped."""
+        return tuple(self._windows)
+
     @property
     def full(self) -> set[TopicPartition]:
         """The partitions that have used up their share of the capacity."""
@@ -147,10 +157,6 @@ class KeyQueues(Generic[R, L]):
                 if job.key is not None:
                     window.by_key[job.key].pop()
         self._sweep()
-
-    def is_finished(self, partitions: Collection[TopicPartition]) -> bool:
-        """Whether the partitions have no unfinished record."""
-        return not any(self._windows[each].unfinished for each in partitions if each in self._windows)
 
     def drop(self, partitions: Collection[TopicPartition]) -> None:
         """Forget the records and dead letters of the partitions."""

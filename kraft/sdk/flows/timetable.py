@@ -82,7 +82,7 @@ class Timetable(Generic[R]):
 
     def take(self, now_ms: int, limit: int) -> list[R]:
         """Remove and return up to `limit` due records, the earliest first."""
-        due = self._entries[: min(limit, bisect.bisect_left(self._entries, (now_ms + 1, 0), key=_rank))]
+        due = self._entries[: min(limit, bisect.bisect_left(self._entries, (now_ms + 1.0, 0), key=_rank))]
         for entry in due:
             self.remove(entry.name)
         return [entry.record for entry in due]

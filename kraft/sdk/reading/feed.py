@@ -7,6 +7,7 @@ import math
 import re
 import time
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from enum import Enum, auto
 from typing import Generic
 
@@ -52,7 +53,10 @@ class _State(Enum):
 
 
 class RecordFeed(Generic[K, V]):
-    """The consumer of one reader, with or without a group."""
+    """The consumer of one reader, with or without a group.
+
+    An `auxiliary` feed serves the SDK itself: it is never a static member, and only its owner closes it.
+    """
 
     def __init__(
         self,
@@ -60,14 +64,24 @@ class RecordFeed(Generic[K, V]):
         topics: TopicSelection,
         topic_named: Callable[[str], TypedTopic[K, V]],
         options: ReadOptions,
+        *,
+        auxiliary: bool = False,
     ) -> None:
         self.settings = settings = reader_settings(runtime.settings, options)
+        if auxiliary:
+            settings.pop("group_instance_id", None)
+        self._is_auxiliary = auxiliary
+        self.companions = AsyncExitStack()
+        """Background work that ends with the feed."""
         self.member: ReadingMember[K, V] | None = None
         self.consumer: GroupConsumer | TopicConsumer
         self._indexes = options.get("partitions")
         if "group_id" in settings:
             self.member = ReadingMember(runtime.cluster, topics, settings, topic_named)
             self.consumer, self.handout = self.member.consumer, self.member.handout
+            self.member.add_callbacks(
+                options.get("on_assigned"), options.get("on_revoked"), options.get("on_lost")
+            )
         else:
             fetching, max_age = reader_fetch_options(settings), settings["metadata_max_age_ms"] / 1000
             self.consumer = TopicConsumer(runtime.cluster, topics, fetching, max_age, self._indexes)
@@ -117,7 +131,8 @@ class RecordFeed(Generic[K, V]):
                 await self.consumer.start()
         self._runtime.check()
         self._state = _State.OPEN
-        self._runtime.on_close(self._close_with_client)
+        if not self._is_auxiliary:
+            self._runtime.on_close(self._close_with_client)
         if self.member is not None:
             self.member.start()
 
@@ -130,7 +145,8 @@ class RecordFeed(Generic[K, V]):
         self._runtime.check()
         self._state, self.turn_ends = _State.CLOSING, -math.inf
         try:
-            await (self.consumer.close() if self.member is None else self.member.close(failing=failing))
+            async with self.companions:
+                await (self.consumer.close() if self.member is None else self.member.close(failing=failing))
         finally:
             self._state = _State.CLOSED
             self._closed.set()

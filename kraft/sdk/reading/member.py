@@ -67,6 +67,17 @@ class ReadingMember(Generic[K, V]):
         self._timer: asyncio.Task[None] | None = None
         self._commit_on_revoke = self._try_commit
 
+    def add_callbacks(
+        self,
+        assigned: RebalanceCallback | None,
+        revoked: RebalanceCallback | None,
+        lost: RebalanceCallback | None,
+    ) -> None:
+        """Add rebalance callbacks. The newest revocation callback runs first."""
+        self.on_assigned += [assigned] if assigned else []
+        self.on_revoked[:0] = [revoked] if revoked else []
+        self.on_lost[:0] = [lost] if lost else []
+
     def start(self) -> None:
         """Start the automatic commits."""
         self._timer = asyncio.create_task(self._commit_at_intervals())

@@ -14,6 +14,7 @@ from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY
 from kraft.client.consuming.membership import GroupOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.sdk.errors import UsageError
+from kraft.sdk.flows.durations import Duration
 from kraft.sdk.settings import ClientSettings, ConsumerSettings, with_overrides
 from kraft.sdk.settings.options import fetch_options, group_options
 
@@ -30,6 +31,11 @@ class ReadOptions(ConsumerSettings, total=False):
     - `on_assigned` runs before the first record of new partitions, and may seek.
     - `on_revoked` runs before the reader gives up partitions, and may commit.
     - `on_lost` runs instead of `on_revoked` if the group has expelled the reader, or the topic was recreated.
+    - `retries` is the number of further attempts that `handle` gives a failing record; 0 by default.
+    - `backoff` is the pause before the first retry, 1 s by default, and doubles up to a minute. A function
+      gets the number of failed attempts, and returns the pause.
+    - `dead_letter` names the topic in which `handle` sets a record aside after its last attempt.
+    - `deliver_delayed=False` leaves the delivery of the topics' delayed records to other clients.
     """
 
     group: str | None
@@ -38,6 +44,14 @@ class ReadOptions(ConsumerSettings, total=False):
     on_assigned: RebalanceCallback
     on_revoked: RebalanceCallback
     on_lost: RebalanceCallback
+    retries: int
+    backoff: Duration | Callable[[int], Duration]
+    dead_letter: str | None
+    deliver_delayed: bool
+
+
+FAILURE_OPTIONS = frozenset({"retries", "backoff", "dead_letter"})
+"""The keywords that only `handle` can apply."""
 
 
 _DEFAULTS = ClientSettings(

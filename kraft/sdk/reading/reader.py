@@ -13,10 +13,14 @@ from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.sdk.errors import UsageError, explained
+from kraft.sdk.flows.durations import Duration, seconds
+from kraft.sdk.flows.failure_policy import FailurePolicy
+from kraft.sdk.flows.handling import KeyedHandling
+from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.outgoing import epoch_ms
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.member import ReadingMember
-from kraft.sdk.reading.options import ReadOptions, RebalanceCallback
+from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, RebalanceCallback
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -46,24 +50,23 @@ class TopicReader(Generic[K, V]):
         self._handout = self._feed.handout
         self._fetcher = self._feed.consumer.fetcher
         self.settings = self._feed.settings
-        self.add_callbacks(
-            on_assigned=options.get("on_assigned"),
-            on_revoked=options.get("on_revoked"),
-            on_lost=options.get("on_lost"),
-        )
+        self._policy = FailurePolicy(options, topics, self.group)
+        self._needs_handler = not FAILURE_OPTIONS.isdisjoint(options)
+        self._handling: KeyedHandling[K, V] | None = None
 
     async def __aenter__(self) -> Self:
         await self._feed.open()
+        relay_beside(self.runtime, self._feed, self.options)
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if error is None:
             self._handout.in_hand = ()
-        await self._feed.close(failing=error is not None)
+        await (self._handling or self._feed).close(failing=error is not None)
 
     async def close(self) -> None:
         """Commit the handled records, leave the group, and end the iteration. Any task may call this."""
-        await self._feed.close(failing=False)
+        await (self._feed.close(failing=False) if self._handling is None else self._handling.stop())
 
     # -- records ----------------------------------------------------------------------------------
 
@@ -118,8 +121,39 @@ class TopicReader(Generic[K, V]):
         handout.in_hand = tuple(records)
         return records
 
+    async def handle(
+        self,
+        handler: Callable[[ConsumerRecord[K, V]], object],
+        *,
+        concurrency: int = 1,
+        timeout: Duration = 300,
+        until_end: bool = False,
+    ) -> None:
+        """Call a plain or async function for each record, up to `concurrency` at once, each key in order.
+
+        An attempt fails by an exception or after `timeout`. The reader's `retries` and `dead_letter` then
+        apply; without a dead letter topic, the last failure raises HandlerError. Only finished records are
+        committed. Runs until `close`, or with `until_end` through the records that exist at the call. The
+        reader is closed afterwards.
+        """
+        self._feed.check()
+        if self._handling is not None:
+            raise UsageError("The reader has a handler already. Raise concurrency=, or open another reader.")
+        if not callable(handler):
+            raise UsageError(f"{handler!r} cannot be called. Pass a function that takes a record.")
+        if not isinstance(concurrency, int) or concurrency < 1:
+            raise UsageError(f"concurrency={concurrency!r} is wrong. Pass an int from 1.")
+        limit = seconds("timeout", timeout)
+        self._handling = KeyedHandling(self.runtime, self._feed, self._policy, handler, concurrency, limit)
+        await self._handling.run(until_end=until_end)
+
     async def _wait(self, max_wait: float, most: int) -> bool:
         """Count the records in hand as handled, and wait for more. False means a timeout or the end."""
+        if self._needs_handler or self._handling is not None:
+            raise UsageError(
+                "A reader with a handler, retries=, backoff= or dead_letter= cannot be iterated: "
+                "the reader would not see the loop's exceptions. Pass a function to records.handle()."
+            )
         handout, clock = self._handout, asyncio.get_running_loop().time
         handout.in_hand = ()
         deadline = clock() + max_wait
@@ -245,9 +279,7 @@ class TopicReader(Generic[K, V]):
     ) -> None:
         """Add rebalance callbacks, which run between two records. A revocation calls the newest first."""
         if (member := self._feed.member) is not None:
-            member.on_assigned += [on_assigned] if on_assigned else []
-            member.on_revoked[:0] = [on_revoked] if on_revoked else []
-            member.on_lost[:0] = [on_lost] if on_lost else []
+            member.add_callbacks(on_assigned, on_revoked, on_lost)
 
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commit all records that were handed out, or `offsets`: the next offset to read in each partition.
@@ -255,6 +287,8 @@ class TopicReader(Generic[K, V]):
         Raises CommitFailedError if the partitions have gone to another member.
         """
         member = self._member()
+        if self._handling is not None:
+            raise UsageError("handle() commits the finished records by itself. Leave out commit().")
         if offsets is not None:
             for offset in offsets.values():
                 _check_offset(offset)

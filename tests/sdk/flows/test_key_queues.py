@@ -43,10 +43,10 @@ def test_winding_down_fills_the_gaps_and_starts_nothing_newer() -> None:
     queues.wind_down([FIRST, SECOND])
     queues.finish(a)
     queues.finish(b)
-    assert not queues.is_finished([FIRST])
+    assert FIRST in queues
     (gap,) = started(queues)
     assert queues.finish(gap) == (3, [])
-    assert queues.is_finished([FIRST, SECOND])
+    assert FIRST not in queues
     assert started(queues) == []
 
 

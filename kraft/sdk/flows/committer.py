@@ -1,0 +1,183 @@
+"""Commits a group member's progress in the background, together with the output of that progress.
+
+Output waits in memory until its input is finished, so a transaction never waits for the application:
+
+1. `add` collects the offsets and the output of finished records.
+2. One transaction writes all that was collected, while `add` collects for the next transaction.
+3. A failed transaction is written again. After an unknown outcome, the group's offsets tell whether the
+   transaction was committed.
+
+The coordinator refuses the offsets of an expelled member (KIP-447), which aborts the member's output too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Sequence
+
+import msgspec
+
+from kafkawire.errors import KafkaError
+from kraft.client.bell import Bell
+from kraft.client.consuming.group_consumer import GroupConsumer
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.errors import OutcomeUnknownError
+from kraft.client.producing.batches import headers_size, record_size
+from kraft.sdk.errors import ClientClosedError, explain
+from kraft.sdk.flows.writer import TransactionWriter, is_passing
+from kraft.sdk.outgoing import EncodedRecord
+
+_OUTPUT_INTERVAL = 0.1
+"""Seconds between transactions with output, at most: the `commit.interval.ms` of Kafka Streams."""
+
+_RETRY_PAUSE = 0.1
+_MOST_BYTES = 1024 * 1024
+_OVERDUE = 1.0
+"""Seconds after which the application waits for a commit. The application may be blocking the event loop."""
+
+
+def encoded_size(record: EncodedRecord) -> int:
+    """Estimate a record's bytes."""
+    return record_size(record.key, record.value) + (headers_size(record.headers) if record.headers else 0)
+
+
+class _Progress(msgspec.Struct):
+    offsets: dict[TopicPartition, int] = msgspec.field(default_factory=dict)
+    output: list[EncodedRecord] = msgspec.field(default_factory=list)
+    size: int = 0
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.offsets and not self.output
+
+
+class ProgressCommitter:
+    """Commits every `interval` seconds, and gives up after `patience` seconds of failures.
+
+    Without a `writer`, commits are plain and carry no output.
+    """
+
+    def __init__(
+        self, consumer: GroupConsumer, writer: TransactionWriter | None, interval: float, patience: float
+    ) -> None:
+        self.written = 0
+        """The number of committed output records."""
+        self._consumer = consumer
+        self._writer = writer
+        self._interval = interval
+        self._patience = patience
+        self._now = asyncio.get_running_loop().time
+        self._collected = _Progress()
+        self._writing: _Progress | None = None
+        self._began = -math.inf
+        self._awaited: _Progress | None = None
+        self._due = Bell()
+        self._attempted = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the application should wait for `flush` before it takes more records."""
+        is_overdue = self._writing is not None and self._now() > self._began + _OVERDUE
+        return is_overdue or self._collected.size > _MOST_BYTES
+
+    def add(self, partition: TopicPartition, offset: int, output: Sequence[EncodedRecord]) -> None:
+        """Collect a partition's next offset to read, and the output of the records newly before it."""
+        if self._task is None:
+            self._task = asyncio.create_task(self._run())
+            self._task.add_done_callback(lambda _: self._attempted.set())
+        collected = self._collected
+        if not collected.offsets or (output and not collected.output):
+            self._due.ring()
+        collected.offsets[partition] = offset
+        collected.output += output
+        collected.size += sum(map(encoded_size, output))
+
+    def check(self) -> None:
+        """Raise the error with which committing has failed for good."""
+        if self._task is not None and self._task.done():
+            if self._task.cancelled():
+                raise ClientClosedError("The client's own tasks were cancelled. Connect again.")
+            self._task.result()
+
+    async def flush(self) -> bool:
+        """Wait until everything added so far is committed. Returns False if the member was expelled."""
+        task = self._task
+        self._awaited = last = self._writing if self._collected.is_empty else self._collected
+        self._due.ring()
+        while last is not None and (last is self._collected or last is self._writing):
+            self.check()
+            if self.is_expelled:
+                return False
+            self._attempted.clear()
+            await self._attempted.wait()
+        return task is self._task
+
+    def forget(self, partitions: Sequence[TopicPartition]) -> None:
+        """Keep the offsets of deleted partitions from a new topic of the same name. The output stays."""
+        for progress in filter(None, (self._collected, self._writing)):
+            for partition in partitions:
+                progress.offsets.pop(partition, None)
+
+    async def discard(self) -> None:
+        """Forget all uncommitted progress, and abort its transaction."""
+        task, self._task = self._task, None
+        self._collected, self._writing = _Progress(), None
+        if task is not None:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        if self._writer is not None:
+            await self._writer.abort()
+
+    @property
+    def is_expelled(self) -> bool:
+        """Whether the member has lost all its partitions. The member rejoins only after `on_lost`."""
+        return not self._consumer.group_metadata.member_id
+
+    async def _run(self) -> None:
+        while True:
+            while (due := self._next_commit()) > self._now():
+                await self._due.wait(due)
+            progress = self._writing = self._collected
+            self._collected, self._began = _Progress(), self._now()
+            await self._commit(progress)
+            self._writing = None
+            self.written += len(progress.output)
+            self._attempted.set()
+
+    def _next_commit(self) -> float:
+        if self._collected.is_empty:
+            return self._now() + 3600
+        if self._awaited is self._collected:
+            return -math.inf
+        return self._began + min(self._interval, _OUTPUT_INTERVAL if self._collected.output else math.inf)
+
+    async def _commit(self, progress: _Progress) -> None:
+        may_be_committed, deadline = False, math.inf
+        while True:
+            try:
+                if not self.is_expelled:
+                    return await self._attempt(progress, may_be_committed=may_be_committed)
+            except KafkaError as error:
+                if not is_passing(error) or self._now() > deadline:
+                    preface = f"Group {self._consumer.options.group_id!r} cannot commit. "
+                    raise explain(KafkaError(error.code, error.message), preface) from error
+                may_be_committed |= isinstance(error, OutcomeUnknownError)
+                deadline = min(deadline, self._now() + self._patience)
+            self._attempted.set()
+            await asyncio.sleep(_RETRY_PAUSE)
+
+    async def _attempt(self, progress: _Progress, *, may_be_committed: bool) -> None:
+        if self._writer is not None:
+            await self._writer.prepare()
+        deleted = self._consumer.topics.missing
+        offsets = {each: offset for each, offset in progress.offsets.items() if each.topic not in deleted}
+        if self._writer is None:
+            await self._consumer.commit(offsets)
+            return
+        if may_be_committed:
+            stored = await self._consumer.committed(offsets)
+            if {each: found.offset for each, found in stored.items()} == offsets:
+                return
+        await self._writer.write(progress.output, (offsets, self._consumer.group_metadata))

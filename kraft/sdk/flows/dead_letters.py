@@ -1,0 +1,55 @@
+"""The form of a dead letter: the failed record's key, value and headers, and headers with the reason."""
+
+from __future__ import annotations
+
+import traceback
+
+from kraft.client.producing.outbox import Headers
+from kraft.sdk.errors import UsageError
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.reading.records import ConsumerRecord
+from kraft.sdk.typed_topic import K, V
+
+_PREFIX = "kraft.failure."
+_LONGEST_TEXT = 2000
+"""Characters of one header."""
+
+REASON_BYTES = 64 * 1024
+"""An upper bound for the headers that a dead letter adds."""
+
+
+def dead_letter(
+    topic: str, record: ConsumerRecord[K, V], group: str, attempts: int, error: BaseException
+) -> EncodedRecord:
+    """Make the record for the dead letter `topic`."""
+    summary = traceback.TracebackException.from_exception(error)
+    reason = {
+        "error": type(error).__qualname__,
+        "message": summary,  # unlike the error, the summary can always be printed
+        "traceback": "".join(summary.format())[-_LONGEST_TEXT:],
+        "attempts": attempts,
+        "group": group,
+        "topic": record.topic,
+        "partition": record.partition,
+        "offset": record.offset,
+        "timestamp": record.timestamp,
+    }
+    headers = _own_headers(record)
+    for name, content in reason.items():
+        headers.append((_PREFIX + name, str(content)[:_LONGEST_TEXT].encode(errors="replace")))
+    return EncodedRecord(topic, record.raw_value, record.raw_key, headers)
+
+
+def revived(letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
+    """Restore the failed record for the `target` topic, or else for the partition in which it failed."""
+    fields = (letter.raw_value, letter.raw_key, _own_headers(letter))
+    if target is not None:
+        return EncodedRecord(target, *fields)
+    topic, partition = letter.header(_PREFIX + "topic"), letter.header(_PREFIX + "partition")
+    if not topic or not topic.isascii() or not partition or not partition.isdigit():
+        raise UsageError(f"Cannot replay {letter!r}: its headers name no origin. Pass a topic as to=.")
+    return EncodedRecord(topic.decode(), *fields, int(partition))
+
+
+def _own_headers(record: ConsumerRecord[K, V]) -> Headers:
+    return [(name, content) for name, content in record.headers if not name.startswith(_PREFIX)]

@@ -1,0 +1,93 @@
+"""`send(after=...)`: stores a record in its topic's delay topic, from which `relay` delivers the record."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import uuid
+
+from kraft.client.admin import Admin
+from kraft.sdk.errors import CLOSED, ClientClosedError, UsageError
+from kraft.sdk.flows.durations import Duration, seconds
+from kraft.sdk.flows.relay import DelayRelays, delay_topic, relay, with_delay_topics, wrapped
+from kraft.sdk.flows.side_topics import ensure_side_topic
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.runtime import ClientRuntime
+
+_CONFIG = {"cleanup.policy": "compact", "segment.ms": "3600000", "segment.bytes": str(128 * 1024 * 1024)}
+"""Undelivered records never expire. Short segments let compaction remove delivered records soon."""
+
+_LEAD = 10.0
+"""Seconds before a record is due at which its sender starts a relay. A short-lived sender starts none."""
+
+
+class DelayedSending:
+    """The delayed records of one client."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self._runtime = runtime
+        self._relays = DelayRelays(runtime)
+        self._starts: dict[str, tuple[float, asyncio.Handle]] = {}
+        self._in_order = asyncio.Lock()
+        runtime.on_close(self._close)
+
+    async def divert(self, record: EncodedRecord, after: Duration) -> EncodedRecord:
+        """Make the record for the delay topic, and create that topic. Without a delay, return `record`."""
+        runtime, delay = self._runtime, seconds("after", after, signed=True)
+        if delay <= 0:
+            return record
+        due_ms = runtime.clock_ms() + 1 + math.ceil(delay * 1000)  # the clock rounds down
+        name = delay_topic(record.topic)
+        if len(name) > 249:
+            raise UsageError(f"The delay topic {name!r} exceeds 249 characters. Use a shorter topic name.")
+        async with self._in_order:
+            await runtime.lookup.partition_count(record.topic, record.partition, create=True)
+            await ensure_side_topic(runtime, name, record.topic, _CONFIG)
+        runtime.check()
+        self._start_relay(record.topic, max(0, delay - _LEAD))
+        return wrapped(record, uuid.uuid4().bytes, due_ms)
+
+    def _start_relay(self, topic: str, delay: float) -> None:
+        loop = asyncio.get_running_loop()
+        moment, timer = self._starts.get(topic, (math.inf, None))
+        if loop.time() + delay < moment and not self._relays.serves(topic):
+            if timer is not None:
+                timer.cancel()
+            self._starts[topic] = loop.time() + delay, loop.call_later(delay, self._started, topic)
+
+    def _started(self, topic: str) -> None:
+        del self._starts[topic]
+        self._relays.start(topic)
+
+    async def _close(self) -> None:
+        for _, timer in self._starts.values():
+            timer.cancel()
+        await self._relays.close()
+
+
+async def deliver_delayed(runtime: ClientRuntime, topic: str) -> None:
+    """Run a relay until the task is cancelled; raises lasting failures, and ClientClosedError."""
+    await runtime.partition_count(topic)
+    await ensure_side_topic(runtime, delay_topic(topic), topic, _CONFIG)
+    task = asyncio.create_task(relay(runtime, topic))
+
+    async def stop() -> None:
+        runtime.forget(stop)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+    runtime.on_close(stop)
+    try:
+        await asyncio.wait([task])
+    finally:
+        await stop()
+    if task.cancelled():
+        raise ClientClosedError(CLOSED)
+    task.result()
+
+
+async def delete_delayed(runtime: ClientRuntime, topic: str) -> None:
+    """Delete a topic's delayed records, so that they do not reach a later topic of the same name."""
+    for name in map(delay_topic, await with_delay_topics(runtime, [topic])):
+        await Admin(runtime.cluster).delete_topic(name)
+        runtime.cluster.topics.pop(name, None)

@@ -1,0 +1,21 @@
+"""Lengths of time in the SDK's arguments."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TypeAlias
+
+from kraft.sdk.errors import UsageError
+
+Duration: TypeAlias = timedelta | float
+"""A timedelta, or seconds."""
+
+_LONGEST = timedelta(days=36_500).total_seconds()
+
+
+def seconds(name: str, duration: Duration, *, signed: bool = False) -> float:
+    """Convert the argument `name`, which may be negative only if `signed`; raises UsageError."""
+    count = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not isinstance(count, int | float) or not (-_LONGEST if signed else 0) <= count <= _LONGEST:
+        raise UsageError(f"{name}={duration!r} is wrong. Pass a timedelta or seconds, from 0 to 100 years.")
+    return count

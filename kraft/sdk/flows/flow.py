@@ -1,0 +1,196 @@
+"""The base of `process` and `handle`: takes records from a feed, and commits the finished records."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Container, Sequence
+from contextlib import AsyncExitStack
+from typing import Generic
+
+from kafkawire.errors import KafkaError
+from kraft.client.consuming.group_consumer import Partitions
+from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
+from kraft.sdk.errors import CLOSED, ClientClosedError, CommitFailedError, explained
+from kraft.sdk.flows.committer import ProgressCommitter
+from kraft.sdk.flows.writer import BURST_TIMEOUT_MS, GRACE, TransactionWriter, unique_id
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.reading.feed import RecordFeed
+from kraft.sdk.reading.records import ConsumerRecord
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.typed_topic import K, V
+
+_log = logging.getLogger(__name__)
+
+_CHECK_INTERVAL = 0.05
+"""Seconds after which a waiting flow checks whether it has failed or ended."""
+
+
+class RecordFlow(Generic[K, V]):
+    """Takes over the commits of an open feed, and closes the feed in the end.
+
+    A `transactional` flow never commits plainly: a delayed plain commit could undo a transaction's offsets.
+    """
+
+    def __init__(self, runtime: ClientRuntime, feed: RecordFeed[K, V], *, transactional: bool) -> None:
+        self._committer: ProgressCommitter | None = None
+        self._runtime = runtime
+        self._feed = feed
+        self._writer: TransactionWriter | None = None
+        self._finished: dict[TopicPartition, int] = {}
+        self._ends: dict[TopicPartition, int] | None = None
+        self._closing = asyncio.Lock()
+        self._is_open = True
+        self._is_stopping = False
+        """Whether the flow takes no more records. Positions may then lie beyond unfinished records."""
+        self._closed_by_client = False
+        runtime.on_close(self._close_with_client)
+        if (member := feed.member) is None:
+            return
+        settings = feed.settings
+        if transactional:
+            prefix = settings.get("transactional_id", settings["group_id"])
+            self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS)
+        interval, patience = settings["auto_commit_interval_ms"], settings.get("delivery_timeout_ms", 120_000)
+        self._committer = ProgressCommitter(member.consumer, self._writer, interval / 1000, patience / 1000)
+        member.auto_commit = False
+        member.add_callbacks(None, self._revoked, self._lost)
+
+    @property
+    def written(self) -> int:
+        """The number of committed output records."""
+        return 0 if self._committer is None else self._committer.written
+
+    def check(self) -> None:
+        """Raise the failure of the commits, or ClientClosedError."""
+        if self._closed_by_client:
+            raise ClientClosedError(CLOSED)
+        if self._committer is not None:
+            self._committer.check()
+
+    async def stop_at_end(self) -> None:
+        """Limit the flow to the records that the topics have at this moment."""
+        partitions = [
+            TopicPartition(name, index)
+            for name in self._feed.consumer.topics.names
+            for index in range(await self._runtime.partition_count(name))
+        ]
+        with explained():
+            async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
+                found = await self._feed.consumer.fetcher.lookup.by_time(partitions, LATEST)
+        self._ends = {partition: each.offset for partition, each in found.items()}
+
+    async def fill(self, busy: Container[TopicPartition] = ()) -> bool:
+        """Serve the group, and wait briefly for records. Returns False once the flow has ended.
+
+        The `busy` partitions have records that were taken and are not finished.
+        """
+        feed = self._feed
+        self.check()
+        if self._committer is not None and self._committer.is_behind:
+            await self._committer.flush()
+        is_open = await feed.fill(_CHECK_INTERVAL, feed.settings["max_poll_records"])
+        self.check()
+        if not is_open or self._is_stopping:
+            return False
+        feed.handout.unpack()
+        if feed.handout.ready:
+            return True
+        # Positions also move without a record: past transaction markers, and by `auto_offset_reset`.
+        for partition, offset in feed.handout.positions().items():
+            if partition not in busy:
+                self.finish(partition, offset)
+        return not await self._is_at_end()
+
+    def take(self) -> ConsumerRecord[K, V] | None:
+        """Take the next record that `fill` has found."""
+        handout = self._feed.handout
+        while handout.ready and not self._is_stopping:
+            record = handout.ready[0]
+            if self._ends is None or record.offset < self._ends.get(record.topic_partition, 0):
+                return handout.ready.popleft()
+            handout.put_back({record.topic_partition})
+            self._feed.consumer.fetcher.paused.add(record.topic_partition)
+        return None
+
+    def finish(self, partition: TopicPartition, offset: int, output: Sequence[EncodedRecord] = ()) -> None:
+        """Count a partition's records before `offset` as finished, and queue their new output."""
+        if self._is_open and (output or offset != self._finished.get(partition)):
+            self._finished[partition] = offset
+            if self._committer is not None:
+                self._committer.add(partition, offset, output)
+
+    async def commit(self) -> None:
+        """Wait until the finished records are committed; raises CommitFailedError."""
+        if self._committer is not None and not await self._committer.flush():
+            raise CommitFailedError(
+                f"Cannot commit: group {self._feed.settings['group_id']!r} has expelled this member. "
+                "The next owner repeats the uncommitted records. Read on, or raise max_poll_interval_ms."
+            )
+
+    async def _is_at_end(self) -> bool:
+        ends, member = self._ends, self._feed.member
+        if ends is None:
+            return False
+        if any(
+            self._finished.get(each, 0) < ends.get(each, 0) for each in self._feed.consumer.fetcher.partitions
+        ):
+            return False
+        if member is None or self._committer is None:
+            return True
+        await self._committer.flush()
+        with explained():
+            stored = await member.consumer.committed(ends)
+        return all(end <= (stored[each].offset if each in stored else 0) for each, end in ends.items())
+
+    async def _stop_work(self, partitions: Partitions, *, orderly: bool) -> None:
+        """End the work on records of these partitions, in a subclass that works in the background."""
+
+    async def _revoked(self, partitions: Partitions) -> None:
+        if self._is_open:
+            await self._stop_work(partitions, orderly=True)
+            if self._committer is not None and not await self._committer.flush():
+                await self._lost(self._feed.consumer.fetcher.partitions)
+            for partition in partitions:
+                self._finished.pop(partition, None)
+
+    async def _lost(self, partitions: Partitions) -> None:
+        await self._stop_work(partitions, orderly=False)
+        self._finished.clear()
+        assert self._committer is not None
+        if self._committer.is_expelled:
+            await self._committer.discard()
+        else:
+            self._committer.forget(partitions)
+
+    async def close(self, *, failing: bool) -> None:
+        """Commit the finished records, and close the feed. A second call waits for the first.
+
+        With `failing`, another exception is under way: the commit is brief, and only logs its failure.
+        """
+        async with self._closing, AsyncExitStack() as cleanup:  # runs from the last line up
+            if not self._is_open:
+                return
+            self._is_stopping = True
+            cleanup.callback(self._runtime.forget, self._close_with_client)
+            cleanup.push_async_callback(self._feed.close, failing=failing)
+            if self._writer is not None:
+                cleanup.push_async_callback(self._writer.close)
+            if self._committer is not None:
+                cleanup.push_async_callback(self._committer.discard)
+            try:
+                await self._stop_work(self._feed.consumer.fetcher.partitions, orderly=not failing)
+            finally:
+                self._is_open = False
+            await (self._commit_briefly() if failing else self.commit())
+
+    async def _commit_briefly(self) -> None:
+        try:
+            async with asyncio.timeout(GRACE):
+                await self.commit()
+        except (KafkaError, TimeoutError) as error:
+            _log.warning("the last commit failed, so the group repeats some records: %r", error)
+
+    async def _close_with_client(self) -> None:
+        self._closed_by_client = self._is_open
+        await self.close(failing=True)

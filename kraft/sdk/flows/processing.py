@@ -1,0 +1,153 @@
+"""`Topic.process`: a loop over records whose output is stored exactly once."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import AsyncIterator, Sequence
+from typing import Generic, Self
+
+from kraft.sdk.errors import BufferFullError, UsageError
+from kraft.sdk.flows.committer import encoded_size
+from kraft.sdk.flows.dead_letters import revived
+from kraft.sdk.flows.flow import RecordFlow
+from kraft.sdk.flows.relay import relay_beside
+from kraft.sdk.flows.transactions import AsyncTransaction
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.reading.feed import RecordFeed
+from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions
+from kraft.sdk.reading.records import Record
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.options import producer_options
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+_log = logging.getLogger(__name__)
+
+
+class AsyncRecordTransaction(AsyncTransaction, Generic[K, V]):
+    """One input `record` of `Topic.process`. The record's offset and its output are committed together."""
+
+    def __init__(
+        self, runtime: ClientRuntime, flow: RecordFlow[K, V], record: Record[K, V], room: int
+    ) -> None:
+        super().__init__(runtime)
+        self.record = record
+        self._flow = flow
+        self._room = room
+        self._output: list[EncodedRecord] = []
+
+    async def commit(self) -> None:
+        """Finish this record, and wait until its output is committed; raises CommitFailedError.
+
+        The loop commits by itself. Call this before `break`, or to act only after the commit.
+        """
+        self._flow.check()
+        if self._has_ended:
+            raise UsageError("The transaction has ended. Call commit() once, in the body of the loop.")
+        self._finish()
+        await self._flow.commit()
+
+    async def _add(self, record: EncodedRecord) -> None:
+        size = encoded_size(record)
+        if size > self._room:
+            raise BufferFullError(f"The output of {self.record!r} is too large. Raise buffer_memory.")
+        self._room -= size
+        self._output.append(record)
+
+    def _finish(self) -> None:
+        if not self._has_ended:
+            self._flow.finish(self.record.topic_partition, self.record.offset + 1, self._end())
+
+    def _end(self) -> Sequence[EncodedRecord]:
+        self._has_ended, output, self._output = True, self._output, []
+        return output
+
+
+class AsyncProcessor(Generic[K, V]):
+    """The loop of `Topic.process`: `async for tx in processor`, optionally inside `async with processor`.
+
+    A record is finished when the loop asks for the next record, at `tx.commit()`, or when the `with` block
+    ends without an exception. The output of an unfinished record is dropped, and the group gets the record
+    again. Without the block, `break` looks like an exception, and leaves its record unfinished.
+    """
+
+    def __init__(self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool) -> None:
+        self._runtime = topic.runtime
+        self._feed = RecordFeed(topic.runtime, [topic.name], lambda _: topic, options)
+        if self._feed.member is None:
+            raise UsageError("process() stores its progress in a group. Pass group=.")
+        for name in sorted(FAILURE_OPTIONS.intersection(options)):
+            raise UsageError(f"process() cannot apply {name}=. Catch the exception in the loop's body.")
+        self._options = options
+        self._until_end = until_end
+        self._room = producer_options(topic.runtime.settings).buffer_size
+        self._flow: RecordFlow[K, V] | None = None
+        self._current: RecordTransaction[K, V] | None = None
+        self._is_stopped = False
+
+    async def __aenter__(self) -> Self:
+        await self._feed.open()
+        self._flow = RecordFlow(self._runtime, self._feed, transactional=True)
+        relay_beside(self._runtime, self._feed, self._options)
+        try:
+            if self._until_end:
+                await self._flow.stop_at_end()
+        except BaseException:
+            await self._flow.close(failing=True)
+            raise
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        assert self._flow is not None
+        if (current := self._current) is not None:
+            if error is None:
+                current._finish()
+            elif current._end() and isinstance(error, GeneratorExit):
+                advice = "to keep the output at a break, call tx.commit() first"
+                _log.warning(
+                    "the loop was left at %r, which the group gets again; %s", current.record, advice
+                )
+        await self._flow.close(failing=error is not None)
+
+    def __aiter__(self) -> AsyncIterator[RecordTransaction[K, V]]:
+        return self._without_block() if self._flow is None else self
+
+    async def _without_block(self) -> AsyncIterator[RecordTransaction[K, V]]:
+        """Close the processor when the loop is left: the event loop finalizes an abandoned generator."""
+        async with self:
+            async for transaction in self:
+                yield transaction
+
+    async def __anext__(self) -> RecordTransaction[K, V]:
+        if (flow := self._flow) is None:
+            raise UsageError("The processor is not open. Use the processor in a `for` loop or `with` block.")
+        if self._current is not None:
+            self._current._finish()
+        record = flow.take() if time.monotonic() < self._feed.turn_ends else None
+        while record is None and not self._is_stopped and await flow.fill():
+            record = flow.take()
+        if record is None or self._is_stopped:
+            raise StopAsyncIteration
+        self._current = RecordTransaction(self._runtime, flow, record, self._room)
+        return self._current
+
+    def stop(self) -> None:
+        """End the loop after the current record is finished. Any task or signal handler may call this."""
+        self._is_stopped = True
+
+
+async def replay(topic: TypedTopic[K, V], group: str, target: str | None) -> int:
+    """Move the dead letters that `group` has not replayed yet, and return their number."""
+    options = ReadOptions(
+        group=group, auto_offset_reset="earliest", isolation_level="read_committed", deliver_delayed=False
+    )
+    async with Processor(topic, options, until_end=True) as processor:
+        async for transaction in processor:
+            record = revived(transaction.record, target)
+            await topic.runtime.lookup.partition_count(record.topic, record.partition)
+            await transaction._add(record)
+    return processor._flow.written if processor._flow else 0
+
+
+RecordTransaction = AsyncRecordTransaction
+Processor = AsyncProcessor

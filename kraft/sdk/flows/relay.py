@@ -1,0 +1,280 @@
+"""Delivers delayed records. Each topic has a compacted delay topic, in which each record has a unique key.
+
+The relays of a topic form a group, and the member that gets partition 0 delivers. Its term has three steps:
+
+1. Take over the delay topic's transactional id. This fences the previous relay and ends its transaction.
+2. Write a marker, and read the delay topic up to the marker. The timetable then has no delivered record.
+3. Write each due record to its topic and a tombstone to the delay topic, in one transaction.
+
+A failed transaction ends the term. Safety rests on the transactional id; the group only prevents contention.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import uuid
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Annotated, NamedTuple
+
+import msgspec
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.cluster import describe_topics
+from kraft.client.connections import CONNECTION_FAILURES
+from kraft.client.consuming.group_consumer import Partitions
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.consuming.watched_topics import DELAY_PREFIX
+from kraft.sdk.errors import UnknownTopicError
+from kraft.sdk.flows.committer import encoded_size
+from kraft.sdk.flows.timetable import Timetable
+from kraft.sdk.flows.writer import BURST_TIMEOUT_MS, TransactionWriter, is_passing
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.reading.feed import RecordFeed
+from kraft.sdk.reading.options import ReadOptions
+from kraft.sdk.reading.records import ConsumerRecord
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.serializers import BYTES
+from kraft.sdk.settings.options import producer_options
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+_log = logging.getLogger(__name__)
+
+_SCHEDULE, _KEY = "kraft.delay.schedule", "kraft.delay.key"
+"""The first two headers of a delayed record. The record's own headers follow."""
+
+_ENTRY_BYTES = 512
+"""Memory of a record in the timetable beside its content."""
+
+_BATCH = 1000
+"""Records of one transaction, and of one poll."""
+
+_LOOKUP_INTERVAL = 5.0
+"""Seconds between a reader's checks for delay topics."""
+
+_RETRY_PAUSE = 1.0
+_LASTING_PAUSE = 60.0
+"""Seconds for which a relay leaves the work to other relays after a lasting failure."""
+
+_REFUSALS = (
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+)
+
+_Int64 = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+
+
+class _Schedule(msgspec.Struct, frozen=True, omit_defaults=True):
+    due_ms: _Int64
+    partition: _Int64 | None = None
+    timestamp_ms: _Int64 | None = None
+    is_tombstone: bool = False
+
+
+class _Delayed(NamedTuple):
+    name: bytes
+    offset: int
+    record: EncodedRecord
+
+
+def delay_topic(topic: str) -> str:
+    """The name of a topic's delay topic, and of the group and the transactional id of its relays."""
+    return DELAY_PREFIX + topic
+
+
+def wrapped(record: EncodedRecord, name: bytes, due_ms: int) -> EncodedRecord:
+    """Make the record that waits in the delay topic under the unique key `name`."""
+    schedule = _Schedule(due_ms, record.partition, record.timestamp_ms, record.value is None)
+    headers = [(_SCHEDULE, msgspec.json.encode(schedule)), (_KEY, record.key), *(record.headers or ())]
+    return EncodedRecord(delay_topic(record.topic), record.value or b"", name, headers, 0)
+
+
+def _unwrapped(topic: str, stored: ConsumerRecord[bytes, bytes]) -> tuple[int, EncodedRecord]:
+    """Undo `wrapped`; raises ValueError or msgspec.DecodeError."""
+    (_, text), (_, key), *headers = stored.headers
+    schedule = msgspec.json.decode(text or b"", type=_Schedule)
+    value = None if schedule.is_tombstone else stored.raw_value
+    return schedule.due_ms, EncodedRecord(
+        topic, value, key, headers, schedule.partition, schedule.timestamp_ms
+    )
+
+
+class _Term:
+    """One membership in the relays' group: waits for partition 0, then delivers until a revocation."""
+
+    def __init__(self, runtime: ClientRuntime, topic: str) -> None:
+        name = delay_topic(topic)
+        source = TypedTopic(runtime, name, BYTES, BYTES)
+        options = ReadOptions(
+            group=name,
+            enable_auto_commit=False,
+            auto_offset_reset="earliest",
+            isolation_level="read_committed",
+            on_revoked=self._revoked,
+            on_lost=self._revoked,
+        )
+        self._runtime = runtime
+        self._topic = topic
+        self._partition = TopicPartition(name, 0)
+        self._feed = RecordFeed(runtime, [name], lambda _: source, options, auxiliary=True)
+        self._writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS)
+        self._timetable = Timetable[_Delayed](producer_options(runtime.settings).buffer_size)
+        self._marker: bytes | None = None
+        self._is_over = False
+
+    def _revoked(self, partitions: Partitions) -> None:
+        self._is_over |= self._partition in partitions
+
+    async def run(self) -> None:
+        await self._feed.open()
+        try:
+            while self._partition not in self._feed.consumer.fetcher.partitions:
+                await self._feed.fill(_RETRY_PAUSE, 1)
+                self._feed.handout.discard(self._feed.consumer.fetcher.partitions)
+            await self._writer.prepare()
+            await self._begin_pass()
+            while not self._is_over:
+                await self._step()
+        finally:
+            try:
+                await self._writer.close()
+            finally:
+                await self._feed.close(failing=True)
+
+    async def _begin_pass(self) -> None:
+        self._marker = uuid.uuid4().bytes
+        await self._writer.write([self._tombstone(self._marker)])
+        self._feed.handout.discard([self._partition])
+        self._feed.consumer.fetcher.seek(self._partition, 0)
+
+    async def _step(self) -> None:
+        timetable, handout, wait = self._timetable, self._feed.handout, _RETRY_PAUSE
+        if self._marker is None:
+            if due := timetable.take(self._runtime.clock_ms(), _BATCH):
+                await self._deliver(due)
+            if timetable.needs_pass:
+                timetable.begin_pass()
+                await self._begin_pass()
+            wait = min(wait, (timetable.next_due - self._runtime.clock_ms()) / 1000)
+        await self._feed.fill(wait, 4 * _BATCH)
+        handout.unpack()
+        while handout.ready:
+            self._enter(handout.ready.popleft())
+
+    def _enter(self, stored: ConsumerRecord[bytes, bytes]) -> None:
+        if (name := stored.raw_key) is None or stored.partition != 0:
+            return
+        if name == self._marker:
+            self._marker = None
+        elif stored.raw_value is None:
+            self._timetable.remove(name)
+        else:
+            try:
+                due_ms, record = _unwrapped(self._topic, stored)
+            except (ValueError, msgspec.DecodeError):
+                _log.warning("%r is skipped: send(after=...) did not write the record", stored)
+                return
+            size = _ENTRY_BYTES + encoded_size(record)
+            self._timetable.add(name, stored.offset, due_ms, size, _Delayed(name, stored.offset, record))
+
+    async def _deliver(self, due: Sequence[_Delayed]) -> None:
+        """Deliver records. Halving finds a record that the topic refuses, which waits for the next term."""
+        lookup = self._runtime.lookup
+        await lookup.partition_count(self._topic)
+        try:
+            await lookup.partition_count(self._topic, max(each.record.partition or 0 for each in due))
+            await self._writer.write(
+                [each.record for each in due] + [self._tombstone(each.name) for each in due]
+            )
+        except KafkaError as error:
+            is_refusal = error.code in _REFUSALS or isinstance(error, UnknownTopicError)
+            if not is_refusal or not self._writer.is_ready:
+                raise
+            if len(due) == 1:
+                _log.warning(
+                    "offset %d of %s is not delivered: %s", due[0].offset, self._partition.topic, error
+                )
+                return
+            await self._deliver(due[: len(due) // 2])
+            await self._deliver(due[len(due) // 2 :])
+
+    def _tombstone(self, name: bytes) -> EncodedRecord:
+        return EncodedRecord(self._partition.topic, None, name, partition=0)
+
+
+async def relay(runtime: ClientRuntime, topic: str) -> None:
+    """Deliver a topic's delayed records, term after term. Raises lasting failures and UnknownTopicError."""
+    while True:
+        try:
+            await _Term(runtime, topic).run()
+        except KafkaError as error:
+            if not is_passing(error) or isinstance(error, UnknownTopicError):
+                raise
+            _log.info("the relay of %s starts over: %s", topic, error)
+            await asyncio.sleep(_RETRY_PAUSE)
+
+
+async def with_delay_topics(runtime: ClientRuntime, topics: Sequence[str]) -> list[str]:
+    """Select the topics whose delay topic exists, and is visible to this client."""
+    response = await runtime.cluster.metadata([delay_topic(each) for each in topics])
+    return [each.name.removeprefix(DELAY_PREFIX) for each in describe_topics(response)]
+
+
+class DelayRelays:
+    """Runs relays in the background, one for each topic."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self._runtime = runtime
+        self._relays: dict[str, asyncio.Task[None]] = {}
+        self._lookups: list[asyncio.Task[None]] = []
+        self._is_closed = False
+
+    def serves(self, topic: str) -> bool:
+        """Whether the topic's relay is running."""
+        return topic in self._relays and not self._relays[topic].done()
+
+    def start(self, topic: str) -> None:
+        """Start the topic's relay. The relay ends when the delay topic is deleted."""
+        if not self.serves(topic) and not self._is_closed:
+            self._relays[topic] = asyncio.create_task(self._relay(topic))
+
+    def follow(self, feed: RecordFeed[K, V]) -> None:
+        """Start a relay for each topic of the feed, as soon as that topic has a delay topic."""
+        self._lookups.append(asyncio.create_task(self._follow(feed)))
+
+    async def close(self) -> None:
+        """Stop all relays."""
+        self._is_closed, tasks = True, [*self._lookups, *self._relays.values()]
+        for task in tasks:
+            if not task.cancelling():
+                task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _follow(self, feed: RecordFeed[K, V]) -> None:
+        while True:
+            if topics := [each for each in feed.consumer.topics.names if not self.serves(each)]:
+                with suppress(KafkaError, *CONNECTION_FAILURES):  # the reader reports the cluster's failures
+                    for topic in await with_delay_topics(self._runtime, topics):
+                        self.start(topic)
+            await asyncio.sleep(_LOOKUP_INTERVAL)
+
+    async def _relay(self, topic: str) -> None:
+        while True:
+            try:
+                await relay(self._runtime, topic)
+            except UnknownTopicError:
+                return
+            except KafkaError as error:
+                _log.warning("this client cannot deliver the delayed records of %s: %s", topic, error)
+                await asyncio.sleep(_LASTING_PAUSE)
+
+
+def relay_beside(runtime: ClientRuntime, feed: RecordFeed[K, V], options: ReadOptions) -> None:
+    """Deliver the delayed records of an open feed's topics, until the feed closes."""
+    if options.get("deliver_delayed", True):
+        relays = DelayRelays(runtime)
+        relays.follow(feed)
+        feed.companions.push_async_callback(relays.close)

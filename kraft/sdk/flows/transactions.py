@@ -1,0 +1,157 @@
+"""`Client.transaction`: records of several topics that become visible together, or never."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from datetime import datetime
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
+from kraft.client.producing.transactions import Dead
+from kraft.sdk.errors import ProducerFencedError, TransactionAbortedError, UsageError, explain
+from kraft.sdk.flows.delays import DelayedSending
+from kraft.sdk.flows.durations import Duration
+from kraft.sdk.flows.writer import TransactionWriter, is_passing, unique_id
+from kraft.sdk.outgoing import EncodedRecord, HeadersLike
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.typed_topic import K, TypedTopic, V
+
+MAX_OPEN = 16
+"""Open transactions of one client. Each has its own transactional id and connection."""
+
+_TIMEOUT_MS = 60_000
+_FENCED = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
+
+
+class AsyncTransaction(ABC):
+    """An open transaction, from `Client.transaction`."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self._runtime = runtime
+        self._has_ended = False
+
+    async def send(
+        self,
+        topic: TypedTopic[K, V],
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+        after: Duration | None = None,
+    ) -> None:
+        """Add a record to the transaction, without waiting for a broker. Keywords are as in `Topic.send`."""
+        if not isinstance(topic, TypedTopic) or topic.runtime is not self._runtime:
+            raise UsageError(f"{topic!r} is not a topic of this client. Pass the result of k.topic(name).")
+        record = await topic.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
+        await self._runtime.lookup.partition_count(topic.name, partition, create=True)
+        if after is not None:
+            record = await self._runtime.part(DelayedSending).divert(record, after)
+        if self._has_ended:
+            raise UsageError("The transaction has ended. Await each send inside the transaction's block.")
+        await self._add(record)
+
+    @abstractmethod
+    async def _add(self, record: EncodedRecord) -> None: ...
+
+
+class _DirectTransaction(AsyncTransaction):
+    """Sends each record at once, so the transaction may be larger than memory."""
+
+    def __init__(self, runtime: ClientRuntime, writer: TransactionWriter) -> None:
+        super().__init__(runtime)
+        self._writer = writer
+        self._in_order = asyncio.Lock()
+
+    async def _add(self, record: EncodedRecord) -> None:
+        async with self._in_order:
+            with _explained(self._runtime):
+                await self._writer.send(record)
+
+    async def end(self) -> None:
+        """Refuse further records, and wait for running sends: they must not reach the next transaction."""
+        self._has_ended = True
+        await self._in_order.acquire()
+
+
+class TransactionPool:
+    """The writers of one client. With a `transactional_id` there is one writer, and fencing is final."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self._runtime = runtime
+        self._id = runtime.settings.get("transactional_id")
+        self._places = asyncio.Semaphore(MAX_OPEN if self._id is None else 1)
+        self._idle: list[TransactionWriter] = []
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[Transaction]:
+        """Open a transaction; commit at the end of the block, or abort after an exception."""
+        async with self._writer() as writer:
+            with _explained(self._runtime):
+                state = writer.producer.state
+                if self._id is None or not (isinstance(state, Dead) and state.error.code in _FENCED):
+                    await writer.prepare()
+                writer.producer.begin()
+            transaction = _DirectTransaction(self._runtime, writer)
+            try:
+                try:
+                    yield transaction
+                finally:
+                    await transaction.end()
+                self._runtime.check()
+                with _explained(self._runtime):
+                    await writer.producer.commit()
+            finally:
+                await writer.abort()
+
+    @asynccontextmanager
+    async def _writer(self) -> AsyncIterator[TransactionWriter]:
+        runtime = self._runtime
+        runtime.check()
+        try:
+            async with asyncio.timeout(runtime.settings.get("max_block_ms", 60_000) / 1000):
+                await self._places.acquire()
+        except TimeoutError:
+            raise UsageError(
+                f"No transaction ended within max_block_ms. A client can have {MAX_OPEN} open transactions, "
+                "or one with a transactional_id. End a transaction first."
+            ) from None
+        writer = self._idle.pop() if self._idle else self._new_writer()
+        try:
+            runtime.check()
+            yield writer
+        finally:
+            self._idle.append(writer)
+            self._places.release()
+
+    def _new_writer(self) -> TransactionWriter:
+        name = self._id or unique_id(self._runtime.cluster.options.client_id)
+        writer = TransactionWriter(self._runtime, name, _TIMEOUT_MS)
+        self._runtime.on_close(writer.close)
+        return writer
+
+
+@contextmanager
+def _explained(runtime: ClientRuntime) -> Iterator[None]:
+    try:
+        yield
+    except OutcomeUnknownError as error:
+        advice = "The transaction is committed entirely or not at all. Repeating it may duplicate it."
+        raise OutcomeUnknownError(error.code, f"{error.message}. {advice}") from None
+    except (AbortableTransactionError, FatalTransactionError) as error:
+        if error.code in _FENCED and "transactional_id" in runtime.settings:
+            raise ProducerFencedError(
+                "The transaction is aborted: another client has taken over the transactional_id, or "
+                "transaction_timeout_ms has passed. Stop, or connect again to take the id back."
+            ) from error
+        if is_passing(error):
+            advice = "Repeat the transaction, within transaction_timeout_ms."
+            raise TransactionAbortedError(f"The transaction is aborted: {error}. {advice}") from error
+        raise explain(KafkaError(error.code, error.message), "The transaction is aborted. ") from error
+
+
+Transaction = AsyncTransaction

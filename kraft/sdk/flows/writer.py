@@ -1,0 +1,115 @@
+"""Writes encoded records in transactions, and tells passing failures from lasting failures."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.consuming.membership import GroupMetadata
+from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.producing.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
+from kraft.sdk.errors import explained
+from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.options import producer_options
+
+GRACE = 5.0
+"""Seconds for which one step of cleaning up may delay an exception or a cancellation."""
+
+BURST_TIMEOUT_MS = 10_000
+"""The default timeout of transactions that never wait for the application, as in Kafka Streams."""
+
+_PASSING = frozenset(
+    {
+        ErrorCode.ILLEGAL_GENERATION,
+        ErrorCode.UNKNOWN_MEMBER_ID,
+        ErrorCode.REBALANCE_IN_PROGRESS,
+        ErrorCode.STALE_MEMBER_EPOCH,
+        ErrorCode.PRODUCER_FENCED,
+        ErrorCode.INVALID_PRODUCER_EPOCH,
+        ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+        ErrorCode.INVALID_TXN_STATE,
+        ErrorCode.TRANSACTION_ABORTABLE,
+        ErrorCode.UNKNOWN_PRODUCER_ID,
+        ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
+    }
+)
+
+
+def is_passing(error: KafkaError) -> bool:
+    """Whether a new transaction may succeed, as after an outage, a rebalance or a transaction's timeout."""
+    return error.code.retriable or error.code in _PASSING
+
+
+def unique_id(prefix: str) -> str:
+    """Make a transactional id that no other producer has."""
+    return f"{prefix}-{uuid.uuid4().hex}"
+
+
+class TransactionWriter:
+    """The producer of one transactional id. `timeout_ms` applies without `transaction_timeout_ms`."""
+
+    def __init__(self, runtime: ClientRuntime, transactional_id: str, timeout_ms: int) -> None:
+        self._runtime = runtime
+        self._id = transactional_id
+        self._options = TransactionOptions(runtime.settings.get("transaction_timeout_ms", timeout_ms) / 1000)
+        self.producer = self._new_producer()
+
+    def _new_producer(self) -> TransactionalProducer:
+        options = producer_options(self._runtime.settings)
+        return TransactionalProducer(self._runtime.cluster, self._id, options, self._options)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the writer has taken over its id, and its last transaction has ended."""
+        return isinstance(self.producer.state, Ready)
+
+    async def prepare(self) -> None:
+        """Take over the id unless the writer is ready. Afterwards the id's last transaction has ended."""
+        if not self.is_ready:
+            await self.producer.close()
+            self.producer = self._new_producer()
+            with explained():
+                await self.producer.init()
+
+    async def send(self, record: EncodedRecord) -> None:
+        """Add a record to the open transaction."""
+        topic, value, key, headers, partition, timestamp_ms = record
+        with explained():
+            await self.producer.send(
+                topic, value, key=key, partition=partition, timestamp_ms=timestamp_ms, headers=headers
+            )
+
+    async def write(
+        self,
+        records: Iterable[EncodedRecord],
+        offsets: tuple[Mapping[TopicPartition, int], GroupMetadata] | None = None,
+    ) -> None:
+        """Commit records and a group's offsets as one transaction. The writer must be ready."""
+        self.producer.begin()
+        try:
+            if offsets is not None:  # first, so that an expelled member writes no record
+                await self.producer.send_offsets(*offsets)
+            for record in records:
+                await self.send(record)
+            await self.producer.commit()
+        except KafkaError:
+            await self.abort()
+            raise
+
+    async def abort(self) -> None:
+        """Try to abort an open transaction. Otherwise `prepare` or the coordinator's timeout aborts it."""
+        if isinstance(self.producer.state, Open | Broken):
+            with suppress(KafkaError, TimeoutError):
+                async with asyncio.timeout(GRACE):
+                    await self.producer.abort()
+
+    async def close(self) -> None:
+        """Abort an open transaction, and disconnect."""
+        try:
+            await self.abort()
+        finally:
+            await self.producer.close()

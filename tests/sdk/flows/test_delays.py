@@ -1,0 +1,71 @@
+"""`send(after=...)` on real brokers. The simulations check the times."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+
+import kraft
+
+
+async def first(topic: kraft.Topic, count: int) -> list[kraft.Record]:
+    async with topic.read(deliver_delayed=False) as records:
+        return [await anext(records) for _ in range(count)]
+
+
+async def test_records_arrive_unchanged_and_pass_a_longer_delay(k, name) -> None:
+    topic, stamp = k.topic(name, value=kraft.optional(bytes)), k.runtime.clock_ms() - 5
+    await topic.create(partitions=2)
+    await topic.send(b"later", partition=1, after=timedelta(days=400))
+    sent = [(b"a", b"v"), (None, b""), (b"", None)]
+    for key, value in sent:
+        await topic.send(value, key=key, headers={"h": None}, partition=1, timestamp=stamp, after=0.01)
+    assert [
+        (each.key, each.value, list(each.headers), each.partition, each.timestamp)
+        for each in await first(topic, 3)
+    ] == [(*each, [("h", None)], 1, stamp) for each in sent]
+
+
+async def test_a_delayed_record_belongs_to_its_transaction(k, orders) -> None:
+    for number in (0, 1):
+        with suppress(ZeroDivisionError):
+            async with k.transaction() as tx:
+                await tx.send(orders, number, after=0.01)
+                _ = 1 / number
+    assert (await first(orders, 1))[0].value == 1
+
+
+async def test_refused_and_foreign_records_do_not_block_the_others(k, name, caplog) -> None:
+    topic = k.topic(name)
+    await topic.create(partitions=1, config={"cleanup.policy": "compact"})
+    waiting = await topic.send(b"later", key="k", after=3600)
+    await k.topic(waiting.topic).send(b"foreign", key="k")
+    await asyncio.gather(*(topic.send(b"v", key=key, after=0.01) for key in ("a", None, "b")))
+    assert [each.key for each in await first(topic, 2)] == [b"a", b"b"]
+    assert "is not delivered" in caplog.text
+    assert "is skipped" in caplog.text
+
+
+async def test_a_delay_topic_escapes_patterns_and_goes_with_its_topic(k, orders, name) -> None:
+    waiting = await orders.send(1, after=3600)
+    async with k.read(re.compile(f".*{name}")) as records:
+        assert await records.assigned() == ((name, 0),)
+    await orders.delete()
+    with pytest.raises(kraft.UnknownTopicError):
+        await k.topic(waiting.topic).delete()
+
+
+async def test_misuse_is_refused_at_send_and_a_past_moment_means_at_once(k, orders, name) -> None:
+    for wrong in ("10m", math.nan, math.inf):
+        with pytest.raises(kraft.UsageError, match="after="):
+            await orders.send(1, after=wrong)
+    with pytest.raises(kraft.UnknownTopicError):
+        await orders.send(1, partition=1, after=1)
+    with pytest.raises(kraft.UsageError, match="shorter"):
+        await k.topic("t" * 249).send(b"", after=1)
+    assert (await orders.send(1, after=-1)).topic == name

@@ -1,0 +1,119 @@
+"""`Topic.process` stores each record's output once, however the loop is left."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+import kraft
+from tests.sdk.flows.stored import stored, values
+
+
+async def bill_the_rest(orders: kraft.Topic, invoices: kraft.Topic) -> list[int]:
+    seen = []
+    async for tx in orders.process(group=orders.name, until_end=True):
+        seen.append(tx.record.value)
+        await tx.send(invoices, tx.record.value)
+    return seen
+
+
+async def test_records_share_transactions(orders, invoices) -> None:
+    await orders.send_many(range(1000))
+    await bill_the_rest(orders, invoices)
+    billed = await stored(invoices)
+    assert [each.value for each in billed] == list(range(1000))
+    assert billed[-1].offset < 1200, "each transaction's marker takes an offset"
+
+
+@pytest.mark.parametrize(
+    ("ending", "repeated"), [("break", [2, 3]), ("commit", [3]), ("raise", [2, 3]), ("cancel", [2, 3])]
+)
+async def test_a_bare_loop_commits_the_finished_records(orders, invoices, name, ending, repeated) -> None:
+    async def bill() -> None:
+        async for tx in orders.process(group=name):
+            await tx.send(invoices, tx.record.value)
+            if tx.record.value == 2:
+                match ending:
+                    case "commit":
+                        await tx.commit()
+                    case "raise":
+                        raise LookupError
+                    case "cancel":
+                        asyncio.current_task().cancel()
+                        await asyncio.Event().wait()
+                break
+
+    await orders.send_many(range(4))
+    with suppress(LookupError, asyncio.CancelledError):
+        await asyncio.create_task(bill())
+    assert await bill_the_rest(orders, invoices) == repeated
+    assert await values(invoices) == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize(("ending", "billed"), [("break", [0, 1]), ("stop", [0, 1]), ("raise", [0])])
+async def test_a_block_tells_a_break_from_an_exception(orders, invoices, name, ending, billed) -> None:
+    await orders.send_many(range(4))
+    with suppress(LookupError):
+        async with orders.process(group=name) as processor:
+            async for tx in processor:
+                await tx.send(invoices, tx.record.value)
+                match tx.record.value, ending:
+                    case 1, "break":
+                        break
+                    case 1, "raise":
+                        raise LookupError
+                    case 1, "stop":
+                        processor.stop()
+    assert await values(invoices) == billed
+    with pytest.raises(kraft.UsageError, match="has ended"):
+        await tx.send(invoices, 9)
+
+
+async def test_closing_the_client_right_after_a_break_commits(bootstrap, orders, invoices, caplog) -> None:
+    await orders.send_many(range(3))
+    async with kraft.connect(bootstrap) as other:
+        async for tx in other.topic(orders.name, value=int).process(group=orders.name):
+            await tx.send(other.topic(invoices.name, value=int), tx.record.value)
+            if tx.record.value == 2:
+                break
+    assert await values(invoices) == [0, 1]
+    assert "call tx.commit() first" in caplog.text
+
+
+async def test_the_end_stays_fixed_while_the_loop_feeds_its_own_topic(orders, name) -> None:
+    await orders.send(0)
+    for _ in range(2):
+        async for tx in orders.process(group=name, until_end=True):
+            await orders.send(tx.record.value + 1)
+    assert await values(orders) == [0, 1, 2]
+
+
+async def test_output_that_the_broker_refuses_ends_the_loop(k, orders, invoices, name) -> None:
+    async def bill() -> None:
+        async for tx in orders.process(group=name):
+            await tx.send(k.topic(invoices.name), bytes(1_100_000))
+
+    await orders.send(1)
+    with pytest.raises(kraft.RecordTooLargeError):
+        await bill()
+    assert await bill_the_rest(orders, invoices) == [1]
+
+
+async def test_misuse_is_explained(bootstrap, orders, name) -> None:
+    with pytest.raises(kraft.UsageError, match="group="):
+        orders.process()
+    with pytest.raises(kraft.UsageError, match="retries="):
+        orders.process(group=name, retries=1)
+    await orders.send(1)
+    other = await kraft.connect(bootstrap, buffer_memory=1000)
+    async with other.topic(name).process(group=name) as processor:
+        tx = await anext(processor)
+        with pytest.raises(kraft.UsageError, match="not a topic of this client"):
+            await tx.send(orders, 1)
+        with pytest.raises(kraft.BufferFullError):
+            await tx.send(other.topic(name), bytes(1000))
+        await other.close()
+        with pytest.raises(kraft.ClientClosedError):
+            await anext(processor)
