@@ -11,33 +11,35 @@ import re
 import runpy
 import time
 from pathlib import Path
+from typing import Any
 from unittest.mock import patch
 
-from kraft.process.loop_watch import LoopWatch
+from kraft.node import run_node
 
 TICK = 0.001
 """Seconds between readings. A turn is overestimated by up to this much."""
 REPORTED_FROM = 0.002
+_STARTED = "loop turns are metered"
 
 
-class ReportingWatch(LoopWatch):
-    """Reads the CPU clock in every turn of a busy loop."""
+async def _run_metered(*arguments: Any, **keywords: Any) -> None:
+    print(_STARTED, flush=True)
+    _tick(time.thread_time())
+    await run_node(*arguments, **keywords)
 
-    def start(self) -> None:
-        super().start()
-        self._tick(time.thread_time())
 
-    def _tick(self, before: float) -> None:
-        now = time.thread_time()
-        if now - before >= REPORTED_FROM:
-            print(f"loop turn of {(now - before) * 1000:.1f} ms", flush=True)
-        asyncio.get_running_loop().call_later(TICK, self._tick, now)
+def _tick(before: float) -> None:
+    now = time.thread_time()
+    if now - before >= REPORTED_FROM:
+        print(f"loop turn of {(now - before) * 1000:.1f} ms", flush=True)
+    asyncio.get_running_loop().call_later(TICK, _tick, now)
 
 
 class TurnReports:
     """Follows the output of a metered node."""
 
     def __init__(self, path: Path) -> None:
+        assert _STARTED.encode() in path.read_bytes(), f"{path} is not the output of a metered node"
         self._path = path
         self._read = 0
 
@@ -49,5 +51,5 @@ class TurnReports:
 
 
 if __name__ == "__main__":
-    with patch("kraft.node.LoopWatch", ReportingWatch):
+    with patch("kraft.node.run_node", _run_metered):
         runpy.run_module("kraft", run_name="__main__")

@@ -51,8 +51,7 @@ class MeteredBroker:
         self, cluster: LocalCluster, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         self._reader, self._writer = reader, writer
-        names = [cluster.processes[node_id].name for node_id in (1, FIRST_CONTROLLER_ID)]
-        self._reports = [TurnReports(cluster.plan.directory / f"{name}.log") for name in names]
+        self._reports = [TurnReports(cluster.processes[each].log_path) for each in (1, FIRST_CONTROLLER_ID)]
         self.figures: list[Figure] = []
 
     @contextlib.asynccontextmanager
