@@ -35,6 +35,7 @@ NAMES = (
     "groups",
     "transactions",
     "loop_holds",
+    "clients",
 )
 """Modules of this package with a coroutine function `measure`, in the order they run."""
 

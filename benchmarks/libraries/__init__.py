@@ -1,0 +1,1 @@
+"""The same work for each Python client library, with default settings and in its own idiom."""

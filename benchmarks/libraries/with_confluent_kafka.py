@@ -1,0 +1,71 @@
+"""The `Library` of confluent-kafka."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import closing
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from benchmarks.clients import quiet
+from benchmarks.libraries.work import Cost, Stopwatch
+
+
+async def produce(servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+    """Use `produce` and `flush`, without delivery callbacks."""
+    producer = _producer(servers, topic)
+    producer.produce(topic, b"")
+    producer.flush()
+    watch = Stopwatch()
+    for value in values:
+        while True:
+            try:
+                producer.produce(topic, value)
+                break
+            except BufferError:
+                producer.poll(0.001)
+    producer.flush()
+    return watch.read()
+
+
+async def consume(servers: str, topic: str, size: int) -> Cost:
+    """Use `consume`, whose short timeout keeps the last call from waiting for a full list."""
+    with closing(_consumer(servers, topic)) as consumer:
+        watch = Stopwatch()
+        while size > 0:
+            for message in consumer.consume(500, 0.002):
+                size -= len(message.value())
+        return watch.read()
+
+
+async def iterate(servers: str, topic: str, size: int) -> Cost:
+    """Use `poll`."""
+    with closing(_consumer(servers, topic)) as consumer:
+        watch = Stopwatch()
+        while size > 0:
+            size -= len(consumer.poll().value())
+        return watch.read()
+
+
+async def echo(servers: str, topic: str, values: Sequence[bytes]) -> AsyncIterator[None]:
+    """Use `flush`, which skips `linger.ms`."""
+    producer = _producer(servers, topic)
+    with closing(_consumer(servers, topic)) as consumer:
+        for value in values:
+            producer.produce(topic, value)
+            producer.flush()
+            consumer.poll()
+            yield
+
+
+def _producer(servers: str, topic: str) -> Producer:
+    producer = Producer(quiet(servers))
+    producer.list_topics(topic)
+    return producer
+
+
+def _consumer(servers: str, topic: str) -> Consumer:
+    consumer = Consumer(quiet(servers) | {"group.id": "unused", "enable.auto.commit": False})
+    consumer.get_watermark_offsets(TopicPartition(topic, 0))
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    return consumer

@@ -1,0 +1,41 @@
+"""The interface of a library's module, and its stopwatch."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Sequence
+from typing import NamedTuple, Protocol
+
+
+class Cost(NamedTuple):
+    """Seconds of wall time, and of CPU time in all threads of the client's process."""
+
+    wall: float
+    cpu: float
+
+
+class Stopwatch:
+    """Runs from its creation."""
+
+    def __init__(self) -> None:
+        self._wall, self._cpu = time.perf_counter(), time.process_time()
+
+    def read(self) -> Cost:
+        """The time so far."""
+        return Cost(time.perf_counter() - self._wall, time.process_time() - self._cpu)
+
+
+class Library(Protocol):
+    """A library's module. Topics have one partition, and stopwatches start after connecting."""
+
+    async def produce(self, servers: str, topic: str, values: Sequence[bytes]) -> Cost:
+        """Send all values by the library's fastest ordinary call, and wait for the acknowledgements."""
+
+    async def consume(self, servers: str, topic: str, size: int) -> Cost:
+        """Read in batches, until the lengths of the values add up to `size`."""
+
+    async def iterate(self, servers: str, topic: str, size: int) -> Cost:
+        """Like `consume`, record by record."""
+
+    def echo(self, servers: str, topic: str, values: Sequence[bytes]) -> AsyncIterator[None]:
+        """Send each value to an empty topic, and yield when the value is acknowledged and read."""
