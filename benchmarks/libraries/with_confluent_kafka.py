@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -47,15 +47,22 @@ async def iterate(servers: str, topic: str, size: int) -> Cost:
         return watch.read()
 
 
-async def echo(servers: str, topic: str, values: Sequence[bytes]) -> AsyncIterator[None]:
-    """Use `flush`, which skips `linger.ms`."""
+async def echo(
+    servers: str, topic: str, values: Sequence[bytes], wait: Callable[[Producer], object] = Producer.poll
+) -> AsyncIterator[None]:
+    """Wait for the delivery report, which takes `linger.ms`."""
     producer = _producer(servers, topic)
     with closing(_consumer(servers, topic)) as consumer:
         for value in values:
-            producer.produce(topic, value)
-            producer.flush()
+            producer.produce(topic, value, on_delivery=lambda *_: None)
+            wait(producer)
             consumer.poll()
             yield
+
+
+def flushed_echo(servers: str, topic: str, values: Sequence[bytes]) -> AsyncIterator[None]:
+    """Like `echo`, with a `flush` after each record, which skips `linger.ms`."""
+    return echo(servers, topic, values, Producer.flush)
 
 
 def _producer(servers: str, topic: str) -> Producer:

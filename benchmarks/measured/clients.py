@@ -4,6 +4,9 @@ Each library runs with its default settings in a fresh process, against one brok
 libraries take turns, and each library's best round counts. All consumers read the same records, which
 confluent-kafka wrote, and look at each value. Latency is the median time until a lone record is acknowledged
 and read. The notes give the client's CPU time too, which depends less on the machine's load.
+
+Three comparisons have no bound, and show the SDK's weaker sides: reading one by one, values of varying size,
+and confluent-kafka's latency with a flush after each record.
 """
 
 from __future__ import annotations
@@ -26,6 +29,9 @@ PATIENCE = 120.0
 DIVISORS = {"kraft": 1, "aiokafka": 3, "kafka-python": 10, "confluent-kafka": 1}
 """Slower libraries get a fraction of the records, so that all runs take a similar time."""
 
+LOADS = (("100 B", [100], 300_000), ("1 KiB", [1024], 100_000), ("50 to 150 B", range(50, 151), 150_000))
+"""Names, sizes of values, and numbers of records."""
+
 WORKS = {"produce": "produce", "consume": "consume", "iterate": "consume one by one"}
 
 _TIMED = "import asyncio, sys, time\nstart = time.perf_counter()\n{}\nprint(time.perf_counter() - start)"
@@ -41,28 +47,35 @@ _IMPORTS = {
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Rates with values of 100 bytes and of 1 KiB, then latency and imports."""
+    """Rates for each load, then latency and imports."""
     figures: list[Figure] = []
-    for label, size, count in (("100 B", 100, 300_000), ("1 KiB", 1024, 100_000)):
+    for label, sizes, count in LOADS:
         bench.say(f"{label}: up to {count:,} records for each library")
-        rounds = [await _round(bench, list(WORKS), count, size) for _ in range(bench.rounds(5, 1))]
-        for work, name in WORKS.items():
-            figures += _rates(f"{name} {label}", _best(rounds, work), bounded=work != "iterate")
-    rounds = [await _round(bench, ["echo"], 1000, 100) for _ in range(bench.rounds(5, 1))]
-    return [*figures, *_latencies(_best(rounds, "echo")), *await _imports(bench)]
-
-
-async def _round(bench: Bench, works: Sequence[str], count: int, size: int) -> dict[tuple[str, str], Cost]:
-    """The cost of a record by work and library, on a fresh broker."""
-    costs = {}
-    async with bench.cluster(1, 1) as cluster, kraft.connect(cluster.plan.bootstrap) as k:
-        for library in DIVISORS:
-            await k.topic(library).create(partitions=1)
+        works = list(WORKS) if len(sizes) == 1 else ["produce", "consume"]
+        costs = await _best(bench, [(work, library) for work in works for library in DIVISORS], count, sizes)
         for work in works:
-            for library, divisor in DIVISORS.items():
-                topic = library if work in ("produce", "echo") else "confluent-kafka"
-                task = (library, work, cluster.plan.bootstrap, topic, f"{count // divisor}", f"{size}")
-                costs[work, library] = Cost(*json.loads(await _python("-m", "benchmarks.libraries", *task)))
+            figures += _rates(
+                f"{WORKS[work]} {label}", costs[work], bounded=work != "iterate" and len(sizes) == 1
+            )
+    echoes = [*(("echo", library) for library in DIVISORS), ("flushed_echo", "confluent-kafka")]
+    costs = await _best(bench, echoes, 300, [100])
+    flushed = {"confluent-kafka with flush": costs["flushed_echo"]["confluent-kafka"]}
+    return [*figures, *_latencies(costs["echo"] | flushed), *await _imports(bench)]
+
+
+async def _best(
+    bench: Bench, tasks: Sequence[tuple[str, str]], count: int, sizes: Sequence[int]
+) -> dict[str, dict[str, Cost]]:
+    """The lowest cost of a record by work and library. Each round has a fresh broker."""
+    costs: dict[str, dict[str, Cost]] = {work: {} for work, _ in tasks}
+    for _ in range(bench.rounds(5, 1)):
+        async with bench.cluster(1, 1) as cluster, kraft.connect(cluster.plan.bootstrap) as k:
+            for work, library in tasks:
+                topic = "produce.confluent-kafka" if work in ("consume", "iterate") else f"{work}.{library}"
+                await k.topic(topic).create(partitions=1, exist_ok=True)
+                task = (library, work, cluster.plan.bootstrap, topic, count // DIVISORS[library], *sizes)
+                cost = Cost(*json.loads(await _python("-m", "benchmarks.libraries", *map(str, task))))
+                costs[work][library] = min(cost, costs[work].get(library, cost))
     return costs
 
 
@@ -78,10 +91,6 @@ async def _python(*arguments: str) -> bytes:
     return output
 
 
-def _best(rounds: Sequence[Mapping[tuple[str, str], Cost]], work: str) -> dict[str, Cost]:
-    return {library: min(each[work, library] for each in rounds) for library in DIVISORS}
-
-
 def _rates(name: str, costs: Mapping[str, Cost], *, bounded: bool) -> Iterator[Figure]:
     ours = costs["kraft"]
     yield Figure(f"SDK, {name}", 1 / ours.wall, "records/s", note=f"{ours.cpu * 1e6:.2f} µs of CPU each")
@@ -95,10 +104,11 @@ def _rates(name: str, costs: Mapping[str, Cost], *, bounded: bool) -> Iterator[F
 def _latencies(costs: Mapping[str, Cost]) -> Iterator[Figure]:
     ours = costs["kraft"]
     yield Figure("SDK, latency p50", ours.wall * 1e3, "ms", note=f"{ours.cpu * 1e3:.2f} ms of CPU")
-    for library in RATE_BOUNDS:
+    for library in (each for each in costs if each != "kraft"):
+        most = 1.0 if library in RATE_BOUNDS else None
         wall, cpu = costs[library]
         note = f"{wall * 1e3:.2f} ms, {cpu * 1e3:.2f} ms of CPU"
-        yield Figure(f"SDK / {library}, latency p50", ours.wall / wall, "times", 1.0, note)
+        yield Figure(f"SDK / {library}, latency p50", ours.wall / wall, "times", most, note)
 
 
 async def _imports(bench: Bench) -> list[Figure]:

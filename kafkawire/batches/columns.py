@@ -1,7 +1,8 @@
 """Decodes the records of a batch in bulk, into one list for each field.
 
-The loops inline the common varints and check each record's length. `reader.parse_records` decodes a batch
-that fails a check, and names the fault.
+1. Records of equal size are cut out as a table (`uniform_runs`).
+2. Other records take one loop, which inlines the common varints and checks each record's length.
+3. `reader.parse_records` decodes a compacted batch, and names the fault of a batch that fails a check.
 """
 
 from __future__ import annotations
@@ -10,11 +11,19 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from kafkawire.aliases import Buffer
 from kafkawire.batches.header import BatchHeader
 from kafkawire.batches.reader import parse_records, read_headers
+from kafkawire.batches.uniform_runs import uniform_runs
 from kafkawire.codec.varints import read_varint, read_varlong
 
 RecordHeaders = Sequence[tuple[str, bytes | None]]
+
+_Fields = tuple[list[int], list[bytes | None], list[bytes | None], list[RecordHeaders]]
+"""Timestamps, keys, values and headers."""
+
+_LARGE_RECORD = 512
+"""Bytes of a record from which a copy costs more than the slower slices of a memoryview."""
 
 _NULL = 1
 """The length -1 as a zigzag varint."""
@@ -46,20 +55,40 @@ def has_every_offset(header: BatchHeader) -> bool:
     return header.record_count == header.last_offset_delta + 1
 
 
-def read_columns(payload: bytes, header: BatchHeader) -> Columns:
+def read_columns(payload: Buffer, header: BatchHeader) -> Columns:
     """Decode a batch's decompressed records section, which has passed `check_record_count`.
 
     Raises KafkaError(INVALID_RECORD).
     """
+    if len(payload) < header.record_count * _LARGE_RECORD:
+        payload = bytes(payload)
     if has_every_offset(header):
         with suppress(IndexError):
-            if (columns := _columns(payload, header)) is not None:
-                return columns
-    rows = [(*record[:4], tuple(record.headers)) for record in parse_records(payload, header)]
+            if fields := _of_equal_sizes(payload, header) or _of_any_sizes(bytes(payload), header):
+                timestamps, keys, values, headers = fields
+                if header.log_append_time:
+                    timestamps = [header.max_timestamp] * header.record_count
+                return Columns(
+                    range(header.base_offset, header.next_offset), timestamps, keys, values, headers
+                )
+    rows = [(*record[:4], tuple(record.headers)) for record in parse_records(bytes(payload), header)]
     return Columns(*zip(*rows, strict=True)) if rows else Columns((), (), (), (), ())
 
 
-def _columns(payload: bytes, header: BatchHeader) -> Columns | None:
+def _of_equal_sizes(payload: Buffer, header: BatchHeader) -> _Fields | None:
+    runs = uniform_runs(payload, header.record_count)
+    if runs is None:
+        return None
+    fields: _Fields = [], [], [], [()] * header.record_count
+    timestamps, keys, values, _ = fields
+    for run in runs:
+        timestamps += run.timestamps(header.base_timestamp)
+        keys += run.column(run.key)
+        values += run.column(run.value)
+    return fields
+
+
+def _of_any_sizes(payload: bytes, header: BatchHeader) -> _Fields | None:
     count, base = header.record_count, header.base_timestamp
     timestamps = [base] * count
     keys: list[bytes | None] = [None] * count
@@ -102,10 +131,7 @@ def _columns(payload: bytes, header: BatchHeader) -> Columns | None:
             headers[index], at = _headers(payload, at, end)
         if at + 1 != end or size < -1:
             return None
-    if header.log_append_time:
-        timestamps = [header.max_timestamp] * count
-    offsets = range(header.base_offset, header.base_offset + count)
-    return Columns(offsets, timestamps, keys, values, headers) if end == len(payload) else None
+    return (timestamps, keys, values, headers) if end == len(payload) else None
 
 
 def _headers(payload: bytes, at: int, end: int) -> tuple[RecordHeaders, int]:

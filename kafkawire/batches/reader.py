@@ -42,7 +42,7 @@ def records(
     return parse_records(payload, header)
 
 
-def check_record_count(payload: bytes, header: BatchHeader) -> None:
+def check_record_count(payload: Buffer, header: BatchHeader) -> None:
     """Raise KafkaError(INVALID_RECORD) if the records section is too short for the header's count."""
     if not 0 <= header.record_count * SMALLEST_RECORD <= len(payload):
         raise _invalid(f"{header.record_count} records do not fit into {len(payload)} bytes")

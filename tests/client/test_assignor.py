@@ -5,7 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kafkawire.consumer_protocol import Subscription
 from kraft.client.consuming.assignor import Subscriber, assign_ranges
+from kraft.client.consuming.groups.sticky_assignor import assign_sticky
 
 
 def test_each_topic_is_cut_into_runs_and_the_first_members_have_one_more() -> None:
@@ -48,3 +50,52 @@ def test_every_partition_that_anybody_wants_has_one_reader_who_wants_it(
         if readers:
             sizes = [len(shares[name]) for name in readers]
             assert max(sizes) - min(sizes) <= 1
+
+
+def sticky_round(
+    wishes: dict[str, set[str]], before: dict[str, set], counts: dict[str, int]
+) -> dict[str, set]:
+    """One generation, in which no member may get a partition that another member owns."""
+    members = {
+        name: Subscription(3, tuple(topics), tuple((topic, (n,)) for topic, n in before.get(name, ())))
+        for name, topics in wishes.items()
+    }
+    after = {
+        name: {(topic, n) for topic, indexes in topics.items() for n in indexes}
+        for name, topics in assign_sticky(members, counts).items()
+    }
+    assert all(after[a].isdisjoint(before.get(b, ())) for a in wishes for b in wishes if a != b)
+    return after
+
+
+@given(
+    groups=st.lists(st.dictionaries(st.sampled_from("abcde"), st.sets(st.sampled_from("xyz"))), max_size=4),
+    counts=st.fixed_dictionaries(dict.fromkeys("xyz", st.integers(0, 9))),
+)
+def test_sticky_assignment_settles_in_balance(
+    groups: list[dict[str, set[str]]], counts: dict[str, int]
+) -> None:
+    held: dict[str, set] = {}
+    for wishes in groups:
+        for _ in range(8):
+            held = sticky_round(wishes, held, counts)
+        assert sticky_round(wishes, held, counts) == held
+        wanted = {(topic, n) for topics in wishes.values() for topic in topics for n in range(counts[topic])}
+        assert sorted(each for partitions in held.values() for each in partitions) == sorted(wanted)
+        for name, partitions in held.items():
+            for topic, _ in partitions:
+                assert topic in wishes[name]
+                assert all(
+                    len(held[other]) + 1 >= len(partitions) for other in wishes if topic in wishes[other]
+                )
+
+
+def test_new_member_costs_only_its_share() -> None:
+    before = sticky_round({name: {"x"} for name in "abc"}, {}, {"x": 12})
+    after = sticky_round({name: {"x"} for name in "abcd"}, before, {"x": 12})
+    assert [len(before[name] - after[name]) for name in "abc"] == [1, 1, 1]
+
+
+def test_later_generation_wins_a_disputed_partition() -> None:
+    members = {name: Subscription(3, ("x",), (("x", (0,)),), None, age) for name, age in (("a", 5), ("b", 4))}
+    assert assign_sticky(members, {"x": 1}) == {"a": {"x": [0]}, "b": {}}

@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch
-from kraft.client.consuming.decoding import decode
+from kraft.client.consuming.decoding import MAX_DECOMPRESSED, decode, split_batches
 from kraft.client.consuming.offset_lookup import Found
 
 
@@ -85,3 +86,16 @@ def test_records_before_a_corrupt_batch_come_first() -> None:
     assert [each.value for each in decode(data, 0, None, committed_only=False).records] == [b"good"]
     with pytest.raises(KafkaError, match="offset 1"):
         decode(data, 1, None, committed_only=False)
+
+
+@given(position=st.integers(0, 6), cut=st.slices(6))
+def test_lazy_records_are_a_sequence(position: int, cut: slice) -> None:
+    data = memoryview(batch(0, b"a", b"b", b"c") + batch(3, b"d") + batch(4, b"e", b"f"))
+    lazy = split_batches(data, position, None, committed_only=False, lazy=True).records[cut]
+    assert [each.offset for each in lazy] == list(range(position, 6))[cut]
+    assert [lazy[index] for index in range(len(lazy))] == list(lazy)
+
+
+def test_decompression_stops_at_its_limit() -> None:
+    huge = build_batch([(0, None, bytes(MAX_DECOMPRESSED))], compression=Compression.LZ4)
+    assert decode(memoryview(huge + batch(1, b"later")), 0, None, committed_only=False).next_offset == 1

@@ -10,9 +10,11 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kafkawire.aliases import Buffer
 from kafkawire.batches.reader import check_record_count, records_section
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
+    BATCH_OVERHEAD,
     BatchHeader,
     ControlType,
     Record,
@@ -26,6 +28,9 @@ from kraft.client.consuming.offset_lookup import NO_EPOCH, Found
 
 MAX_DECOMPRESSED = 32 * 1024 * 1024
 """Bytes of one partition's response after which the remaining batches are left to the next fetch."""
+
+_SHARED_BATCH = 64 * 1024
+"""Bytes from which a batch stays in the response. A smaller batch is copied, which frees the response."""
 
 
 class Decoded(NamedTuple):
@@ -110,10 +115,12 @@ def split_batches(
     return Decoded(LazyRecords.from_offset(taken, first_offset), position, epochs)
 
 
-def _payload(data: memoryview, start: int, header: BatchHeader) -> bytes:
+def _payload(data: memoryview, start: int, header: BatchHeader) -> Buffer:
     if not check_crc(data, start, header):
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "wrong checksum")
-    payload = records_section(header, data, start)
+    payload: Buffer = data[start + BATCH_OVERHEAD : start + header.size]
+    if header.compression or header.size < _SHARED_BATCH:
+        payload = records_section(header, data, start)
     check_record_count(payload, header)
     return payload
 

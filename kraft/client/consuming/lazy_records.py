@@ -6,6 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from typing import overload
 
+from kafkawire.aliases import Buffer
 from kafkawire.batches.columns import Columns, has_every_offset, read_columns
 from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader, Record
@@ -16,7 +17,7 @@ class FetchedBatch:
 
     __slots__ = ("_columns", "first", "header", "offsets", "payload")
 
-    def __init__(self, header: BatchHeader, payload: bytes, first: int) -> None:
+    def __init__(self, header: BatchHeader, payload: Buffer, first: int) -> None:
         self.header = header
         self.payload = payload
         self.first = first

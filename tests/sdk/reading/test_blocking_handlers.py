@@ -1,0 +1,66 @@
+"""Heartbeats, timeouts and cancellation do not depend on a handler that never awaits."""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import kraft
+from kraft.client.cluster import Cluster
+from kraft.client.consuming.group_consumer import GroupConsumer
+from kraft.client.consuming.membership import GroupOptions
+from kraft.local_cluster import LocalCluster, plan_cluster
+from tests.sdk.reading.steps import PATIENCE, Numbers, take
+
+SHORT_SESSIONS = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.min.session.timeout.ms": "2000",
+    "group.consumer.min.session.timeout.ms": "2000",
+    "group.consumer.session.timeout.ms": "2000",
+    "group.consumer.min.heartbeat.interval.ms": "100",
+    "group.consumer.heartbeat.interval.ms": "100",
+}
+
+
+async def test_handler_without_await_can_be_cancelled(numbers: Numbers) -> None:
+    async with numbers.read(max_poll_records=1) as records:
+        await take(records, 1)
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await take(records, 5)
+
+
+async def outlast_a_session(bootstrap: str) -> None:
+    """Return when the coordinator has expired a member that joins after this call."""
+    options = GroupOptions("witness", session_timeout=2.5, heartbeat_interval=0.1)
+    async with Cluster(bootstrap) as cluster, asyncio.timeout(PATIENCE):
+        for _ in range(2):
+            member = GroupConsumer(cluster, ["numbers"], options)
+            while not member.assignment:
+                await member.poll(0.05)
+            await member.close(leave=False)
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+async def test_blocked_event_loop_keeps_its_sessions(tmp_path: Path) -> None:
+    async with LocalCluster(plan_cluster(1, 1, tmp_path), SHORT_SESSIONS) as cluster:
+        await cluster.start()
+        async with kraft.connect(
+            cluster.plan.bootstrap, session_timeout_ms=2000, heartbeat_interval_ms=100
+        ) as k:
+            topic = k.topic("numbers", value=int)
+            await topic.create(partitions=1)
+            await topic.send_many(range(2))
+            readers: Any = [topic.read(group=each, group_protocol=each) for each in ("consumer", "classic")]
+            async with readers[0], readers[1]:
+                assert [await take(each, 1) for each in readers] == [[0], [0]]
+                with ThreadPoolExecutor() as pool:
+                    pool.submit(asyncio.run, outlast_a_session(cluster.plan.bootstrap)).result()
+                for reader in readers:
+                    await reader.commit()
+                    assert await take(reader, 1) == [1]
