@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from enum import Enum, auto
+from functools import cache
 from typing import Generic
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -130,6 +131,7 @@ class RecordFeed(Generic[K, V]):
             if isinstance(self.consumer, TopicConsumer):
                 await self.consumer.start()
         self._runtime.check()
+        _keep_heap_warm()
         self._state = _State.OPEN
         if not self._is_auxiliary:
             self._runtime.on_close(self._close_with_client)
@@ -194,3 +196,13 @@ class RecordFeed(Generic[K, V]):
                 raise
             raise KafkaError(error.code, f"{error.message}. {_ADVICE[error.code]}") from error
         self.handout.add(fetched)
+
+
+@cache
+def _keep_heap_warm() -> None:
+    """Free one large block, whose pages are never touched.
+
+    glibc keeps twice the size of the largest freed block (mallopt(3)). Otherwise the heap shrinks after each
+    response, and page faults take a third of the time for records of 1 KiB.
+    """
+    bytes(8 * 1024 * 1024)

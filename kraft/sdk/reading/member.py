@@ -95,27 +95,38 @@ class ReadingMember(Generic[K, V]):
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commit `offsets`, by default the progress since the last commit."""
         async with self._in_order:
-            offsets = self._progress() if offsets is None else dict(offsets)
-            for topic, index in sorted(offsets.keys() - self.consumer.fetcher.partitions):
-                raise CommitFailedError(f"Cannot commit: {topic}-{index} is not assigned. {_ADVICE}")
-            self._forget(tuple(offsets))  # a failed commit may have been stored
+            if offsets is not None:
+                await self._store(dict(offsets))
+                return
             try:
-                with explained():
-                    await self.consumer.commit(offsets)
+                await self._store(self._progress())
             except KafkaError as error:
-                if type(error) is KafkaError and error.code in _NOT_OWNER:
-                    reason = f"group {self._group!r} has rebalanced without this reader"
-                    raise CommitFailedError(f"Cannot commit: {reason}. {_ADVICE}") from error
-                raise
-            self._committed.update(offsets)
+                if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    raise
+                with explained():
+                    await self.consumer.cluster.refresh()
+                await self._store({each: at for each, at in self._progress().items() if self._exists(each)})
+
+    async def _store(self, offsets: dict[TopicPartition, int]) -> None:
+        for topic, index in sorted(offsets.keys() - self.consumer.fetcher.partitions):
+            raise CommitFailedError(f"Cannot commit: {topic}-{index} is not assigned. {_ADVICE}")
+        self._forget(tuple(offsets))  # a failed commit may have been stored
+        try:
+            with explained():
+                await self.consumer.commit(offsets)
+        except KafkaError as error:
+            if type(error) is KafkaError and error.code in _NOT_OWNER:
+                reason = f"group {self._group!r} has rebalanced without this reader"
+                raise CommitFailedError(f"Cannot commit: {reason}. {_ADVICE}") from error
+            raise
+        self._committed.update(offsets)
 
     def _progress(self) -> dict[TopicPartition, int]:
-        missing = self.consumer.topics.missing
-        return {
-            partition: offset
-            for partition, offset in self.handout.handled().items()
-            if offset != self._committed.get(partition) and partition.topic not in missing
-        }
+        return {each: at for each, at in self.handout.handled().items() if at != self._committed.get(each)}
+
+    def _exists(self, partition: TopicPartition) -> bool:
+        topic = self.consumer.cluster.topics.get(partition.topic)
+        return topic is not None and topic.topic_id == self.consumer.fetcher.topic_id(partition)
 
     def _forget(self, partitions: Partitions) -> None:
         for partition in partitions:

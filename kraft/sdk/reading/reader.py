@@ -66,7 +66,10 @@ class TopicReader(Generic[K, V]):
 
     async def close(self) -> None:
         """Commit the handled records, leave the group, and end the iteration. Any task may call this."""
-        await (self._feed.close(failing=False) if self._handling is None else self._handling.stop())
+        if self._handling is not None:
+            await self._handling.stop()
+        elif not self._feed.is_closing:  # a callback must not wait for itself
+            await self._feed.close(failing=False)
 
     # -- records ----------------------------------------------------------------------------------
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -14,7 +16,7 @@ from kraft.client.cluster import Cluster
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
 from kraft.local_cluster import LocalCluster, plan_cluster
-from tests.sdk.reading.steps import PATIENCE, Numbers, take
+from tests.sdk.reading.steps import PATIENCE, Numbers, stored, take
 
 SHORT_SESSIONS = {
     "group.initial.rebalance.delay.ms": "0",
@@ -26,12 +28,30 @@ SHORT_SESSIONS = {
 }
 
 
-async def test_handler_without_await_can_be_cancelled(numbers: Numbers) -> None:
-    async with numbers.read(max_poll_records=1) as records:
-        await take(records, 1)
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0):
-                await take(records, 5)
+INTERRUPTED = """
+import asyncio, signal, sys, time, kraft
+
+async def main(servers, name):
+    async with kraft.connect(servers) as k, k.topic(name, value=int).read(group=name) as records:
+        async for record in records:
+            print(record.value, end="")
+            if record.value == 3:
+                signal.raise_signal(signal.SIGINT)
+                time.sleep(0.02)  # the handler's work, which outlasts a turn
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+try:
+    asyncio.run(main(*sys.argv[1:]))
+except KeyboardInterrupt:
+    print(" interrupted")
+"""
+
+
+async def test_ctrl_c_reaches_a_handler_without_await(numbers: Numbers, bootstrap: str) -> None:
+    command = [sys.executable, "-W", "error", "-c", INTERRUPTED, bootstrap, numbers.name]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    assert (ended.stdout, ended.stderr) == ("0123 interrupted\n", "")
+    assert await stored(numbers) == 4
 
 
 async def outlast_a_session(bootstrap: str) -> None:

@@ -1,18 +1,22 @@
-"""Rebalances in both protocols, static members, and groups that librdkafka shares."""
+"""Rebalances in both protocols, static members, and groups that librdkafka or Java shares."""
 
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import confluent_kafka
 import pytest
 
 import kraft
+from interop import apache_kafka
+from interop.jvm import SHORT_LIVED, java, serving
 from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kraft.client.consuming.membership import Joining, Member
 from tests.sdk.reading.steps import PATIENCE, Numbers, serve, share, take
+from tests.sdk.servers.apache import CACHE
 
 
 def noting(events: list[tuple[str, int]]) -> Any:
@@ -122,3 +126,26 @@ async def share_with_librdkafka(
         finally:
             await asyncio.to_thread(theirs.close)
         await serve(ours, until=lambda: len(ours.assignment) == 2)
+
+
+@pytest.mark.apache
+async def test_cooperative_group_with_java(apache_bootstrap: str, name: str, tmp_path: Path) -> None:
+    """Our member leads first. After that member has left, Java's member leads."""
+    command = java(
+        await asyncio.to_thread(apache_kafka.download, CACHE),
+        "org.apache.kafka.tools.VerifiableConsumer",
+        *("--bootstrap-server", apache_bootstrap, "--topic", name, "--group-id", name),
+        *("--assignment-strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor"),
+        options=SHORT_LIVED,
+    )
+    async with kraft.connect(apache_bootstrap, group_protocol="classic", heartbeat_interval_ms=100) as k:
+        topic, events = k.topic(name), []
+        await topic.create(partitions=2)
+        async with topic.read(group=name, **noting(events)) as leader:
+            await leader.assigned()
+            async with serving(command, tmp_path / "java.log", b"startup_complete"):
+                await share(leader)
+                assert events == [("assigned", 2), ("revoked", 1)]
+                await leader.close()
+                async with topic.read(group=name) as follower:
+                    await share(follower)

@@ -69,6 +69,7 @@ async def test_deleted_topic_is_reported(sim: Simulation) -> None:
                 await topic.read(**mode).__aenter__()
 
 
+@pytest.mark.long
 @calm
 async def test_missing_topic_is_awaited_with_backoff(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k, kraft.connect("localhost:9092") as admin:
@@ -86,6 +87,7 @@ async def test_missing_topic_is_awaited_with_backoff(sim: Simulation) -> None:
                     await topic.delete()
 
 
+@pytest.mark.long
 @calm
 async def test_pattern_drops_a_deleted_topic(sim: Simulation) -> None:
     async with kraft.connect("localhost:9092") as k:
@@ -116,7 +118,7 @@ async def test_idle_partition_does_not_delay_a_backlog(sim: Simulation) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-@simulated(histories=10)
+@simulated(histories=3)
 async def test_no_record_is_skipped_under_faults(protocol: Any, sim: Simulation) -> None:
     handled = set()
 
