@@ -1,11 +1,10 @@
-"""The settings of a fetch, and the request that follows from the settings."""
+"""Builds and sends the Fetch request for the partitions of one leader."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-
-import msgspec
+from typing import TYPE_CHECKING
 
 from kafkawire.apis import ApiKey
 from kafkawire.fetch import FetchPartition, FetchRequest
@@ -15,29 +14,14 @@ from kraft.client.connections import WITH_TOPIC_IDS, Connection
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 
+if TYPE_CHECKING:
+    from kraft.client.consuming.fetcher import FetchOptions
+
 _FIRST_WITH_IDS = 13
 """The first version of Fetch that refers to topics by id, from Kafka 3.1."""
 
 LedPartitions = Mapping[TopicPartition, tuple[PartitionBuffer, Leader]]
 """The partitions of one fetch. The least recently served partition comes first."""
-
-
-class FetchOptions(msgspec.Struct, frozen=True):
-    """Fetch settings. Sizes are bytes, times are seconds.
-
-    A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
-    is out of range; with None, the consumer raises an error instead. Fetching pauses while more than
-    `buffer_bytes` wait to be taken. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
-    """
-
-    max_bytes: int = 8 * 1024 * 1024
-    partition_max_bytes: int = 1024 * 1024
-    max_wait: float = 0.5
-    stall: float = 3.0
-    committed_only: bool = False
-    reset: int | None = None
-    buffer_bytes: int = 64 * 1024 * 1024
-    lazy: bool = False
 
 
 def send_fetch(

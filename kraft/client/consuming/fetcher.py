@@ -15,20 +15,22 @@ from typing import Any
 
 import msgspec
 
+from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kafkawire.fetch import FetchResult
+from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
 from kafkawire.records import Record
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
-from kraft.client.connections import CONNECTION_FAILURES, StallTimer
+from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode, split_batches
-from kraft.client.consuming.fetch_requests import FetchOptions, LedPartitions, send_fetch
+from kraft.client.consuming.fetch_requests import LedPartitions, send_fetch
 from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
 
 __all__ = ["MAX_CHUNKS", "NO_EPOCH", "Decoded", "FetchOptions", "Fetched", "Fetcher", "decode"]
+__all__ += ["ApiKey", "Connection", "FetchPartition", "FetchRequest"]  # released names of this module
 
 _log = logging.getLogger(__name__)
 
@@ -40,6 +42,24 @@ _BRIEF_WAIT = 0.01
 
 _QUICK_MISSES = 5
 """Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
+
+
+class FetchOptions(msgspec.Struct, frozen=True):
+    """Fetch settings. Sizes are bytes, times are seconds.
+
+    A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
+    is out of range; with None, the consumer raises an error instead. Fetching pauses while more than
+    `buffer_bytes` wait to be taken. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
+    """
+
+    max_bytes: int = 8 * 1024 * 1024
+    partition_max_bytes: int = 1024 * 1024
+    max_wait: float = 0.5
+    stall: float = 3.0
+    committed_only: bool = False
+    reset: int | None = None
+    buffer_bytes: int = 64 * 1024 * 1024
+    lazy: bool = False
 
 
 class Fetched(msgspec.Struct, frozen=True):

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_client import OffsetCommitResponse
-from kafkawire.frequent.group_traffic import CommittedTopic, OffsetCommitRequest
+from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster
 from kraft.client.connections import CONNECTION_FAILURES, WITH_TOPIC_IDS
@@ -36,7 +36,7 @@ from kraft.client.consuming.watched_topics import TopicSelection, WatchedTopics
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.client.errors import OutcomeUnknownError
 
-__all__ = ["CONNECTION_FAILURES", "GroupConsumer", "Listener", "Partitions", "Positions"]
+__all__ = ["CommittedPartition", "GroupConsumer", "Listener", "Partitions", "Positions"]
 
 Partitions = tuple[TopicPartition, ...]
 Listener = Callable[[Partitions], Awaitable[None] | None]

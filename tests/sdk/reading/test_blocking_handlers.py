@@ -47,6 +47,7 @@ except KeyboardInterrupt:
 """
 
 
+@pytest.mark.cluster
 async def test_ctrl_c_reaches_a_handler_without_await(numbers: Numbers, bootstrap: str) -> None:
     command = [sys.executable, "-W", "error", "-c", INTERRUPTED, bootstrap, numbers.name]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)

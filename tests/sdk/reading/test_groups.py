@@ -129,6 +129,7 @@ async def share_with_librdkafka(
 
 
 @pytest.mark.apache
+@pytest.mark.cluster
 async def test_cooperative_group_with_java(apache_bootstrap: str, name: str, tmp_path: Path) -> None:
     """Our member leads first. After that member has left, Java's member leads."""
     command = java(

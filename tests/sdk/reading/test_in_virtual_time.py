@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from typing import Any
 
@@ -128,7 +127,7 @@ async def test_no_record_is_skipped_under_faults(protocol: Any, sim: Simulation)
             k.read("numbers", value=int, group="g", group_protocol=protocol) as records,
         ):
             async for record in records:
-                await asyncio.sleep(0.2)
+                await sim.elapse(0.2)
                 handled.add(record.value)
 
     async with kraft.connect("localhost:9092") as k:
