@@ -7,6 +7,7 @@ longer than its type.
 
 from __future__ import annotations
 
+from kafkawire.aliases import Buffer
 from kafkawire.errors import ErrorCode, KafkaError
 
 _CACHED = 1024
@@ -34,7 +35,7 @@ def zigzag(value: int) -> bytes:
     return unsigned(value << 1 if value >= 0 else (-value << 1) - 1)
 
 
-def read_varint(data: bytes, position: int) -> tuple[int, int]:
+def read_varint(data: Buffer, position: int) -> tuple[int, int]:
     """The signed 32-bit number at `position`, and the position after it."""
     byte = data[position]
     if byte < 0x80:
@@ -45,7 +46,7 @@ def read_varint(data: bytes, position: int) -> tuple[int, int]:
     return _read_long(data, position, 32)
 
 
-def read_varlong(data: bytes, position: int) -> tuple[int, int]:
+def read_varlong(data: Buffer, position: int) -> tuple[int, int]:
     """The signed 64-bit number at `position`, and the position after it."""
     byte = data[position]
     if byte < 0x80:
@@ -53,7 +54,7 @@ def read_varlong(data: bytes, position: int) -> tuple[int, int]:
     return _read_long(data, position, 64)
 
 
-def _read_long(data: bytes, position: int, bits: int) -> tuple[int, int]:
+def _read_long(data: Buffer, position: int, bits: int) -> tuple[int, int]:
     value = shift = 0
     while shift < bits:
         byte = data[position]
