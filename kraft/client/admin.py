@@ -104,7 +104,24 @@ class Admin:
             ],
         )
         request = CreateTopicsRequest(topics=[topic], timeout_ms=self._timeout_ms(), validate_only=False)
-        await self._change(ApiKey.CREATE_TOPICS, request)
+        now, backoff = asyncio.get_running_loop().time, Backoff()
+        deadline = now() + self.timeout
+        while True:
+            try:
+                return await self._change(ApiKey.CREATE_TOPICS, request)
+            except KafkaError as error:
+                is_taken = error.code is ErrorCode.TOPIC_ALREADY_EXISTS
+                if not is_taken or now() > deadline or not await self._is_being_deleted(name):
+                    raise
+            await backoff.pause()
+
+    async def _is_being_deleted(self, name: str) -> bool:
+        """With ZooKeeper, a deleted topic leaves the metadata before its name is free."""
+        try:
+            response = await self.cluster.metadata([name])
+        except CONNECTION_FAILURES:
+            return False
+        return any(each.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for each in response.topics)
 
     async def delete_topic(self, name: str) -> None:
         """Delete a topic; raises KafkaError."""

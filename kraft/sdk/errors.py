@@ -113,7 +113,7 @@ _ADVICE: dict[ErrorCode, tuple[type[ClientError], str]] = {
     ErrorCode.TOPIC_ALREADY_EXISTS: (TopicExistsError, "Pass exist_ok=True to keep the existing topic."),
     ErrorCode.REQUEST_TIMED_OUT: (UnreachableError, "Check that the brokers are running, then try again."),
 }
-_DENIED = frozenset(code for code in ErrorCode if code.name.endswith("_AUTHORIZATION_FAILED"))
+DENIED = frozenset(code for code in ErrorCode if code.name.endswith("_AUTHORIZATION_FAILED"))
 
 
 def explain(error: KafkaError, preface: str = "") -> KafkaError:
@@ -123,9 +123,11 @@ def explain(error: KafkaError, preface: str = "") -> KafkaError:
     if isinstance(error, OutcomeUnknownError):
         advice = "The record may be stored: sending the record again may duplicate it."
         return OutcomeUnknownError(error.code, f"{preface}{error.message.rstrip('.')}. {advice}")
-    if error.code in _DENIED and not isinstance(error, SecurityError):
+    if error.code in DENIED and not isinstance(error, SecurityError):
         advice = "Ask the cluster's operator for an ACL that allows this request."
         return SecurityError(f"{preface}{str(error).rstrip('.')}. {advice}", error.code)
+    if error.code is ErrorCode.SASL_AUTHENTICATION_FAILED:
+        return SecurityError(preface + error.message)
     if type(error) is not KafkaError:
         return error
     if error.code not in _ADVICE:
@@ -140,7 +142,7 @@ def explained() -> Iterator[None]:
     try:
         yield
     except KafkaError as error:
-        if error.code not in _DENIED and (type(error) is not KafkaError or error.code not in _ADVICE):
+        if error.code not in DENIED and (type(error) is not KafkaError or error.code not in _ADVICE):
             raise
         raise explain(error) from None
     except CONNECTION_FAILURES as error:

@@ -47,3 +47,17 @@ async def test_a_lookup_gets_more_time_if_all_brokers_are_slow(fake: Any) -> Non
     async with Cluster(fake.bootstrap, options) as cluster:
         await cluster.refresh()
     assert set(cluster.brokers) == {1, 2}
+
+
+async def test_a_new_topic_waits_for_the_deletion_of_its_predecessor(fake: Any) -> None:
+    create, codes = fake.create_topics, [ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.NONE]
+
+    def create_later(node_id: int, request: Any) -> Any:
+        response = create(node_id, request)
+        response.topics[0].error_code = codes.pop(0)
+        return response
+
+    fake.create_topics = create_later
+    async with Cluster(fake.bootstrap) as cluster:
+        await Admin(cluster).create_topic("new")
+    assert not codes

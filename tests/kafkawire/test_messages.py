@@ -251,6 +251,23 @@ def test_coordinator_keys_and_answers_stand_in_one_place(version: int) -> None:
     assert (answer.node_id, answer.host, answer.port, answer.error_code) == (3, "h", 9, 0)
 
 
+@pytest.mark.parametrize("version", range(2, 10))
+def test_fetched_offsets_stand_in_one_place(version: int) -> None:
+    key = ApiKey.OFFSET_FETCH
+    request_class, response_class = messages.request_class(key), messages.response_class(key)
+    asked = request_class.OffsetFetchRequestGroup
+    for topics in (None, [asked.OffsetFetchRequestTopics(name="t", partition_indexes=[2])]):
+        groups = [asked(group_id="g", topics=topics)]
+        frame = messages.encode_request(key, version, 1, request_class(groups=groups))
+        body = frame[14 + APIS[key].is_flexible(version) :]
+        assert messages.decode_request(key, version, body).groups == groups
+    found = response_class.OffsetFetchResponseGroup
+    topic = found.OffsetFetchResponseTopics
+    groups = [found(topics=[topic("t", None, [topic.OffsetFetchResponsePartitions(2, 7)])], error_code=14)]
+    frame = messages.encode_response(key, version, 1, response_class(groups=groups))
+    assert messages.decode_response(key, version, frame[4:]).groups == groups
+
+
 def test_refused_version_of_api_versions_is_readable_to_every_client() -> None:
     # KIP-511: version 0, with the range that would have been accepted.
     response_class = messages.response_class(ApiKey.API_VERSIONS)

@@ -42,6 +42,15 @@ class OffsetFetchRequest(Message):
                 ]
             self.groups = [group]
 
+    def before_encoding(self, version: int) -> None:
+        """Fill the top-level fields for versions before 8."""
+        if version < 8 and self.groups:
+            (group,) = self.groups
+            self.group_id, self.topics = group.group_id, None
+            if group.topics is not None:
+                topic = self.OffsetFetchRequestTopic
+                self.topics = [topic(each.name, each.partition_indexes) for each in group.topics]
+
 
 class OffsetFetchResponse(Message):
     """The committed offsets of each group."""
@@ -78,6 +87,17 @@ class OffsetFetchResponse(Message):
     topics: Annotated[list[OffsetFetchResponseTopic], Until(7)] = []
     error_code: Annotated[Int16, Since(2), Until(7)] = 0
     groups: Annotated[list[OffsetFetchResponseGroup], Since(8)] = []
+
+    def after_decoding(self, version: int) -> None:
+        """Fill `groups` from the top-level fields of versions before 8."""
+        if version < 8:
+            topic = self.OffsetFetchResponseGroup.OffsetFetchResponseTopics
+            partition = topic.OffsetFetchResponsePartitions
+            topics = [
+                topic(each.name, None, [partition(*astuple(offset)) for offset in each.partitions])
+                for each in self.topics
+            ]
+            self.groups = [self.OffsetFetchResponseGroup("", topics, self.error_code)]
 
     def before_encoding(self, version: int) -> None:
         """Versions before 8 describe a single group in top-level fields."""

@@ -16,7 +16,15 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.topic_consumer import TopicConsumer
 from kraft.client.consuming.watched_topics import TopicSelection
-from kraft.sdk.errors import CLOSED, ClientClosedError, UnknownTopicError, UsageError, explained
+from kraft.sdk.errors import (
+    CLOSED,
+    DENIED,
+    ClientClosedError,
+    UnknownTopicError,
+    UsageError,
+    explain,
+    explained,
+)
 from kraft.sdk.reading.handout import Handout
 from kraft.sdk.reading.member import ReadingMember
 from kraft.sdk.reading.options import ReadOptions, reader_fetch_options, reader_settings
@@ -192,6 +200,8 @@ class RecordFeed(Generic[K, V]):
         try:
             fetched = await self.consumer.poll(max_wait, max_records)
         except KafkaError as error:
+            if error.code in DENIED:
+                raise explain(error) from None
             if type(error) is not KafkaError or error.code not in _ADVICE:
                 raise
             raise KafkaError(error.code, f"{error.message}. {_ADVICE[error.code]}") from error

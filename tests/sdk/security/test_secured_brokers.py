@@ -18,7 +18,15 @@ from kafkawire.frequent.fetch_request import FetchPartition, FetchRequest
 from kafkawire.frequent.metadata_client import MetadataRequest
 from kraft.client.connections import DisconnectedError
 from tests.sdk.security.jwt import jwt
-from tests.sdk.servers.apache import ODD_PASSWORD, ODD_USER, PASSWORD, PROTOCOLS, SESSION_SECONDS, USER
+from tests.sdk.servers.apache import (
+    FORBIDDEN,
+    ODD_PASSWORD,
+    ODD_USER,
+    PASSWORD,
+    PROTOCOLS,
+    SESSION_SECONDS,
+    USER,
+)
 from tests.sdk.servers.certificates import KEY_PASSWORD
 
 pytestmark = pytest.mark.apache
@@ -205,4 +213,33 @@ async def test_revoked_credentials_reach_sender_and_reader(connect, name: str, g
             with pytest.raises(kraft.SecurityError):  # noqa: PT012
                 while True:
                     await topic.send(b"more")
+            with pytest.raises(kraft.SecurityError):
+                async with k.transaction() as tx:
+                    await tx.send(topic, b"more")
     assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+async def test_a_denial_by_an_acl_is_explained(connect, name: str) -> None:
+    async def read(topic, **options) -> None:
+        async with topic.read(**options) as records:
+            await anext(records)
+
+    async def transact() -> None:
+        async with k.transaction() as tx:
+            await tx.send(allowed, b"a")
+
+    async with asyncio.timeout(60), connect("SASL_SSL", {**LOGIN, "transactional_id": FORBIDDEN}) as k:
+        allowed, forbidden = k.topic(name), k.topic(FORBIDDEN)
+        await allowed.create()
+        for resource, attempt in (
+            ("TOPIC", forbidden.delete),
+            ("TOPIC", lambda: forbidden.send(b"a")),
+            ("TOPIC", lambda: read(forbidden)),
+            ("TOPIC", lambda: read(forbidden, group=name)),
+            ("GROUP", lambda: read(allowed, group=FORBIDDEN)),
+            ("TRANSACTIONAL_ID", transact),
+        ):
+            with pytest.raises(kraft.SecurityError, match="ACL") as raised:
+                await attempt()
+            assert raised.value.code.name == f"{resource}_AUTHORIZATION_FAILED"
+        await allowed.send(b"a")
