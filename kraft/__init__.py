@@ -8,6 +8,7 @@ TYPE_CHECKING = False
 _EXPORTS = {
     "connect": "kraft.sdk.client",
     "Client": "kraft.sdk.client",
+    "ClientSettings": "kraft.sdk.settings.keywords",
     "Topic": "kraft.sdk.topic",
     "Reader": "kraft.sdk.reading.reader",
     "ReadOptions": "kraft.sdk.reading.options",
@@ -21,6 +22,7 @@ _EXPORTS = {
     "Serializer": "kraft.sdk.serializers",
     "JSON": "kraft.sdk.serializers",
     "JsonValue": "kraft.sdk.serializers",
+    "PlainKey": "kraft.sdk.serializers",
     "optional": "kraft.sdk.serializers",
     "SchemaRegistry": "kraft.sdk.schemas.registry",
     "ErrorCode": "kafkawire.errors",
@@ -52,6 +54,7 @@ _PACKAGES = ("sync", "testing")
 if TYPE_CHECKING:
     from kafkawire.errors import ErrorCode as ErrorCode
     from kafkawire.errors import KafkaError as KafkaError
+    from kraft import sync as sync
     from kraft import testing as testing
     from kraft.client.consuming.offset_lookup import TopicPartition as TopicPartition
     from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError
@@ -86,8 +89,10 @@ if TYPE_CHECKING:
     from kraft.sdk.schemas.registry import SchemaRegistry as SchemaRegistry
     from kraft.sdk.serializers import JSON as JSON
     from kraft.sdk.serializers import JsonValue as JsonValue
+    from kraft.sdk.serializers import PlainKey as PlainKey
     from kraft.sdk.serializers import Serializer as Serializer
     from kraft.sdk.serializers import optional as optional
+    from kraft.sdk.settings.keywords import ClientSettings as ClientSettings
     from kraft.sdk.topic import Topic as Topic
 else:
 

@@ -43,6 +43,7 @@ class ClientRuntime:
         self.is_forked = False
         self._closed = False
         self._parts: dict[object, object] = {}
+        self._closing = asyncio.Lock()
         self._closers: list[Closer] = []
         self._guard: AsyncGenerator[None, None] | None = None
 
@@ -120,17 +121,19 @@ class ClientRuntime:
                 await self.close(failing=True)
 
     async def close(self, *, failing: bool = False) -> None:
-        """Close readers and transactions, flush, and disconnect.
+        """Close readers and transactions, flush, and disconnect. A second call waits for the first.
 
         With `failing`, another exception is under way: the flush is bounded, and only logs its failure.
         """
         # A forked child shares the parent's sockets and selector, and must not touch either.
-        if self._closed or self._loop is None or self._loop.is_closed() or self.is_forked:
+        if self._loop is None or self._loop.is_closed() or self.is_forked:
             self._closed = True
             return
-        self.check()
-        closers, self._closers = self._closers, []
-        async with AsyncExitStack() as steps:
+        async with self._closing, AsyncExitStack() as steps:
+            if self._closed:
+                return
+            self.check()
+            closers, self._closers = self._closers, []
             steps.push_async_callback(self._disconnect)
             steps.push_async_callback(self.lookup.close)
             steps.push_async_callback(self._close_sender, failing=failing)

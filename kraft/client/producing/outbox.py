@@ -17,6 +17,7 @@ from kraft.client.cluster import Cluster
 from kraft.client.producing.batches import (
     BATCH_OVERHEAD,
     MAX_RECORDS,
+    RECORD_OVERHEAD,
     Delivery,
     PendingBatch,
     Producer,
@@ -35,6 +36,9 @@ from kraft.client.producing.partitioning import partition_for_key
 
 Headers = list[tuple[str, bytes | None]]
 ClockMs = Callable[[], int]
+
+_FEW_RECORDS_BYTES = MAX_RECORDS * RECORD_OVERHEAD
+"""A batch up to this size has fewer than MAX_RECORDS records."""
 
 
 def wall_clock_ms() -> int:
@@ -140,12 +144,13 @@ class Outbox:
         lane = self._lanes.get((topic, self.rotation.get(topic, 0) if partition is None else partition))
         if lane is None or not (queue := lane.queue).waiting or self._buffered > self._options.buffer_size:
             return False
+        # No call lies between the checks and the change, so a signal handler cannot seal the batch meanwhile.
         batch = queue.waiting[-1]
-        if batch.size + size > queue.batch_size or len(batch.records) >= MAX_RECORDS:
+        if batch.size + size > queue.batch_size or batch.size > _FEW_RECORDS_BYTES:
             return False
-        batch.records.append(record)
         batch.size += size
         self._buffered += size
+        batch.records.append(record)
         return True
 
     def extend(

@@ -86,13 +86,13 @@ class TopicReader(Generic[K, V]):
         handout.in_hand = (record,)
         return record
 
-    def take_ready(self) -> ConsumerRecord[K, V] | None:
-        """The next record, if handing it out needs no turn of the event loop."""
-        handout = self._handout
-        if not handout.ready or monotonic() > self._feed.turn_ends:
+    def _take_ready(self) -> ConsumerRecord[K, V] | None:
+        """The shortcut of `kraft.sync`: the next record, if that needs no turn of the event loop."""
+        ready = self._handout.ready
+        if monotonic() > self._feed.turn_ends or not ready or self._handling is not None:
             return None
-        handout.in_hand = (handout.ready[0],)  # first, so that a KeyboardInterrupt cannot skip the record
-        return handout.ready.popleft()
+        self._handout.in_hand = (ready[0],)  # first, so that a KeyboardInterrupt cannot skip the record
+        return ready.popleft()
 
     def batches(self, max_records: int | None = None) -> AsyncIterator[ConsumerRecords[K, V]]:
         """Iterate over batches of up to `max_records` records, each from one partition.

@@ -1,0 +1,133 @@
+"""The synchronous `connect` and its client."""
+
+from __future__ import annotations
+
+import atexit
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import TYPE_CHECKING, Any, Self, Unpack, overload
+
+from kraft.sdk.client import AsyncClient
+from kraft.sdk.client import connect as connect_async
+from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, Serializer
+from kraft.sdk.settings import ClientSettings, SettingsSource
+from kraft.sdk.typed_topic import K, V
+from kraft.sync.loop_thread import LoopThread
+from kraft.sync.reader import Reader, with_blocking_callbacks
+from kraft.sync.topic import Topic
+from kraft.sync.transactions import Transaction
+
+if TYPE_CHECKING:
+    from kraft.sdk.reading.options import ReadOptions
+    from kraft.sdk.reading.selection import TopicNames
+
+
+class SyncClient:
+    """The connections to one cluster, from `kraft.sync.connect`. All threads can share one client."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._loop = LoopThread(client.runtime)
+        try:
+            self._loop.call(client.runtime.open)
+        except BaseException:
+            self._loop.stop()
+            raise
+        atexit.register(self._close, failing=True)
+
+    def __enter__(self) -> Self:
+        self._loop.apply(self._client.runtime.check)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._close(failing=error is not None)
+
+    @overload
+    def topic(self, name: str) -> Topic[PlainKey, bytes]: ...
+    @overload
+    def topic(self, name: str, *, value: type[V] | Serializer[V]) -> Topic[PlainKey, V]: ...
+    @overload
+    def topic(self, name: str, *, key: type[K] | Serializer[K]) -> Topic[K, bytes]: ...
+    @overload
+    def topic(
+        self, name: str, *, value: type[V] | Serializer[V], key: type[K] | Serializer[K]
+    ) -> Topic[K, V]: ...
+    def topic(self, name: str, *, value: Any = BYTES, key: Any = PLAIN_KEY) -> Topic[Any, Any]:
+        """Name a topic and the types of its values and keys. Nothing is sent to the cluster."""
+        return Topic(self._loop, self._client.topic(name, value=value, key=key))
+
+    @overload
+    def read(self, topics: Iterable[Topic[K, V]], **options: Unpack[ReadOptions]) -> Reader[K, V]: ...
+    @overload
+    def read(self, topics: TopicNames, **options: Unpack[ReadOptions]) -> Reader[PlainKey, bytes]: ...
+    @overload
+    def read(
+        self, topics: TopicNames, *, value: type[V] | Serializer[V], **options: Unpack[ReadOptions]
+    ) -> Reader[PlainKey, V]: ...
+    @overload
+    def read(
+        self, topics: TopicNames, *, key: type[K] | Serializer[K], **options: Unpack[ReadOptions]
+    ) -> Reader[K, bytes]: ...
+    @overload
+    def read(
+        self,
+        topics: TopicNames,
+        *,
+        value: type[V] | Serializer[V],
+        key: type[K] | Serializer[K],
+        **options: Unpack[ReadOptions],
+    ) -> Reader[K, V]: ...
+    def read(
+        self, topics: Any, *, value: Any = BYTES, key: Any = PLAIN_KEY, **options: Unpack[ReadOptions]
+    ) -> Reader[Any, Any]:
+        """Like `Topic.read`, for a list of topics or names, or for a pattern from `re.compile`."""
+        if isinstance(topics, Iterable) and not isinstance(topics, str):
+            topics = [each.twin if isinstance(each, Topic) else each for each in topics]
+        options = with_blocking_callbacks(self._loop, options)
+        reader = self._loop.apply(lambda: self._client.read(topics, value=value, key=key, **options))
+        return Reader(self._loop, reader)
+
+    def transaction(self) -> AbstractContextManager[Transaction]:
+        """Send records atomically. Leaving the block commits, and an exception aborts."""
+        return self._transaction()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[Transaction]:
+        block = self._loop.apply(self._client.transaction)
+        transaction = self._loop.call(block.__aenter__)
+        try:
+            yield Transaction(self._loop, transaction)
+        except BaseException as error:
+            self._loop.clean_up(block.__aexit__, type(error), error, error.__traceback__)
+            raise
+        self._loop.call(block.__aexit__, None, None, None)
+
+    def topics(self) -> list[str]:
+        """List the names of the cluster's topics, without internal topics."""
+        return self._loop.call(self._client.topics)
+
+    def flush(self) -> None:
+        """Wait for all records that are queued at this moment. Raises the error of a failed `send_soon`."""
+        self._loop.call(self._client.flush)
+
+    def close(self) -> None:
+        """Close readers, abort open transactions, flush, and disconnect. Closing twice does nothing."""
+        self._close(failing=False)
+
+    def _close(self, *, failing: bool) -> None:
+        atexit.unregister(self._close)
+        try:
+            self._loop.clean_up(self._client.runtime.close, failing=failing)
+        finally:
+            self._loop.stop()
+
+
+Client = SyncClient
+
+
+def connect(servers: SettingsSource | None = None, /, **settings: Unpack[ClientSettings]) -> Client:
+    """Connect at once, with the arguments of `kraft.connect`; raises UnreachableError.
+
+    The client closes at the end of its `with` block, at `close`, or else when the program exits.
+    """
+    return Client(connect_async(servers, **settings))

@@ -1,0 +1,138 @@
+"""The synchronous reader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from datetime import datetime
+from itertools import repeat
+from typing import TYPE_CHECKING, Generic, Literal, Self
+
+from kraft.sdk.typed_topic import K, V
+from kraft.sync.loop_thread import LoopThread
+
+if TYPE_CHECKING:
+    from kraft.client.consuming.offset_lookup import TopicPartition
+    from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.reading.options import ReadOptions
+    from kraft.sdk.reading.reader import TopicReader
+    from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
+
+
+def with_blocking_callbacks(loop: LoopThread, options: ReadOptions) -> ReadOptions:
+    """Copy the options, with rebalance callbacks that run on the reading thread."""
+    options = options.copy()
+    for name in ("on_assigned", "on_revoked", "on_lost"):
+        if name in options:
+            options[name] = loop.in_caller(options[name])
+    return options
+
+
+class SyncReader(Generic[K, V]):
+    """The records of some topics: `with topic.read() as records`, then `for record in records`.
+
+    One thread reads. Other threads may pause, resume and close the reader.
+    """
+
+    def __init__(self, loop: LoopThread, twin: TopicReader[K, V]) -> None:
+        self._loop = loop
+        self._twin = twin
+
+    def __enter__(self) -> Self:
+        self._loop.call(self._twin.__aenter__)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._loop.clean_up(self._twin.__aexit__, kind, error, traceback)
+
+    def close(self) -> None:
+        """Commit the handled records, leave the group, and end the iteration."""
+        self._loop.clean_up(self._twin.close)
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> ConsumerRecord[K, V]:
+        if not self._twin.runtime.is_forked:
+            with self._loop.busy:
+                if (record := self._twin._take_ready()) is not None:
+                    return record
+        return self._loop.next_of(self._twin)
+
+    def batches(self, max_records: int | None = None) -> Iterator[ConsumerRecords[K, V]]:
+        """Iterate over batches of up to `max_records` records, each from one partition."""
+        return map(self._loop.next_of, repeat(self._loop.apply(self._twin.batches, max_records)))
+
+    def poll(self, max_wait: float = 1.0, max_records: int | None = None) -> list[ConsumerRecord[K, V]]:
+        """Return up to `max_records` records, or an empty list after `max_wait` seconds without any."""
+        return self._loop.call(self._twin.poll, max_wait, max_records)
+
+    def handle(
+        self,
+        handler: Callable[[ConsumerRecord[K, V]], object],
+        *,
+        concurrency: int = 1,
+        timeout: Duration = 300,
+        until_end: bool = False,
+    ) -> None:
+        """Call a function for each record, on up to `concurrency` threads at once, each key in order."""
+        run = self._loop.in_worker(handler)
+        self._loop.call(self._twin.handle, run, concurrency=concurrency, timeout=timeout, until_end=until_end)
+
+    @property
+    def assignment(self) -> tuple[TopicPartition, ...]:
+        """The partitions that this reader reads."""
+        return self._loop.apply(lambda: self._twin.assignment)
+
+    @property
+    def positions(self) -> dict[TopicPartition, int]:
+        """The next offset of each assigned partition."""
+        return self._loop.apply(lambda: self._twin.positions)
+
+    @property
+    def paused(self) -> tuple[TopicPartition, ...]:
+        """The paused partitions."""
+        return self._loop.apply(lambda: self._twin.paused)
+
+    def assigned(self) -> tuple[TopicPartition, ...]:
+        """Wait until the reader has at least one partition, and return the assignment."""
+        return self._loop.call(self._twin.assigned)
+
+    def pause(self, *partitions: TopicPartition | int) -> None:
+        """Hand out no records of these partitions until `resume`, or until the group takes them away."""
+        self._loop.apply(self._twin.pause, *partitions)
+
+    def resume(self, *partitions: TopicPartition | int) -> None:
+        """Continue paused partitions. Other partitions are ignored."""
+        self._loop.apply(self._twin.resume, *partitions)
+
+    def seek(self, offset: int | Literal["earliest", "latest"], *partitions: TopicPartition | int) -> None:
+        """Continue at `offset`. Waits for the first assignment."""
+        self._loop.call(self._twin.seek, offset, *partitions)
+
+    def seek_time(self, moment: datetime | int, *partitions: TopicPartition | int) -> None:
+        """Continue at the first record from `moment` on, or else at the end. An int is milliseconds."""
+        self._loop.call(self._twin.seek_time, moment, *partitions)
+
+    def end_offsets(self, *partitions: TopicPartition | int) -> dict[TopicPartition, int]:
+        """Ask for the offset after the last readable record of each partition."""
+        return self._loop.call(self._twin.end_offsets, *partitions)
+
+    @property
+    def group(self) -> str | None:
+        """The name of the reader's group, or None."""
+        return self._twin.group
+
+    def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+        """Commit all records that were handed out, or `offsets`; raises CommitFailedError."""
+        self._loop.call(self._twin.commit, offsets)
+
+    def committed(self, *partitions: TopicPartition | int) -> dict[TopicPartition, int]:
+        """Ask for the group's committed offsets. Partitions without an offset are omitted."""
+        return self._loop.call(self._twin.committed, *partitions)
+
+    def rewind(self) -> None:
+        """Go back to the committed offsets. Without an offset, go back to the first record that was read."""
+        self._loop.call(self._twin.rewind)
+
+
+Reader = SyncReader

@@ -1,0 +1,140 @@
+"""The synchronous topic."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Unpack
+
+from kraft.sdk.outgoing import HeadersLike, RecordMetadata
+from kraft.sdk.topic import AsyncTopic
+from kraft.sdk.typed_topic import K, V
+from kraft.sync.loop_thread import LoopThread
+from kraft.sync.reader import Reader, with_blocking_callbacks
+from kraft.sync.transactions import Processor
+from kraft.sync.typed_topic import SyncTypedTopic
+
+if TYPE_CHECKING:
+    from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.reading.options import ReadOptions
+    from kraft.sdk.sender import Pending, RecordSender
+
+
+class SyncTopic(SyncTypedTopic[K, V]):
+    """A topic with the type `K` of its keys and `V` of its values, from `Client.topic`."""
+
+    def __init__(self, loop: LoopThread, twin: AsyncTopic[K, V]) -> None:
+        super().__init__(twin)
+        self._loop = loop
+        self._sender: RecordSender | None = None
+
+    def send(
+        self,
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+        after: Duration | None = None,
+    ) -> RecordMetadata:
+        """Send a record, and return when all in-sync replicas have stored the record."""
+        return self._loop.call(
+            self.twin.send,
+            value,
+            key=key,
+            headers=headers,
+            partition=partition,
+            timestamp=timestamp,
+            after=after,
+        )
+
+    def send_soon(
+        self,
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+    ) -> None:
+        """Queue a record without waiting for its acknowledgement. Waits only while the buffer is full."""
+        sender = self._sender or self._loop.call(self._prepare)
+        record = self.twin.encode_prepared(value, key, headers, partition, timestamp)
+        if not self.twin.runtime.is_forked:
+            with self._loop.busy:
+                if sender.append(*record):
+                    return
+        self._loop.call(sender.send_soon, record)
+
+    def send_many(
+        self,
+        values: Iterable[V],
+        *,
+        key: Callable[[V], K | None] | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+    ) -> int:
+        """Send all values, and return their number when all are acknowledged. This is the fastest way."""
+        # The calling thread iterates: `values` may block, or belong to the thread, as a database cursor does.
+        sender, count = self._loop.call(self._prepare), 0
+        pending: Pending = deque()
+        try:
+            for chunk in self.twin.encode_chunks(values, key, headers, partition):
+                self._loop.call(sender.queue_chunk, chunk, pending)
+                count += len(chunk.values)
+        except Exception as error:
+            self._loop.call(sender.acknowledged, pending)
+            error.add_note(f"send_many stopped after {count} values.")
+            raise
+        self._loop.call(sender.acknowledged, pending)
+        return count
+
+    async def _prepare(self) -> RecordSender:
+        await self.twin.prepare_encoding()
+        self._sender = self.twin.runtime.sender
+        return self._sender
+
+    def read(self, **options: Unpack[ReadOptions]) -> Reader[K, V]:
+        """Make a reader: `with topic.read(group="billing") as records`."""
+        options = with_blocking_callbacks(self._loop, options)
+        return Reader(self._loop, self._loop.apply(lambda: self.twin.read(**options)))
+
+    def process(self, *, until_end: bool = False, **options: Unpack[ReadOptions]) -> Processor[K, V]:
+        """Turn records into records exactly once: `for tx in topic.process(group="billing")`."""
+        options = with_blocking_callbacks(self._loop, options)
+        processor = self._loop.apply(lambda: self.twin.process(until_end=until_end, **options))
+        return Processor(self._loop, processor)
+
+    def replay(self, *, to: str | None = None, group: str | None = None) -> int:
+        """Send each dead letter of this topic back once, and return the number of records sent."""
+        return self._loop.call(self.twin.replay, to=to, group=group)
+
+    def deliver_delayed(self) -> None:
+        """Deliver the records of `send(after=...)` when they are due, until Ctrl-C or the client's end."""
+        self._loop.call(self.twin.deliver_delayed)
+
+    def create(
+        self,
+        *,
+        partitions: int | None = None,
+        replicas: int | None = None,
+        config: Mapping[str, str | float | bool] | None = None,
+        exist_ok: bool = False,
+    ) -> None:
+        """Create the topic. None selects the cluster's default; `config` has keys such as "retention.ms"."""
+        self._loop.call(
+            self.twin.create, partitions=partitions, replicas=replicas, config=config, exist_ok=exist_ok
+        )
+
+    def delete(self) -> None:
+        """Delete the topic with all its records, including delayed records; raises UnknownTopicError."""
+        self._loop.call(self.twin.delete)
+
+    def partitions(self) -> int:
+        """Ask the cluster for the number of the topic's partitions; raises UnknownTopicError."""
+        return self._loop.call(self.twin.partitions)
+
+
+Topic = SyncTopic

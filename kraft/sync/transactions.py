@@ -1,0 +1,94 @@
+"""Synchronous transactions, and the loop of `Topic.process`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import TYPE_CHECKING, Generic, Self
+
+from kraft.sdk.outgoing import HeadersLike
+from kraft.sdk.typed_topic import K, V
+from kraft.sync.loop_thread import LoopThread
+from kraft.sync.typed_topic import SyncTypedTopic
+
+if TYPE_CHECKING:
+    from kraft.sdk.flows.durations import Duration
+    from kraft.sdk.flows.processing import AsyncProcessor, AsyncRecordTransaction
+    from kraft.sdk.flows.transactions import AsyncTransaction
+
+
+class SyncTransaction:
+    """An open transaction, from `Client.transaction`."""
+
+    def __init__(self, loop: LoopThread, twin: AsyncTransaction) -> None:
+        self._loop = loop
+        self._twin = twin
+
+    def send(
+        self,
+        topic: SyncTypedTopic[K, V],
+        value: V,
+        *,
+        key: K | None = None,
+        headers: HeadersLike | None = None,
+        partition: int | None = None,
+        timestamp: datetime | int | None = None,
+        after: Duration | None = None,
+    ) -> None:
+        """Add a record to the transaction, without waiting for a broker. Keywords are as in `Topic.send`."""
+        target = topic.twin if isinstance(topic, SyncTypedTopic) else topic
+        self._loop.call(
+            lambda: self._twin.send(
+                target, value, key=key, headers=headers, partition=partition, timestamp=timestamp, after=after
+            )
+        )
+
+
+class SyncRecordTransaction(SyncTransaction, Generic[K, V]):
+    """One input `record` of `Topic.process`. The record's offset and its output are committed together."""
+
+    _twin: AsyncRecordTransaction[K, V]
+
+    def __init__(self, loop: LoopThread, twin: AsyncRecordTransaction[K, V]) -> None:
+        super().__init__(loop, twin)
+        self.record = twin.record
+
+    def commit(self) -> None:
+        """Finish this record, and wait until its output is committed; raises CommitFailedError."""
+        self._loop.call(self._twin.commit)
+
+
+class SyncProcessor(Generic[K, V]):
+    """The loop of `Topic.process`: `for tx in processor`, optionally inside `with processor`."""
+
+    def __init__(self, loop: LoopThread, twin: AsyncProcessor[K, V]) -> None:
+        self._loop = loop
+        self._twin = twin
+        self._is_entered = False
+
+    def __enter__(self) -> Self:
+        self._loop.call(self._twin.__aenter__)
+        self._is_entered = True
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._loop.clean_up(self._twin.__aexit__, kind, error, traceback)
+
+    def __iter__(self) -> Iterator[RecordTransaction[K, V]]:
+        return self if self._is_entered else self._without_block()
+
+    def _without_block(self) -> Iterator[RecordTransaction[K, V]]:
+        with self:
+            yield from self
+
+    def __next__(self) -> RecordTransaction[K, V]:
+        return RecordTransaction(self._loop, self._loop.next_of(self._twin))
+
+    def stop(self) -> None:
+        """End the loop after the current record is finished. Any thread or signal handler may call this."""
+        self._twin.stop()
+
+
+Transaction = SyncTransaction
+RecordTransaction = SyncRecordTransaction
+Processor = SyncProcessor

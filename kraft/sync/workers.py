@@ -1,0 +1,91 @@
+"""Runs an application's blocking functions outside the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from queue import SimpleQueue
+from typing import TypeVar
+
+from kraft.sdk.errors import UsageError
+
+T = TypeVar("T")
+
+
+def _plain(result: object) -> object:
+    """Refuse a coroutine, whose work would count as done without having run."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise UsageError(f"kraft.sync cannot await {result!r}. Pass a plain function.")
+    return result
+
+
+class BlockingJob:
+    """A function for another thread. The event loop awaits `result`."""
+
+    def __init__(self, function: Callable[[], object]) -> None:
+        self._function = function
+        self.result: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+
+    def run(self) -> None:
+        """Call the function. Ctrl-C and SystemExit stay on this thread, since they would stop the loop."""
+        try:
+            self._report(partial(self.result.set_result, _plain(self._function())))
+        except BaseException as error:
+            passes = isinstance(error, Exception) and not isinstance(error, StopIteration)
+            failure = error if passes else RuntimeError(f"The function raised {error!r}")
+            self._report(partial(self.result.set_exception, failure))
+            if not isinstance(error, Exception):
+                raise
+
+    def _report(self, settle: Callable[[], object]) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            self.result.get_loop().call_soon_threadsafe(lambda: self.result.done() or settle())
+
+
+class WorkerThreads:
+    """A thread for each function that runs at the same time.
+
+    Unlike the threads of an executor, a worker that hangs does not keep the process from exiting.
+    """
+
+    def __init__(self) -> None:
+        self._jobs: SimpleQueue[BlockingJob | None] = SimpleQueue()
+        self._idle = threading.Semaphore(0)
+        self._is_stopped = False
+
+    async def run(self, function: Callable[[T], object], argument: T) -> object:
+        """Call `function` on a worker, in the caller's context.
+
+        A thread cannot be cancelled. A cancellation is raised when the function has returned, or after `stop`.
+        """
+        job = BlockingJob(partial(contextvars.copy_context().run, function, argument))
+        if not self._idle.acquire(blocking=False):
+            threading.Thread(target=self._work, name="kraft-worker", daemon=True).start()
+        self._jobs.put(job)
+        try:
+            await asyncio.wait([job.result])
+        finally:
+            while not job.result.done() and not self._is_stopped:
+                with suppress(asyncio.CancelledError):
+                    await asyncio.wait([job.result])
+            if not job.result.cancel():
+                job.result.exception()  # avoids asyncio's warning after a cancellation
+        return job.result.result()
+
+    def _work(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            with suppress(BaseException):  # the job's result has the failure
+                job.run()
+            self._idle.release()
+        self.stop()
+
+    def stop(self) -> None:
+        """End each worker when its function returns."""
+        self._is_stopped = True
+        self._jobs.put(None)

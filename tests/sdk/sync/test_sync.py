@@ -1,0 +1,185 @@
+"""The synchronous client does everything that the asynchronous client does, and leaves no thread."""
+
+import re
+import sqlite3
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from itertools import islice
+
+import pytest
+
+import kraft
+
+Numbers = kraft.sync.Topic[int, int]
+
+
+@pytest.fixture
+def k(bootstrap: str) -> Iterator[kraft.sync.Client]:
+    with kraft.sync.connect(bootstrap, fetch_max_wait_ms=20) as client:
+        yield client
+    assert "kraft-client" not in [each.name for each in threading.enumerate()]
+    for worker in [each for each in threading.enumerate() if each.name == "kraft-worker"]:
+        worker.join(30)
+        assert not worker.is_alive()
+
+
+@pytest.fixture
+def numbers(k: kraft.sync.Client, name: str) -> Numbers:
+    topic = k.topic(name, value=int, key=int)
+    topic.create()
+    topic.send_many(range(10), key=lambda number: number % 2)
+    return topic
+
+
+def first(topic: Numbers, count: int, group: str | None = None) -> list[int]:
+    with topic.read(group=group) as records:
+        return [record.value for record in islice(records, count)]
+
+
+def test_sending_and_managing(k: kraft.sync.Client, numbers: Numbers) -> None:
+    numbers.send_soon(10, headers={"a": "b"})
+    assert numbers.send(11).offset == 11
+    with closing(sqlite3.connect(":memory:")) as database, pytest.raises(kraft.SerializationError):
+        numbers.send_many(row[0] for row in database.execute("values (12), ('text')"))
+    numbers.send(13, after=0.01)
+    assert first(numbers, 14) == list(range(14))
+    assert (numbers.partitions(), numbers.name in k.topics()) == (1, True)
+    numbers.delete()
+
+
+def test_threads_share_a_client(k: kraft.sync.Client, numbers: Numbers) -> None:
+    def send(thread: int) -> None:
+        for number in range(10 + thread, 8010, 4):
+            numbers.send_soon(number)
+        k.flush()
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(send, range(4)))
+    found = first(numbers, 8010)
+    for rest in range(4):
+        assert [each for each in found if each % 4 == rest] == list(range(rest, 8010, 4))
+
+
+def test_moving_through_a_topic(k: kraft.sync.Client, numbers: Numbers, name: str) -> None:
+    with k.read([numbers], group=name) as records:
+        (partition,) = records.assigned()
+        assert next(records.batches(3)).values() == [0, 1, 2]
+        records.commit()
+        assert records.committed() == records.positions == {partition: 3}
+        records.pause()
+        assert (records.paused, records.poll(0)) == (records.assignment, [])
+        records.resume()
+        records.seek(records.end_offsets()[partition] - 1)
+        assert next(records).value == 9
+        records.rewind()
+        assert next(records).value == 3
+        records.seek_time(0)
+        assert next(records).value == 0
+    with k.read(re.compile(name), value=int) as records:
+        assert next(records).value == 0
+
+
+def test_a_failed_record_is_read_again(numbers: Numbers, name: str) -> None:
+    with suppress(KeyboardInterrupt), numbers.read(group=name) as records:
+        for record in records:
+            if record.value == 4:
+                raise KeyboardInterrupt
+    assert first(numbers, 1, name) == [4]
+
+
+def test_callbacks_run_on_the_reading_thread_and_may_use_the_reader(numbers: Numbers, name: str) -> None:
+    threads = []
+
+    def assigned(partitions: tuple[kraft.TopicPartition, ...]) -> None:
+        threads.append(threading.current_thread())
+        records.seek(7, *partitions)
+
+    with numbers.read(
+        group=name, enable_auto_commit=False, on_assigned=assigned, on_revoked=lambda _: records.commit()
+    ) as records:
+        assert next(records).value == 7
+    assert threads == [threading.current_thread()]
+    assert first(numbers, 1, name) == [8]
+
+
+@pytest.mark.parametrize("error", [ZeroDivisionError, KeyboardInterrupt])
+def test_an_exception_of_a_callback_reaches_the_caller(numbers: Numbers, error: type[BaseException]) -> None:
+    def fail(_: object) -> None:
+        raise error
+
+    with pytest.raises(error), numbers.read(group=numbers.name, on_assigned=fail) as records:
+        next(records)
+
+
+def test_another_thread_ends_the_iteration(k: kraft.sync.Client, numbers: Numbers) -> None:
+    with ThreadPoolExecutor(2) as threads, numbers.read() as records, numbers.read() as others:
+        reading, interrupted = threads.submit(list, records), threads.submit(list, others.batches())
+        records.close()
+        reading.result(30)
+        k.close()
+        assert isinstance(interrupted.exception(30), kraft.ClientClosedError)
+    for call in (k.flush, k.__enter__, numbers.read, lambda: numbers.send_soon(1), lambda: numbers.send(1)):
+        with pytest.raises(kraft.ClientClosedError, match="connect again"):
+            call()
+
+
+def test_handlers_run_on_threads(k: kraft.sync.Client, numbers: Numbers, name: str) -> None:
+    both_keys, seen = threading.Barrier(2, timeout=30), []
+
+    def handle(record: kraft.Record[int, int]) -> None:
+        if record.value < 2:
+            both_keys.wait()
+        seen.append(record.value)
+        assert record.value != 4
+
+    with numbers.read(group=name, retries=1, backoff=0, dead_letter=f"{name}.failed") as records:
+        records.handle(handle, concurrency=2, until_end=True)
+    assert [each for each in seen if each % 2 == 0] == [0, 2, 4, 4, 6, 8]
+    failed = k.topic(f"{name}.failed", value=int, key=int)
+    assert first(failed, 1) == [4]
+    assert failed.replay() == 1
+
+
+def test_a_handler_may_close_its_reader_and_must_not_be_async(numbers: Numbers) -> None:
+    async def never_awaited(_: object) -> None: ...
+
+    with numbers.read() as records:
+        with pytest.raises(kraft.UsageError, match="plain function"):
+            records.handle(never_awaited)
+        with pytest.raises(kraft.HandlerError, match="plain function"):
+            records.handle(lambda record: never_awaited(record.value))
+    with numbers.read() as records:
+        records.handle(lambda _: records.close())
+
+
+@pytest.mark.long
+def test_a_hanging_handler_is_not_retried_beside_itself(k: kraft.sync.Client, numbers: Numbers) -> None:
+    released, calls = threading.Event(), []
+    with pytest.raises(kraft.HandlerTimeoutError), k, numbers.read(retries=3, backoff=0) as records:
+        records.handle(lambda record: calls.append(record.value) or released.wait(), timeout=0.01)
+    released.set()
+    assert calls == [0]
+
+
+def test_transactions_and_processing(k: kraft.sync.Client, numbers: Numbers, name: str) -> None:
+    out = k.topic(f"{name}.out", value=int, key=int)
+    out.create()
+    with suppress(KeyboardInterrupt), k.transaction() as aborted:
+        aborted.send(out, -2)
+        raise KeyboardInterrupt
+    with k.transaction() as committed:
+        committed.send(out, -1)
+    for tx in numbers.process(group=name):
+        tx.send(out, tx.record.value)
+        if tx.record.value == 3:
+            break
+    with numbers.process(group=name) as processor:
+        for tx in processor:
+            tx.send(out, tx.record.value)
+            tx.commit()
+            processor.stop()
+    for tx in numbers.process(group=name, until_end=True):
+        tx.send(out, tx.record.value)
+    assert first(out, 11) == list(range(-1, 10))
