@@ -39,5 +39,12 @@ class SecurityError(KafkaError):
         return self.message
 
 
-class SettingsError(ValueError):
+class SettingsError(KafkaError, ValueError):
     """A setting is unknown, has an invalid value, or contradicts another setting."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(ErrorCode.INVALID_CONFIG, message)
+        self.args = (self.message,)
+
+    def __str__(self) -> str:
+        return self.message

@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Self, Unpack, overload
 
 from kraft.client.cluster import describe_topics
-from kraft.sdk.errors import explained
+from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, Serializer, serializer_for
 from kraft.sdk.settings import ClientSettings, SettingsSource, parse_settings
@@ -38,6 +38,13 @@ class AsyncClient:
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         await self.runtime.close(failing=error is not None)
+
+    if not TYPE_CHECKING:  # type checkers refuse a plain `with` by themselves
+
+        def __enter__(self, *_: object) -> None:
+            raise UsageError("This client is asynchronous. Write `async with`, or use kraft.sync.connect.")
+
+        __exit__ = __enter__
 
     @overload
     def topic(self, name: str) -> Topic[PlainKey, bytes]: ...

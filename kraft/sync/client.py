@@ -18,8 +18,8 @@ from kraft.sync.topic import Topic
 from kraft.sync.transactions import Transaction
 
 if TYPE_CHECKING:
+    from kraft.sdk.client import TopicNames
     from kraft.sdk.reading.options import ReadOptions
-    from kraft.sdk.reading.selection import TopicNames
 
 
 class SyncClient:

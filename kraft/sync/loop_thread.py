@@ -15,7 +15,7 @@ from typing import Any, Generic, ParamSpec, TypeVar
 
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, UsageError
 from kraft.sdk.runtime import ClientRuntime
-from kraft.sync.workers import BlockingJob, WorkerThreads
+from kraft.sync.workers import BlockingJob, JobInterruptedError, WorkerThreads
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -152,7 +152,7 @@ class LoopThread:
         self, function: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> None:
         """Like `call`, for work that a closed client has done already, and a forked child must not do."""
-        with suppress(ClientClosedError):
+        with suppress(ClientClosedError, JobInterruptedError):  # the caller already has the interruption
             self.call(function, *args, **kwargs)
 
     def in_worker(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
@@ -181,7 +181,7 @@ class LoopThread:
             self._block(self._thread.join)
 
     def _block(self, wait: Callable[[], None]) -> None:
-        """Wait for the loop. A signal handler may have interrupted its thread while the thread held `busy`."""
+        """Wait for the loop. A signal handler may have interrupted a thread that holds `busy`."""
         was_held = False
         with suppress(RuntimeError):
             self.busy.release()

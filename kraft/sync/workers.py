@@ -17,6 +17,10 @@ from kraft.sdk.errors import UsageError
 T = TypeVar("T")
 
 
+class JobInterruptedError(RuntimeError):
+    """Stands in for an exception that must not enter the event loop."""
+
+
 def _plain(result: object) -> object:
     """Refuse a coroutine, whose work would count as done without having run."""
     if inspect.iscoroutine(result):
@@ -38,7 +42,7 @@ class BlockingJob:
             self._report(partial(self.result.set_result, _plain(self._function())))
         except BaseException as error:
             passes = isinstance(error, Exception) and not isinstance(error, StopIteration)
-            failure = error if passes else RuntimeError(f"The function raised {error!r}")
+            failure = error if passes else JobInterruptedError(f"The function raised {error!r}")
             self._report(partial(self.result.set_exception, failure))
             if not isinstance(error, Exception):
                 raise
@@ -62,7 +66,7 @@ class WorkerThreads:
     async def run(self, function: Callable[[T], object], argument: T) -> object:
         """Call `function` on a worker, in the caller's context.
 
-        A thread cannot be cancelled. A cancellation is raised when the function has returned, or after `stop`.
+        A thread cannot be cancelled. A cancellation is raised when the function returns, or after `stop`.
         """
         job = BlockingJob(partial(contextvars.copy_context().run, function, argument))
         if not self._idle.acquire(blocking=False):

@@ -9,7 +9,6 @@ from datetime import datetime
 from time import monotonic
 from typing import Generic, Literal, Self
 
-from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.sdk.errors import UsageError, explained
@@ -20,7 +19,7 @@ from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.outgoing import epoch_ms
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.member import ReadingMember
-from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions, RebalanceCallback
+from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions
 from kraft.sdk.reading.records import ConsumerRecord, ConsumerRecords
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -263,27 +262,6 @@ class TopicReader(Generic[K, V]):
         """The name of the reader's group, or None."""
         return self.settings.get("group_id")
 
-    @property
-    def auto_commit(self) -> bool:
-        """Whether the reader commits by itself: at intervals, before a revocation, and at the end."""
-        return self._feed.member is not None and self._feed.member.auto_commit
-
-    @auto_commit.setter
-    def auto_commit(self, enabled: bool) -> None:
-        if self._feed.member is not None:
-            self._feed.member.auto_commit = enabled
-
-    def add_callbacks(
-        self,
-        *,
-        on_assigned: RebalanceCallback | None = None,
-        on_revoked: RebalanceCallback | None = None,
-        on_lost: RebalanceCallback | None = None,
-    ) -> None:
-        """Add rebalance callbacks, which run between two records. A revocation calls the newest first."""
-        if (member := self._feed.member) is not None:
-            member.add_callbacks(on_assigned, on_revoked, on_lost)
-
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
         """Commit all records that were handed out, or `offsets`: the next offset to read in each partition.
 
@@ -308,10 +286,6 @@ class TopicReader(Generic[K, V]):
     async def rewind(self) -> None:
         """Go back to the committed offsets. Without an offset, go back to the first record that was read."""
         self._move(self._handout.first_offsets | await self.committed())
-
-    async def group_metadata(self) -> GroupMetadata:
-        """The member's identity, with which a transaction commits offsets."""
-        return self._member().consumer.group_metadata
 
     def _member(self) -> ReadingMember[K, V]:
         self._feed.check()

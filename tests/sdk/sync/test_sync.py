@@ -1,5 +1,6 @@
 """The synchronous client does everything that the asynchronous client does, and leaves no thread."""
 
+import asyncio
 import re
 import sqlite3
 import threading
@@ -11,6 +12,7 @@ from itertools import islice
 import pytest
 
 import kraft
+from kraft.sync.workers import WorkerThreads
 
 Numbers = kraft.sync.Topic[int, int]
 
@@ -154,13 +156,19 @@ def test_a_handler_may_close_its_reader_and_must_not_be_async(numbers: Numbers) 
         records.handle(lambda _: records.close())
 
 
-@pytest.mark.long
-def test_a_hanging_handler_is_not_retried_beside_itself(k: kraft.sync.Client, numbers: Numbers) -> None:
-    released, calls = threading.Event(), []
-    with pytest.raises(kraft.HandlerTimeoutError), k, numbers.read(retries=3, backoff=0) as records:
-        records.handle(lambda record: calls.append(record.value) or released.wait(), timeout=0.01)
+async def test_a_cancelled_handler_ends_only_with_its_thread_or_its_client() -> None:
+    workers, released, hanging = WorkerThreads(), threading.Event(), threading.Event()
+    slow, hung = (asyncio.create_task(workers.run(each.wait, 30)) for each in (released, hanging))
+    for _ in range(5):
+        await asyncio.sleep(0)
+        assert slow.cancel()
     released.set()
-    assert calls == [0]
+    await asyncio.wait([slow])
+    workers.stop()
+    hung.cancel()
+    await asyncio.wait([hung])
+    hanging.set()
+    assert (slow.cancelled(), hung.cancelled()) == (True, True)
 
 
 def test_transactions_and_processing(k: kraft.sync.Client, numbers: Numbers, name: str) -> None:
