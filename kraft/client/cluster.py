@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from types import TracebackType
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypeVar
 
 import msgspec
 
@@ -28,6 +28,8 @@ from kraft.client.connections import (
     open_connection,
 )
 from kraft.client.security.options import PLAINTEXT, Security
+
+_T = TypeVar("_T")
 
 FIRST_BACKOFF = 0.02
 LAST_BACKOFF = 0.05
@@ -129,6 +131,7 @@ class Cluster:
         self._refreshing: asyncio.Task[None] | None = None
         self._unreachable: set[tuple[str, int]] = set()
         self._purposes = 0
+        self._refusal: Callable[[], KafkaError] | None = None
         self.refreshed_at = -math.inf
         """The loop's time of the last successful `refresh`."""
 
@@ -143,8 +146,9 @@ class Cluster:
     ) -> None:
         await self.close()
 
-    async def close(self) -> None:
-        """Close all connections and cancel pending work."""
+    async def close(self, refusal: Callable[[], KafkaError] | None = None) -> None:
+        """Close all connections and cancel pending work. Calls then raise `refusal()`, or else reconnect."""
+        self._refusal = refusal
         tasks = [*self._opening.values(), *([self._refreshing] if self._refreshing else [])]
         for task in tasks:
             task.cancel()
@@ -153,6 +157,17 @@ class Cluster:
         for connection in closed:
             connection.close()
         await asyncio.gather(*(each.renewal for each in closed if each.renewal), return_exceptions=True)
+
+    def _refuse_if_closed(self) -> None:
+        if self._refusal is not None:
+            raise self._refusal() from None
+
+    async def _shared(self, task: asyncio.Task[_T]) -> _T:
+        """Await a task that other callers await too."""
+        if not task.done():
+            await asyncio.wait([task])
+        self._refuse_if_closed()
+        return task.result()
 
     async def call(self, node_id: int, key: ApiKey, request: Any, timeout: float | None = None) -> Any:
         """Send a request to one broker; raises one of CONNECTION_FAILURES."""
@@ -201,6 +216,7 @@ class Cluster:
             else:
                 self._unreachable.discard((host, port))
                 return response
+        self._refuse_if_closed()
         seeds = ", ".join(f"{host}:{port}" for host, port in self._seeds)
         raise DisconnectedError(f"no broker answers at {seeds}: {failure_reason(failure)}") from failure
 
@@ -230,6 +246,7 @@ class Cluster:
         connection = self._connections.get(place)
         if connection is not None and connection.is_open:
             return connection
+        self._refuse_if_closed()
         opening = self._opening.get(place)
         if opening is None:
             options = self.options
@@ -240,7 +257,7 @@ class Cluster:
             )
             self._opening[place] = opening
             opening.add_done_callback(lambda task: self._opened(place, task))
-        return await asyncio.shield(opening)
+        return await self._shared(opening)
 
     def _opened(self, place: tuple[str, int, str], task: asyncio.Task[Connection]) -> None:
         del self._opening[place]
@@ -255,11 +272,11 @@ class Cluster:
         missing = set(topics) - self._wanted
         self._wanted |= missing
         if self._refreshing is not None and missing:
-            await asyncio.shield(self._refreshing)
+            await self._shared(self._refreshing)
         if self._refreshing is None:
             self._refreshing = asyncio.create_task(self._refresh())
             self._refreshing.add_done_callback(self._refreshed)
-        await asyncio.shield(self._refreshing)
+        await self._shared(self._refreshing)
 
     def _refreshed(self, task: asyncio.Task[None]) -> None:
         self._refreshing = None

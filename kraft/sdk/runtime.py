@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack
-from functools import cached_property
+from functools import cached_property, partial
 from threading import get_ident
 from typing import TYPE_CHECKING, TypeVar, cast
 from weakref import WeakSet
@@ -148,7 +148,7 @@ class ClientRuntime:
             await self.sender.close(failing=failing)
 
     async def _disconnect(self) -> None:
-        await self.cluster.close()
+        await self.cluster.close(partial(ClientClosedError, CLOSED) if self._closed else None)
         await asyncio.sleep(0)  # transports close their sockets in the loop's next turn
 
 

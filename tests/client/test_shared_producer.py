@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -76,6 +77,24 @@ async def test_a_leader_that_forgot_the_producer_gets_a_new_epoch(fake: Any) -> 
         await k.topic("t").send(b"", partition=0)
         fake.partitions[0].forget_producers()
         assert (await k.topic("t").send(b"", partition=0)).offset == 1
+
+
+async def test_no_batch_can_overtake_a_refused_first_batch(fake: Any) -> None:
+    fake.failures.append(ErrorCode.NOT_ENOUGH_REPLICAS)
+    async with kraft.connect(fake.bootstrap, batch_size=1) as k:
+        await k.topic("t").send_many([b""] * 4, partition=0)
+    assert fake.requests.count((1, ApiKey.PRODUCE)) == 1 + 4
+
+
+async def test_a_partition_works_after_an_outage_beyond_the_delivery_timeout(fake: Any) -> None:
+    async with kraft.connect(fake.bootstrap, delivery_timeout_ms=50) as k, asyncio.timeout(30):
+        fake.failures += [ErrorCode.NOT_ENOUGH_REPLICAS] * 1000
+        with pytest.raises(kraft.KafkaError, match="REQUEST_TIMED_OUT"):
+            await k.topic("t").send(b"", partition=0)
+        fake.failures.clear()
+        while not fake.partitions[0].end:
+            with suppress(kraft.UnreachableError):  # a busy machine may exceed the timeout again
+                await k.topic("t").send(b"", partition=0)
 
 
 async def test_a_refusal_after_a_lost_reply_has_an_unknown_outcome(fake: Any) -> None:

@@ -24,6 +24,8 @@ FaultKind = Literal[
     "service-pause",
     "service-clock",
 ]
+"""The name of a kind of fault, such as "node-crash" or "network-split"."""
+
 ALL_FAULTS: frozenset[FaultKind] = frozenset(get_args(FaultKind))
 """Every kind of fault that a simulation can inject."""
 

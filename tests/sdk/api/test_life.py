@@ -17,7 +17,7 @@ def run(*arguments: object) -> str:
     """Run Python, which must neither warn nor log, and return its output."""
     command = [sys.executable, "-W", "error", *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert not (done.returncode or done.stderr), done.stderr
+    assert (done.returncode, done.stderr) == (0, ""), done.stderr
     return done.stdout
 
 
