@@ -1,0 +1,180 @@
+"""Timeouts, rebalances and delays on a healthy cluster, where virtual time makes each moment exact."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+import kraft
+from kraft.testing import Simulation, simulated
+
+pytestmark = pytest.mark.cluster
+
+healthy = simulated(histories=1, faults=(), duration=0, brokers=1)
+both_protocols = pytest.mark.parametrize("protocol", ["consumer", "classic"])
+
+
+async def filled(k: kraft.Client, name: str, count: int = 0, partitions: int = 1) -> kraft.Topic:
+    topic = k.topic(name, value=int)
+    await topic.create(partitions=partitions)
+    await topic.send_many(range(count), key=lambda number: number % 8)
+    return topic
+
+
+@healthy
+async def test_a_hanging_handler_is_cancelled_retried_and_set_aside(sim: Simulation) -> None:
+    starts = []
+
+    async def hang(_) -> None:
+        starts.append(sim.now)
+        await asyncio.Event().wait()
+
+    async with kraft.connect("localhost:9092") as k:
+        orders = await filled(k, "orders", 1)
+        async with orders.read(group="g", retries=2, backoff=0.5, dead_letter="failed") as records:
+            await records.handle(hang, timeout=1, until_end=True)
+        assert [each - starts[0] for each in starts] == pytest.approx([0, 1.5, 3.5], abs=0.02)
+        async with k.topic("failed").read() as letters:
+            assert (await anext(letters)).header("kraft.failure.error") == b"HandlerTimeoutError"
+        async with orders.read() as records:
+            with pytest.raises(kraft.HandlerTimeoutError, match="raise timeout="):
+                await records.handle(hang, timeout=1)
+
+
+@healthy
+async def test_a_handler_that_ignores_its_timeout_is_not_run_twice_at_once() -> None:
+    calls = []
+
+    async def stubborn(record) -> None:
+        calls.append(record.value)
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        await asyncio.Event().wait()
+
+    async with (
+        kraft.connect("localhost:9092") as k,
+        (await filled(k, "orders", 1)).read(retries=5) as records,
+    ):
+        with pytest.raises(kraft.HandlerTimeoutError, match="cannot be cancelled"):
+            await records.handle(stubborn, concurrency=2, timeout=1)
+    assert calls == [0]
+
+
+@healthy
+async def test_slow_handlers_stop_the_fetching_and_keep_the_membership(sim: Simulation) -> None:
+    gate, seen = asyncio.Event(), []
+
+    async def handler(record) -> None:
+        seen.append(record.value)
+        await gate.wait()
+
+    async with kraft.connect("localhost:9092", buffer_memory=10_000, max_poll_records=10) as k:
+        orders = await filled(k, "orders", 100)
+        async with orders.read(group="g", max_poll_interval_ms=1000) as records:
+            handling = asyncio.create_task(records.handle(handler, concurrency=3, until_end=True))
+            await sim.elapse(4)
+            assert seen == [0, 1, 2]
+            assert records.positions["orders", 0] <= 20
+            gate.set()
+            await handling
+    assert sorted(seen) == list(range(100))
+
+
+@both_protocols
+@pytest.mark.parametrize("way", ["handle", "process"])
+@healthy
+async def test_an_orderly_rebalance_repeats_nothing(sim: Simulation, protocol: str, way: str) -> None:
+    async def member(orders: kraft.Topic, start: float) -> list[int]:
+        async def work(record) -> None:
+            seen.append(record.value)
+            await sim.elapse((0.04 if way == "process" else 0.2) * (record.value % 3))
+
+        seen = []
+        await sim.elapse(start)
+        if way == "process":
+            async for tx in orders.process(group="g", until_end=True):
+                await work(tx.record)
+        else:
+            async with orders.read(group="g") as records:
+                await records.handle(work, concurrency=4, until_end=True)
+        return seen
+
+    async with kraft.connect("localhost:9092", group_protocol=protocol, heartbeat_interval_ms=200) as k:
+        orders = await filled(k, "orders", 100, partitions=2)
+        early, late = await asyncio.gather(member(orders, 0), member(orders, 0.7))
+    assert late
+    assert sorted(early + late) == list(range(100))
+
+
+@both_protocols
+@healthy
+async def test_the_output_of_an_expelled_member_is_dropped(sim: Simulation, protocol: str) -> None:
+    async with kraft.connect("localhost:9092", group_protocol=protocol, max_poll_interval_ms=1000) as k:
+        orders, invoices = await filled(k, "orders", 1), await filled(k, "invoices")
+        async with orders.process(group="g") as slow:
+            stale = await anext(slow)
+            await stale.send(invoices, -1)
+            async for tx in orders.process(group="g", until_end=True):
+                await tx.send(invoices, tx.record.value)
+            with pytest.raises(kraft.CommitFailedError):
+                await stale.commit()
+            await orders.send(1)
+            tx = await anext(slow)
+            await tx.send(invoices, tx.record.value)
+        await sim.elapse(0.5)
+        assert await sim.values(invoices) == [0, 1]
+
+
+@healthy
+async def test_a_slow_body_outlasts_the_transaction_timeout_only_in_process(sim: Simulation) -> None:
+    async def slowly(tx: kraft.Transaction, number: int) -> None:
+        await tx.send(invoices, number)
+        await sim.elapse(12)
+
+    async with kraft.connect("localhost:9092", transaction_timeout_ms=1000) as k:
+        orders, invoices = await filled(k, "orders", 1), await filled(k, "invoices")
+        async for tx in orders.process(group="g", until_end=True):
+            await slowly(tx, 0)
+        with pytest.raises(kraft.TransactionAbortedError):
+            async with k.transaction() as tx:
+                await slowly(tx, 1)
+        async with k.transaction() as tx:
+            await tx.send(invoices, 2)
+        await sim.elapse(0.5)
+        assert await sim.values(invoices) == [0, 2]
+
+
+@healthy
+async def test_a_transaction_is_atomic_whenever_it_is_cancelled(sim: Simulation) -> None:
+    async with kraft.connect("localhost:9092", transactional_id="only") as k:
+        topics, number = [await filled(k, "orders"), await filled(k, "invoices")], 0
+        for number, patience in enumerate([None, *(0.0001 * 1.2**step for step in range(40)), None]):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(patience), k.transaction() as tx:
+                    for topic in topics:
+                        await tx.send(topic, number)
+        await sim.elapse(0.5)
+        orders, invoices = [await sim.values(topic) for topic in topics]
+    assert orders == invoices == sorted({0, *orders, number})
+    assert len(orders) < number
+
+
+@pytest.mark.parametrize("relay", ["reader", "explicit"])
+@healthy
+async def test_a_delayed_record_outlives_its_sender_and_is_punctual(sim: Simulation, relay: str) -> None:
+    async with kraft.connect("localhost:9092") as k:
+        orders, due = await filled(k, "orders"), {}
+        async with orders.read(deliver_delayed=relay == "reader") as records:
+            async with kraft.connect("localhost:9092") as sender:
+                for delay in (12, 11):
+                    due[delay] = sim.now + delay
+                    await sender.topic("orders", value=int).send(delay, after=delay)
+            delivering = asyncio.create_task(orders.deliver_delayed()) if relay == "explicit" else None
+            for delay in (11, 12):
+                assert (await anext(records)).value == delay
+                assert 0 <= sim.now - due[delay] < 0.1
+    if delivering is not None:
+        with pytest.raises(kraft.ClientClosedError):
+            await delivering
