@@ -137,9 +137,11 @@ class TransactionalProducer:
 
     async def close(self) -> None:
         """Disconnect without aborting. An open transaction ends at its timeout, or by the next `init`."""
-        for coordinator in (self._coordinator, *self._groups.values()):
-            coordinator.close()
-        await self._outbox.close()
+        try:
+            await self._outbox.close()
+        finally:
+            for coordinator in (self._coordinator, *self._groups.values()):
+                coordinator.close()
 
     async def init(self) -> None:
         """Take over the transactional id: fence its previous producer, and abort its open transaction."""
@@ -268,6 +270,7 @@ class TransactionalProducer:
         # With an epoch per transaction, brokers reject late records after the abort: no need to wait.
         patience = 0.0 if self._implicit else self.cluster.options.request_timeout
         aborted = KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction is aborted")
+        self._break(aborted, _FATAL)  # with records dropped, no commit may follow a cancelled abort
         sequences_lost = was_broken or not self._outbox.is_empty
         if sequences_lost or self._implicit:  # sequence numbers may restart only with a new epoch
             await self._outbox.abandon(aborted, patience)

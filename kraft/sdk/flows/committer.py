@@ -24,8 +24,8 @@ from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
 from kraft.client.producing.batches import headers_size, record_size
-from kraft.sdk.errors import ClientClosedError, explain
-from kraft.sdk.flows.writer import TransactionWriter, is_passing
+from kraft.sdk.errors import ClientClosedError
+from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_passing
 from kraft.sdk.outgoing import EncodedRecord
 
 _OUTPUT_INTERVAL = 0.1
@@ -162,7 +162,7 @@ class ProgressCommitter:
             except KafkaError as error:
                 if not is_passing(error) or self._now() > deadline:
                     preface = f"Group {self._consumer.options.group_id!r} cannot commit. "
-                    raise explain(KafkaError(error.code, error.message), preface) from error
+                    raise explain_failure(error, preface) from None
                 may_be_committed |= isinstance(error, OutcomeUnknownError)
                 deadline = min(deadline, self._now() + self._patience)
             self._attempted.set()

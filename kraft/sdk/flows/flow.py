@@ -18,6 +18,7 @@ from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.options import producer_options
 from kraft.sdk.typed_topic import K, V
 
 _log = logging.getLogger(__name__)
@@ -51,8 +52,11 @@ class RecordFlow(Generic[K, V]):
         if transactional:
             prefix = settings.get("transactional_id", settings["group_id"])
             self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS)
-        interval, patience = settings["auto_commit_interval_ms"], settings.get("delivery_timeout_ms", 120_000)
-        self._committer = ProgressCommitter(member.consumer, self._writer, interval / 1000, patience / 1000)
+        interval, patience = (
+            settings["auto_commit_interval_ms"] / 1000,
+            producer_options(settings).delivery_timeout,
+        )
+        self._committer = ProgressCommitter(member.consumer, self._writer, interval, patience)
         member.auto_commit = False
         member.add_callbacks(None, self._revoked, self._lost)
 

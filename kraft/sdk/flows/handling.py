@@ -32,12 +32,10 @@ from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.records import ConsumerRecord
 from kraft.sdk.runtime import ClientRuntime
+from kraft.sdk.settings.options import producer_options
 from kraft.sdk.typed_topic import K, V
 
 _log = logging.getLogger(__name__)
-
-_CAPACITY = 32 * 1024 * 1024
-"""Bytes of unfinished records, unless `buffer_memory` is set."""
 
 _JOB_BYTES = 1024
 """Memory of a queued record beside its content."""
@@ -76,7 +74,7 @@ class KeyedHandling(RecordFlow[K, V]):
         self._loop = asyncio.get_running_loop()
         self._owner = asyncio.current_task()
         self._cancellations = self._owner.cancelling() if self._owner else 0
-        capacity = runtime.settings.get("buffer_memory", _CAPACITY)
+        capacity = producer_options(runtime.settings).buffer_size
         self._queues = KeyQueues[ConsumerRecord[K, V], EncodedRecord](capacity)
         self._running: dict[asyncio.Task[None], _Attempt[K, V]] = {}
         self._paused: set[TopicPartition] = set()
@@ -235,7 +233,7 @@ class KeyedHandling(RecordFlow[K, V]):
         if orderly:
             await self._wind_down(partitions)
         self._queues.drop(partitions)
-        self._paused.intersection_update(self._feed.consumer.fetcher.paused)
+        self._apply_backpressure()
         tasks = [task for task, attempt in self._running.items() if not self._queues.holds(attempt.job)]
         for task in tasks:
             task.cancel()

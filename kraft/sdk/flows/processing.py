@@ -7,6 +7,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from typing import Generic, Self
 
+from kafkawire.errors import KafkaError
 from kraft.sdk.errors import BufferFullError, UsageError
 from kraft.sdk.flows.committer import encoded_size
 from kraft.sdk.flows.dead_letters import revived
@@ -41,7 +42,6 @@ class AsyncRecordTransaction(AsyncTransaction, Generic[K, V]):
 
         The loop commits by itself. Call this before `break`, or to act only after the commit.
         """
-        self._flow.check()
         if self._has_ended:
             raise UsageError("The transaction has ended. Call commit() once, in the body of the loop.")
         self._finish()
@@ -56,7 +56,9 @@ class AsyncRecordTransaction(AsyncTransaction, Generic[K, V]):
 
     def _finish(self) -> None:
         if not self._has_ended:
-            self._flow.finish(self.record.topic_partition, self.record.offset + 1, self._end())
+            output = self._end()
+            self._flow.check()
+            self._flow.finish(self.record.topic_partition, self.record.offset + 1, output)
 
     def _end(self) -> Sequence[EncodedRecord]:
         self._has_ended, output, self._output = True, self._output, []
@@ -99,6 +101,14 @@ class AsyncProcessor(Generic[K, V]):
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         assert self._flow is not None
+        try:
+            self._leave_record(error)
+        except KafkaError:
+            await self._flow.close(failing=True)
+            raise
+        await self._flow.close(failing=error is not None)
+
+    def _leave_record(self, error: BaseException | None) -> None:
         if (current := self._current) is not None:
             if error is None:
                 current._finish()
@@ -107,7 +117,6 @@ class AsyncProcessor(Generic[K, V]):
                 _log.warning(
                     "the loop was left at %r, which the group gets again; %s", current.record, advice
                 )
-        await self._flow.close(failing=error is not None)
 
     def __aiter__(self) -> AsyncIterator[RecordTransaction[K, V]]:
         return self._without_block() if self._flow is None else self

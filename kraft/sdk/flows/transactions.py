@@ -8,13 +8,19 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 
-from kafkawire.errors import ErrorCode, KafkaError
+from kafkawire.errors import ErrorCode
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from kraft.client.producing.transactions import Dead
-from kraft.sdk.errors import ProducerFencedError, TransactionAbortedError, UsageError, explain
+from kraft.sdk.errors import (
+    CLOSED,
+    ClientClosedError,
+    ProducerFencedError,
+    TransactionAbortedError,
+    UsageError,
+)
 from kraft.sdk.flows.delays import DelayedSending
 from kraft.sdk.flows.durations import Duration
-from kraft.sdk.flows.writer import TransactionWriter, is_passing, unique_id
+from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_passing, unique_id
 from kraft.sdk.outgoing import EncodedRecord, HeadersLike
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -24,6 +30,10 @@ MAX_OPEN = 16
 
 _TIMEOUT_MS = 60_000
 _FENCED = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
+_FENCED_ADVICE = (
+    "The transaction is aborted: another client has taken over the transactional_id, or "
+    "transaction_timeout_ms has passed. Stop, or connect again to take the id back."
+)
 
 
 class AsyncTransaction(ABC):
@@ -59,17 +69,44 @@ class AsyncTransaction(ABC):
     async def _add(self, record: EncodedRecord) -> None: ...
 
 
+class _PooledWriter(TransactionWriter):
+    """A writer of `Client.transaction`. A writer with the application's id stays fenced."""
+
+    _is_fenced = False
+
+    @contextmanager
+    def explained(self) -> Iterator[None]:
+        """Turn the failures of a step into the SDK's exceptions."""
+        if self.is_closed:
+            raise ClientClosedError(CLOSED)
+        if self._is_fenced:
+            raise ProducerFencedError(_FENCED_ADVICE)
+        try:
+            yield
+        except OutcomeUnknownError as error:
+            advice = "The transaction is committed entirely or not at all. Repeating it may duplicate it."
+            raise OutcomeUnknownError(error.code, f"{error.message}. {advice}") from None
+        except (AbortableTransactionError, FatalTransactionError) as error:
+            if error.code in _FENCED and "transactional_id" in self._runtime.settings:
+                self._is_fenced = True
+                raise ProducerFencedError(_FENCED_ADVICE) from error
+            if is_passing(error):
+                advice = "Repeat the transaction, within transaction_timeout_ms."
+                raise TransactionAbortedError(f"The transaction is aborted: {error}. {advice}") from error
+            raise explain_failure(error, "The transaction is aborted. ") from None
+
+
 class _DirectTransaction(AsyncTransaction):
     """Sends each record at once, so the transaction may be larger than memory."""
 
-    def __init__(self, runtime: ClientRuntime, writer: TransactionWriter) -> None:
+    def __init__(self, runtime: ClientRuntime, writer: _PooledWriter) -> None:
         super().__init__(runtime)
         self._writer = writer
         self._in_order = asyncio.Lock()
 
     async def _add(self, record: EncodedRecord) -> None:
         async with self._in_order:
-            with _explained(self._runtime):
+            with self._writer.explained():
                 await self._writer.send(record)
 
     async def end(self) -> None:
@@ -79,19 +116,19 @@ class _DirectTransaction(AsyncTransaction):
 
 
 class TransactionPool:
-    """The writers of one client. With a `transactional_id` there is one writer, and fencing is final."""
+    """The writers of one client. With a `transactional_id` there is one writer."""
 
     def __init__(self, runtime: ClientRuntime) -> None:
         self._runtime = runtime
         self._id = runtime.settings.get("transactional_id")
         self._places = asyncio.Semaphore(MAX_OPEN if self._id is None else 1)
-        self._idle: list[TransactionWriter] = []
+        self._idle: list[_PooledWriter] = []
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Transaction]:
         """Open a transaction; commit at the end of the block, or abort after an exception."""
         async with self._writer() as writer:
-            with _explained(self._runtime):
+            with writer.explained():
                 state = writer.producer.state
                 if self._id is None or not (isinstance(state, Dead) and state.error.code in _FENCED):
                     await writer.prepare()
@@ -102,14 +139,14 @@ class TransactionPool:
                     yield transaction
                 finally:
                     await transaction.end()
-                self._runtime.check()
-                with _explained(self._runtime):
+                with writer.explained():
                     await writer.producer.commit()
             finally:
-                await writer.abort()
+                if not writer.is_closed:
+                    await writer.abort()
 
     @asynccontextmanager
-    async def _writer(self) -> AsyncIterator[TransactionWriter]:
+    async def _writer(self) -> AsyncIterator[_PooledWriter]:
         runtime = self._runtime
         runtime.check()
         try:
@@ -128,30 +165,11 @@ class TransactionPool:
             self._idle.append(writer)
             self._places.release()
 
-    def _new_writer(self) -> TransactionWriter:
+    def _new_writer(self) -> _PooledWriter:
         name = self._id or unique_id(self._runtime.cluster.options.client_id)
-        writer = TransactionWriter(self._runtime, name, _TIMEOUT_MS)
+        writer = _PooledWriter(self._runtime, name, _TIMEOUT_MS)
         self._runtime.on_close(writer.close)
         return writer
-
-
-@contextmanager
-def _explained(runtime: ClientRuntime) -> Iterator[None]:
-    try:
-        yield
-    except OutcomeUnknownError as error:
-        advice = "The transaction is committed entirely or not at all. Repeating it may duplicate it."
-        raise OutcomeUnknownError(error.code, f"{error.message}. {advice}") from None
-    except (AbortableTransactionError, FatalTransactionError) as error:
-        if error.code in _FENCED and "transactional_id" in runtime.settings:
-            raise ProducerFencedError(
-                "The transaction is aborted: another client has taken over the transactional_id, or "
-                "transaction_timeout_ms has passed. Stop, or connect again to take the id back."
-            ) from error
-        if is_passing(error):
-            advice = "Repeat the transaction, within transaction_timeout_ms."
-            raise TransactionAbortedError(f"The transaction is aborted: {error}. {advice}") from error
-        raise explain(KafkaError(error.code, error.message), "The transaction is aborted. ") from error
 
 
 Transaction = AsyncTransaction

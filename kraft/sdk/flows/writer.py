@@ -10,8 +10,9 @@ from contextlib import suppress
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
+from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
 from kraft.client.producing.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
-from kraft.sdk.errors import explained
+from kraft.sdk.errors import explain, explained
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
@@ -44,6 +45,17 @@ def is_passing(error: KafkaError) -> bool:
     return error.code.retriable or error.code in _PASSING
 
 
+def explain_failure(error: KafkaError, preface: str) -> KafkaError:
+    """The SDK's exception for the lasting failure of a transaction."""
+    if isinstance(error.__cause__, KafkaError) and isinstance(
+        error, AbortableTransactionError | FatalTransactionError
+    ):
+        error = error.__cause__
+    if isinstance(error, OutcomeUnknownError):  # the transaction decides the outcome of its records
+        error = KafkaError(error.code, error.message)
+    return explain(error, preface)
+
+
 def unique_id(prefix: str) -> str:
     """Make a transactional id that no other producer has."""
     return f"{prefix}-{uuid.uuid4().hex}"
@@ -57,6 +69,7 @@ class TransactionWriter:
         self._id = transactional_id
         self._options = TransactionOptions(runtime.settings.get("transaction_timeout_ms", timeout_ms) / 1000)
         self.producer = self._new_producer()
+        self.is_closed = False
 
     def _new_producer(self) -> TransactionalProducer:
         options = producer_options(self._runtime.settings)
@@ -109,6 +122,7 @@ class TransactionWriter:
 
     async def close(self) -> None:
         """Abort an open transaction, and disconnect."""
+        self.is_closed = True
         try:
             await self.abort()
         finally:

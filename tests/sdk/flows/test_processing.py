@@ -117,3 +117,14 @@ async def test_misuse_is_explained(bootstrap, orders, name) -> None:
         await other.close()
         with pytest.raises(kraft.ClientClosedError):
             await anext(processor)
+
+
+async def test_a_block_that_outlives_its_client_does_not_pretend_to_commit(bootstrap, orders, name) -> None:
+    async def close_too_early() -> None:
+        async with kraft.connect(bootstrap) as k, k.topic(name).process(group=name) as processor:
+            await anext(processor)
+            await k.close()
+
+    await orders.send(1)
+    with pytest.raises(kraft.ClientClosedError):
+        await close_too_early()

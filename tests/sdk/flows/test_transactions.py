@@ -8,7 +8,11 @@ from contextlib import suppress
 import pytest
 
 import kraft
+from kraft.client.errors import AbortableTransactionError
+from kraft.client.producing.lanes import ProducerOptions
+from kraft.client.producing.transactions import TransactionalProducer
 from kraft.sdk.flows.transactions import MAX_OPEN
+from tests.background import running
 from tests.sdk.flows.stored import values
 
 
@@ -72,3 +76,14 @@ async def test_closing_the_client_aborts(bootstrap, orders, name) -> None:
     with pytest.raises(kraft.ClientClosedError):
         await close_too_early()
     assert await values(orders) == []
+
+
+async def test_no_commit_follows_a_cancelled_abort(k, orders, name) -> None:
+    async with TransactionalProducer(k.runtime.cluster, name, ProducerOptions(linger=60)) as producer:
+        await producer.init()
+        producer.begin()
+        await producer.send(name, b"dropped by the abort")
+        async with running(producer.abort()):
+            await asyncio.sleep(0)
+        with pytest.raises(AbortableTransactionError):
+            await producer.commit()
