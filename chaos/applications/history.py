@@ -60,7 +60,8 @@ class ApplicationHistory(History):
         self.metadata = MetadataTruth(self.world.checks, lambda *_: None)
         self._began = self.world.now
         self.timeline = self._faults.timeline = Timeline(lambda: self.now)
-        self._traffic = Traffic(self.world, self._faults.aim)
+        session = int(self._settings()["group.consumer.session.timeout.ms"]) / 1000
+        self._traffic = Traffic(self.world, session, self._faults.aim)
         brokers = tuple((host(each), KAFKA_PORT) for each in self._surroundings.bootstrap)
         self._environment = Environment(
             self._streams, self._traffic, self.timeline, brokers, self.plan.chance, self._fail

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from chaos.cluster.clients.consumer_protocol_members import SESSION
 from chaos.cluster.machines.loops import World
 from chaos.cluster.machines.streams import End
 from kafkawire.apis import ApiKey
@@ -19,13 +18,13 @@ CLIENT_PATIENCE = 35.0
 class Traffic:
     """The requests of all processes of an application. `on_write` gets the sender and the API of a write."""
 
-    def __init__(self, world: World, on_write: Callable[[End, ApiKey], None]) -> None:
+    def __init__(self, world: World, session: float, on_write: Callable[[End, ApiKey], None]) -> None:
         self._world = world
         self._on_write = on_write
         self.last_work = world.now
         """The time of the last write or join. A repeated commit of the same offsets does not count."""
-        self.longest_session = SESSION
-        """The longest session timeout of any group member, in seconds."""
+        self.longest_session = session
+        """The longest session timeout of any group member, in seconds. Classic members choose their own."""
         self._commits: set[int] = set()
         self._last_requests: dict[End, float] = {}
 
