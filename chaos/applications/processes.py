@@ -78,13 +78,9 @@ class ApplicationLoop(ProcessLoop):
             if task._log_traceback and (error := task.exception()) is not None:
                 self.on_error(error)
 
-    def peers(self) -> list[int]:
-        """The broker of each established connection."""
-        return [
-            end.other.machine
-            for end in self._environment.streams.open_ends
-            if end.loop is self and end.on_lost
-        ]
+    def connections(self) -> list[End]:
+        """The established connections of the process."""
+        return [end for end in self._environment.streams.open_ends if end.loop is self and end.on_lost]
 
     def wall_time(self) -> float:
         """See `time.time`."""

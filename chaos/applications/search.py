@@ -54,9 +54,9 @@ def config_problem(config: Mapping[str, str]) -> str | None:
 def first_failure(main: Main, options: SimulationOptions, seeds: range) -> Failure | None:
     """Find the lowest seed that fails. Changes the interpreter for good, so the caller must be a fork."""
     gc.disable()  # a collection would run the `finally` blocks of killed processes
+    make_time_and_chance_virtual()
     if len(seeds) >= WORTH_WARMING:
         warm_up()
-    make_time_and_chance_virtual()
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     waiting, failures = iter(seeds), list[Failure]()
     with selectors.PollSelector() as running:

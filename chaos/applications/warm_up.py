@@ -24,3 +24,9 @@ async def _send_and_read(_: Simulation) -> None:
         await topic.send(0)
         async with topic.read(group="warm-up") as records:
             await anext(records)
+        async with client.transaction() as transaction:
+            await transaction.send(topic, 1)
+        async for step in topic.process(group="warm-up"):
+            if step.record.value == 2:  # the first step has committed
+                break
+            await step.send(topic, 2)

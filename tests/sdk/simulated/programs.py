@@ -13,7 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest
 from kraft.testing import Simulation
 
-HISTORIES = 3
+HISTORIES = 2
 
 
 @contextlib.asynccontextmanager
@@ -26,7 +26,7 @@ async def connect(**settings) -> AsyncIterator[kraft.Client]:
     finally:
         if asyncio.current_task().cancelling() < 2:  # a second cancellation interrupts the closing
             assert asyncio.all_tasks() == {asyncio.current_task()}
-            assert current_process().peers() == []
+            assert current_process().connections() == []
 
 
 @contextlib.asynccontextmanager

@@ -9,6 +9,7 @@ import re
 import pytest
 
 import kraft
+from chaos.cluster.machines.loops import current_process
 from kraft.testing import Simulation, simulated
 from tests.sdk.simulated.programs import HISTORIES, connect, create, grow, impatiently, send_slowly
 
@@ -99,3 +100,16 @@ async def test_large_batches_pass_slow_lines_and_silent_connections(sim: Simulat
             await sim.elapse(1)
             await blobs.send(bytes([number]) * 150_000)
     await sim.until(lambda: len(seen) == 4)
+
+
+@simulated(histories=1, faults=(), brokers=1, timeout=20, config={"group.initial.rebalance.delay.ms": 2000})
+async def test_a_join_on_a_silent_connection_is_repeated(sim: Simulation) -> None:
+    async with connect() as k:
+        numbers = k.topic("numbers", value=int)
+        await numbers.create()
+        await numbers.send(1)
+        async with numbers.read(**PROTOCOLS["classic"]) as records:
+            assert await records.poll(1) == []
+            for end in current_process().connections():
+                end.silent = True
+            assert (await anext(records)).value == 1
