@@ -51,6 +51,7 @@ async def test_a_topic_that_comes_late_and_grows_is_read_whole(sim: Simulation, 
     await sim.until(lambda: set(seen) == set(range(30)))
 
 
+@pytest.mark.long
 @in_groups
 @simulated(histories=HISTORIES, faults={"service-stop"})
 async def test_cancelled_members_hand_over_without_repeats(sim: Simulation, protocol: dict) -> None:
@@ -82,6 +83,7 @@ async def test_a_topic_that_goes_and_comes_again_is_read_from_its_start(
         assert set(await sim.values(numbers)) - set(seen) == set()
 
 
+@pytest.mark.long
 @in_groups
 @simulated(histories=HISTORIES, faults={"slow-network", "silent-connection"}, duration=20)
 async def test_large_batches_pass_slow_lines_and_silent_connections(sim: Simulation, protocol: dict) -> None:

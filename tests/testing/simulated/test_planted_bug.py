@@ -52,7 +52,11 @@ async def each_order_is_billed_once(sim: Simulation, billing) -> None:
 
 
 @pytest.mark.parametrize(
-    ("billing", "harm"), [(commit_before_output, "lost"), (output_without_transaction, "doubled")]
+    ("billing", "harm"),
+    [
+        (commit_before_output, "lost"),
+        pytest.param(output_without_transaction, "doubled", marks=pytest.mark.long),
+    ],
 )
 def test_a_planted_bug_is_found_and_replayed(billing, harm: str) -> None:
     with pytest.raises(SimulationError, match=f"AssertionError: {harm}") as found:
