@@ -133,6 +133,10 @@ def locked_directories(directories: Sequence[str]) -> Iterator[None]:
     Raises FormatError if a directory is locked or not writable. The system releases the locks on any process
     exit.
     """
+    named: dict[str, str] = {}
+    for directory in directories:
+        if (first := named.setdefault(os.path.realpath(directory), directory)) != directory:
+            raise FormatError(f"{directory}: is the same directory as {first}. List it once in log.dirs.")
     descriptors: list[int] = []
     try:
         for directory in directories:

@@ -27,7 +27,6 @@ from kraft.formatting import DirectoryIds, FormatError, claim_directories, direc
 from kraft.listening import ListenError, NodePorts, local_address
 from kraft.process.huge_pages import gather_heap
 from kraft.process.long_lived import LongLived
-from kraft.process.loop_watch import LoopWatch
 from kraft.process.open_files import raise_limit
 from kraft.process.signals import stop_signals
 from kraft.quorum.config import QuorumConfig
@@ -106,7 +105,7 @@ class Node:
             for role in (member, broker):
                 if role is not None:
                     role.register(server.handlers)
-            watch = LoopWatch() if broker is None else broker.watch
+            watch = next(role.loop_watch for role in (broker, member) if role is not None)
             add_status_routes(server.app, config.node_id, self._identity.cluster_id, member, broker, watch)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)

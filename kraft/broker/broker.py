@@ -107,7 +107,7 @@ class BrokerServer:
             clock.monotonic,
         )
         self._stalls = StallDetector(STALL_BOUND, STALL_REST, self._stalled, time.thread_time)
-        self.watch = LoopWatch(TICK_INTERVAL, self._tick)
+        self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
         self._neighbours = Neighbours(
             identity.node_id, make_peer, configuration.seconds("broker.session.timeout.ms"), clock.monotonic
         )
@@ -283,7 +283,7 @@ class BrokerServer:
         for peer in self.controller.peers.values():
             peer.start()
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.watch.run())
+            group.create_task(self.loop_watch.run())
             group.create_task(self._followers.run())
             group.create_task(self._changes.run())
             group.create_task(self._isr_updates.run())

@@ -15,6 +15,7 @@ from kraft.controller.endpoints import ControllerEndpoints
 from kraft.controller.quorum_links import TransportLinks
 from kraft.controller.quorum_watch import QuorumWatch
 from kraft.controller.service import ControllerService
+from kraft.process.loop_watch import LONG_HOLD, TICK, LoopWatch
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.storage.disk import DiskWorker
@@ -67,6 +68,8 @@ class QuorumMember:
         self.driver.on_reschedule = self._reschedule
         self.service.attach(self.driver)
         self.endpoints = ControllerEndpoints(self.service, self.describe_quorum)
+        self.loop_watch = LoopWatch(LONG_HOLD if len(place.voters) > 1 else TICK)
+        """Learns of short stalls from Raft's timer, which only a lone voter lacks."""
         self._watch = QuorumWatch(place.quorum.node_id, len(place.voters), clock.monotonic())
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
@@ -117,9 +120,11 @@ class QuorumMember:
         if deadline < self._fires_at:
             self._cancel_timer()
             self._fires_at = deadline
-            self._timer = self._loop.call_later(max(0.0, deadline - self._clock.monotonic()), self._fired)
+            delay = max(0.0, deadline - self._clock.monotonic())
+            self._timer = self._loop.call_later(delay, self._fired, self._loop.time() + delay)
 
-    def _fired(self) -> None:
+    def _fired(self, due: float) -> None:
+        self.loop_watch.note(self._loop.time() - due)
         self._cancel_timer()
         now = self._clock.monotonic()
         self._watch.look(self.driver.leadership.leader_id, self._links.connected(), now)

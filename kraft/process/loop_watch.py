@@ -63,14 +63,19 @@ class LoopWatch:
         self._due = now + self._interval
         self._timer = self._loop.call_at(self._due, self._look)
 
+    def note(self, held: float) -> None:
+        """Count a timer that fired `held` seconds late."""
+        if held > self._this_minute:
+            self._this_minute = held
+            self.longest = max(self.longest, held)
+
     def _look(self) -> None:
         now = self._loop.time()
         held = now - self._due
         if now >= self._minute_ends:
             self._last_minute, self._this_minute = self._this_minute, 0.0
             self._minute_ends = now + MINUTE
-        self._this_minute = max(self._this_minute, held)
-        self.longest = max(self.longest, held)
+        self.note(held)
         if held >= LONG_HOLD:
             self._events.warning("loop.held", seconds=round(held, 3))
         self._wait(now)

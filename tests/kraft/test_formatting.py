@@ -130,3 +130,12 @@ def test_a_directory_with_two_spellings_is_locked_once(tmp_path: Path, spelling:
     directories = directories_of(config(log_dirs=f"{tmp_path}/a/", metadata_log_dir=f"{tmp_path}/{spelling}"))
     with locked_directories(directories):
         assert directories == (f"{tmp_path}/a",)
+
+
+def test_a_directory_and_a_link_to_it_are_named_as_one(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(tmp_path / "data")
+    with (
+        pytest.raises(FormatError, match=r"link: is the same directory as .*data\. List it once"),
+        locked_directories([f"{tmp_path}/data", f"{tmp_path}/link"]),
+    ):
+        pass

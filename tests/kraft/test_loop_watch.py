@@ -41,3 +41,14 @@ def test_the_longest_hold_is_kept_and_the_recent_one_forgotten() -> None:
             watch.stop()
 
         runner.run(run())
+
+
+async def test_other_timers_report_stalls_and_periodic_work_shares_the_timer() -> None:
+    ticks = asyncio.Semaphore(0)
+    watch = LoopWatch(0.001, ticks.release)
+    watch.start()
+    watch.note(1000.0)
+    for _ in range(3):
+        await ticks.acquire()
+    watch.stop()
+    assert watch.longest == watch.recent == 1000.0

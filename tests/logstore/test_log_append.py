@@ -11,6 +11,7 @@ from crc32c import crc32c
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, headers, read_header, records
+from logstore.appended import LogAppendInfo
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, OffsetsOutOfOrder, Origin
 
@@ -33,8 +34,8 @@ def with_field(data: bytes, position: int, layout: str, value: int) -> bytes:
 def test_batches_are_stamped_in_place(open_log: OpenLog) -> None:
     log = open_log()
     first, second = bytearray(batch(3)), bytearray(batch(2))
-    assert log.append_as_leader(memoryview(first), 4, NOW_MS) == (0, 2, -1, 0, False)
-    assert log.append_as_leader(second, 5, NOW_MS) == (3, 4, -1, 0, False)
+    assert log.append_as_leader(memoryview(first), 4, NOW_MS) == LogAppendInfo(0, 2, -1, 0, False)
+    assert log.append_as_leader(second, 5, NOW_MS) == LogAppendInfo(3, 4, -1, 0, False)
     assert read_header(second)[:3] == (3, len(second) - 12, 5)
     assert log.read(0, 10_000, up_to=5).bytes() == first + second
     assert (log.end_offset, log.latest_epoch, log.size) == (5, 5, len(first) + len(second))
@@ -203,11 +204,11 @@ def test_a_follower_writes_what_the_leader_stamped(open_log: OpenLog) -> None:
         leader.append_as_leader(batch(2, size=100), epoch, NOW_MS)
     data = leader.read(0, 10_000, up_to=6).bytes()
     leader.reset_to(0)
-    assert leader.append_as_follower(data + batch()[:30]) == (0, 5, -1, 0, False)
+    assert leader.append_as_follower(data + batch()[:30]) == LogAppendInfo(0, 5, -1, 0, False)
     assert leader.read(0, 10_000, up_to=6).bytes() == data
     assert leader.latest_epoch == 4
     assert leader.end_offset_for_epoch(1) == (1, 4)
-    assert leader.append_as_follower(b"") == (6, 5, -1, 0, False)
+    assert leader.append_as_follower(b"") == LogAppendInfo(6, 5, -1, 0, False)
 
 
 def test_a_follower_takes_nothing_of_a_later_epoch_than_it_asked_under(open_log: OpenLog) -> None:

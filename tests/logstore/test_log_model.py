@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from msgspec import structs
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, headers, read_header, records, stamp
@@ -109,7 +110,7 @@ class LogModel(RuleBasedStateMachine):
         assert first.first_offset == self.end
         self.store(data, count, self.now, (producer, epoch, last + count))
         again = self.log.append_as_leader(data, self.epoch, self.now)
-        assert again == first._replace(duplicate=True)
+        assert again == structs.replace(first, duplicate=True)
         gap = build_batch(
             [(self.now, None, b"p")],
             producer_id=producer,

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
@@ -61,7 +62,7 @@ def test_the_last_five_batches_are_recognised(open_log: OpenLog) -> None:
     log = open_log()
     done = [send(log, 2 * number, count=2) for number in range(7)]
     for number in range(2, 7):
-        assert send(log, 2 * number, count=2) == done[number]._replace(duplicate=True)
+        assert send(log, 2 * number, count=2) == structs.replace(done[number], duplicate=True)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 2, count=2)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 12, count=1)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 15)
@@ -80,7 +81,7 @@ def test_sequences_wrap(open_log: OpenLog) -> None:
     log = open_log()
     send(log, LAST - 1, count=1)
     across = send(log, LAST, count=3)
-    assert send(log, LAST, count=3) == across._replace(duplicate=True)
+    assert send(log, LAST, count=3) == structs.replace(across, duplicate=True)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 1)
     assert send(log, 2).first_offset == 4
     other = open_log(log_start=0)
@@ -177,7 +178,7 @@ def test_all_five_batches_survive_a_restart(
     done = [send(log, number) for number in range(8)]
     log = restart(log, memory, open_log)
     for number in range(3, 8):
-        assert send(log, number) == done[number]._replace(duplicate=True)
+        assert send(log, number) == structs.replace(done[number], duplicate=True)
     refused(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, log, 9)
     assert send(log, 8).duplicate is False
 
@@ -191,7 +192,9 @@ def test_large_batches_survive_a_clean_restart_too(memory: MemoryStorage, open_l
     done = [log.append_as_leader(data, 1, NOW_MS) for data in batches]
     log = restart_cleanly(log, memory, open_log)
     for number in range(1, 6):
-        assert log.append_as_leader(batches[number], 1, NOW_MS) == done[number]._replace(duplicate=True)
+        assert log.append_as_leader(batches[number], 1, NOW_MS) == structs.replace(
+            done[number], duplicate=True
+        )
 
 
 def test_a_follower_knows_what_its_leader_knew(open_log: OpenLog) -> None:
@@ -203,7 +206,7 @@ def test_a_follower_knows_what_its_leader_knew(open_log: OpenLog) -> None:
     follower = leader
     follower.append_as_follower(fetched)
     for number in range(1, 6):
-        assert send(follower, number) == done[number]._replace(duplicate=True)
+        assert send(follower, number) == structs.replace(done[number], duplicate=True)
 
 
 @pytest.mark.parametrize("keep", range(12))

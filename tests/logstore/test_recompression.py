@@ -8,10 +8,12 @@ import pytest
 from crc32c import crc32c
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import structs
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch, check_crc, headers, read_header, records
+from logstore.appended import LogAppendInfo
 from logstore.config import LogConfig
 from logstore.log import Log, Origin
 from logstore.preparation import LongPreparation, prepare_at_once
@@ -81,7 +83,7 @@ def test_a_leader_stamps_what_it_compressed(open_log: OpenLog) -> None:
     log = open_log(compression_type="zstd", message_timestamp_type="LogAppendTime")
     log.append_as_leader(batch(b"v" * 500), 4, NOW_MS)
     appended = log.append_as_leader(batch(b"v" * 500, compression=Compression.GZIP), 4, NOW_MS + 1)
-    assert appended == (3, 5, NOW_MS + 1, 0, False)
+    assert appended == LogAppendInfo(3, 5, NOW_MS + 1, 0, False)
     data = stored(log)
     for position, header in headers(data):
         assert check_crc(data, position, header)
@@ -97,7 +99,7 @@ def test_a_repeated_batch_is_known_by_its_sequence(open_log: OpenLog) -> None:
     log = open_log(compression_type="lz4")
     given_batch = batch(producer_id=1, producer_epoch=0, base_sequence=0)
     first = log.append_as_leader(given_batch, 0, NOW_MS)
-    assert log.append_as_leader(given_batch, 0, NOW_MS) == first._replace(duplicate=True)
+    assert log.append_as_leader(given_batch, 0, NOW_MS) == structs.replace(first, duplicate=True)
 
 
 def test_what_coordinators_write_stays_as_it_is(open_log: OpenLog) -> None:

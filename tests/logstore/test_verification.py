@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from msgspec import structs
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch
@@ -72,7 +73,7 @@ def test_a_repetition_needs_no_leave(open_log: OpenLog) -> None:
     allow(log)
     first = send(log, 0)
     mark(log)
-    assert send(log, 0) == first._replace(duplicate=True)
+    assert send(log, 0) == structs.replace(first, duplicate=True)
 
 
 def test_the_leave_of_one_epoch_is_not_that_of_another(open_log: OpenLog) -> None:

@@ -24,7 +24,8 @@ from kraft.events import Events
 from kraft.process.open_files import FilesForClients, limit
 from kraft.transport.binding import bind_host, start_listening
 
-IDLE_CHECK_INTERVAL = 5.0
+IDLE_CHECKS: Final = 40
+"""Checks of all connections per `connections.max.idle.ms`."""
 BACKLOG: Final = 512
 AT_ONCE: Final = 64
 """Connections that are accepted together."""
@@ -198,7 +199,7 @@ class Listeners:
         loop = asyncio.get_running_loop()
         max_idle = self._limits.max_idle
         while max_idle >= 0:
-            await asyncio.sleep(min(IDLE_CHECK_INTERVAL, max(0.05, max_idle / 2)))
+            await asyncio.sleep(max(0.05, max_idle / IDLE_CHECKS))
             for connection in tuple(self.connections):
                 if loop.time() - connection.idle_since() > max_idle:
                     connection.abort()
