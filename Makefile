@@ -13,7 +13,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
 SELECTED := -m 'not long'
-APACHE_TESTS := tests/sdk
+APACHE_TESTS := tests/sdk tests/docs
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
 .PHONY: demo test test-long test-apache test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean

@@ -1,0 +1,62 @@
+"""A pytest plugin whose fixture `kafka` is a running Apache Kafka broker, for examples and snippets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from kraft.client.cluster import Cluster
+from kraft.testing.observer import Observer
+from kraft.testing.real.cleaning import clean
+from kraft.testing.real.cluster import TopicName
+from kraft.testing.real.layout import config_texts
+
+
+class UnharmedBroker:
+    """The only broker has no successor, so a test that kills a leader runs without its fault."""
+
+    def kill(self) -> None:
+        pass
+
+
+class ApacheCluster:
+    """The part of `kraft.testing.Cluster` that the examples use. Every topic has one replica."""
+
+    def __init__(self, bootstrap_servers: str) -> None:
+        self.bootstrap_servers = bootstrap_servers
+
+    def reset(self) -> None:
+        self._run(lambda observer: clean(observer, [1]))
+
+    def topic(self, name="test-topic", *, partitions=1, replicas=1, config=None) -> TopicName:
+        configs = config_texts(config)
+        self._run(lambda observer: observer.admin.create_topic(name, partitions=partitions, configs=configs))
+        self._run(lambda observer: observer.until_in_sync(name))
+        return TopicName(name)
+
+    def leader(self, topic: str) -> UnharmedBroker:
+        return UnharmedBroker()
+
+    def _run(self, work: Callable[[Observer], Awaitable[None]]) -> None:
+        async def connected() -> None:
+            async with Cluster(self.bootstrap_servers) as client:
+                observer = Observer(client, 60)
+                await observer.until(lambda: observer.all_report_in_sync([1]))
+                await work(observer)
+
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(asyncio.run, connected()).result()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--apache", help="host:port of a broker whose topics and groups may all be deleted")
+
+
+@pytest.fixture
+def kafka(request: pytest.FixtureRequest) -> ApacheCluster:
+    cluster = ApacheCluster(request.config.getoption("--apache"))
+    cluster.reset()
+    return cluster

@@ -1,0 +1,40 @@
+"""Finds the Python blocks of the README and the SDK's pages."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs/sdk").glob("*.md"))]
+BLOCK = re.compile(r"^ *```py(?:thon)?\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+
+
+class Snippet(NamedTuple):
+    """A whole program, or a module of pytest tests."""
+
+    page: Path
+    number: int
+    code: str
+
+    def __str__(self) -> str:
+        return f"{self.page.stem.replace('-', '_')}_{self.number}"
+
+    @property
+    def has_tests(self) -> bool:
+        return re.search(r"^(async )?def test_", self.code, re.MULTILINE) is not None
+
+    def write(self, folder: Path, bootstrap: str = "localhost:9092") -> Path:
+        path = folder / f"{self}.py"
+        path.write_text(self.code.replace("localhost:9092", bootstrap), encoding="utf-8")
+        return path
+
+
+def snippets_of(page: Path) -> list[Snippet]:
+    blocks = BLOCK.findall(page.read_text(encoding="utf-8"))
+    return [Snippet(page, number, textwrap.dedent(code)) for number, code in enumerate(blocks, 1)]
+
+
+SNIPPETS = [snippet for page in PAGES for snippet in snippets_of(page)]
