@@ -183,6 +183,46 @@ def test_the_client_does_not_pull_in_the_server(installed: Path, tmp_path: Path)
         assert f"'{package}'" not in loaded
 
 
+APPLICATION_TESTS = """
+import sys, pytest, kraft, chaos, cli, metadata
+
+@pytest.mark.kafka(brokers=1)
+def test_it(kafka):
+    topic = kafka.topic()
+    kafka.leader(topic).cut()
+    kafka.brokers[0].restart()
+    with kraft.sync.connect(kafka.bootstrap_servers) as k:
+        assert k.topic(topic).send(b"value").offset == 0
+    assert (metadata.OWNER, chaos.OWNER, cli.OWNER) == ("application",) * 3
+    assert "site-packages" in kraft.__file__
+    assert not any("kraft/_server" in folder for folder in sys.path)
+"""
+
+
+@pytest.mark.long
+def test_the_fixture_runs_inside_an_application(installed: Path, application: Path) -> None:
+    for package in ("metadata", "chaos", "cli"):
+        (application / package / "__init__.py").write_text("OWNER = 'application'")
+    (application / "test_application.py").write_text(APPLICATION_TESTS)
+    run(installed / "python", "-m", "pytest", "--strict-markers", "test_application.py", cwd=application)
+
+
+def test_the_whole_sdk_loads_no_module_of_the_server(installed: Path, application: Path) -> None:
+    program = (
+        "import sys; before = set(sys.modules); import kraft\n"
+        "assert set(sys.modules) - before == {'kraft'}\n"
+        "[getattr(kraft, name) for name in dir(kraft)]; kraft.sync.connect; print(*sys.modules)"
+    )
+    loaded = run(installed / "python", "-c", program, cwd=application).stdout.split()
+    assert {name.split(".")[1] for name in loaded if name.startswith("kraft.")} == {
+        "client",
+        "sdk",
+        "sync",
+        "testing",
+    }
+    assert not {*SERVER, "aiohttp", "pysyncobj", "cbor2", "typer", "rich", "pytest"} & set(loaded)
+
+
 def test_an_editable_install_is_this_checkout(tmp_path: Path) -> None:
     program = "import cli, metadata, kraft.__main__ as boot; boot.find_server(); print(metadata.__file__)"
     where = run(sys.executable, "-c", program, cwd=tmp_path).stdout.strip()

@@ -24,16 +24,13 @@ from kraft.testing.real.cleaning import clean
 from kraft.testing.real.errors import ClusterError
 from kraft.testing.real.forking import ForkServer
 from kraft.testing.real.layout import ClusterLayout
+from kraft.testing.real.logs import LogExcerpt
 
 TIMEOUT: Final = 60.0
 """Seconds for each wait. The machine may be busy with many test workers."""
 
 CLIENTS: Final = (CLIENT, OUTSIDE)
 """The proxy's names for callers that are not nodes."""
-
-_LOG_LINES: Final = 15
-_PROXY_WARNING: Final = "listener.unreachable"
-"""A node logs this event because it advertises the proxy's port. The event would mislead."""
 
 
 class _Fault(Enum):
@@ -71,6 +68,7 @@ class ClusterSupervisor:
         self.processes = nodes.processes
         self.brokers = [node.node_id for node in self.plan.nodes if node.serves]
         self.controllers = [node.node_id for node in self.plan.nodes if node.votes]
+        self._logs = {node_id: LogExcerpt(process) for node_id, process in self.processes.items()}
         self._network = network
         self._delays: dict[int, dict[Way, float]] = {}
         self._faults: dict[int, set[_Fault]] = {node_id: set() for node_id in self.processes}
@@ -114,9 +112,8 @@ class ClusterSupervisor:
     def logs(self) -> str:
         """Each node's state and last log lines."""
         lines = []
-        for node_id, process in self.processes.items():
-            logged = [line for line in process.log_tail().splitlines() if _PROXY_WARNING not in line]
-            lines += [f"{self._described(node_id)}:", *(f"  {line}" for line in logged[-_LOG_LINES:])]
+        for node_id, log in self._logs.items():
+            lines += [f"{self._described(node_id)}:", *(f"  {line}" for line in log.lines())]
         return "\n".join(lines)
 
     # -- topics and roles -------------------------------------------------------------------------
@@ -281,3 +278,5 @@ class ClusterSupervisor:
         """Heal all nodes, then remove the open transactions, groups and topics."""
         await self.heal(self.processes)
         await clean(self._observer, self.brokers)
+        for log in self._logs.values():
+            log.mark_reset()

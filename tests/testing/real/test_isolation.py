@@ -14,6 +14,7 @@ from kafkawire.protocol.groups.list_groups import ListGroupsRequest
 from kraft.client.admin import Admin
 from kraft.client.coordinators import Coordinator, CoordinatorType, top_error
 from kraft.testing import Cluster, ClusterError
+from kraft.testing.real.logs import DIVIDER
 from kraft.testing.real.pool import ClusterPool
 
 pytestmark = [pytest.mark.cluster, pytest.mark.xdist_group("kit")]
@@ -34,6 +35,12 @@ async def test_a_topic_has_a_new_name_and_the_given_shape(kafka: Cluster, admin:
     assert await admin.topic_configs(topic) == {"unclean.leader.election.enable": "true"}
     kafka.reset()
     assert kafka.topic() != topic
+
+
+def test_the_logs_set_earlier_tests_apart(kafka: Cluster) -> None:
+    kafka.reset()
+    kafka.topic()
+    assert "partitions.changed" in kafka.logs().partition("broker-3 (running):")[2].partition(DIVIDER)[2]
 
 
 async def test_groups_whose_members_never_left_are_removed(kafka: Cluster, admin: Admin) -> None:
