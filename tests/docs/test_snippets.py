@@ -68,7 +68,15 @@ def test_the_tests_of_pages_and_examples_pass(empty_cluster: Cluster | ApacheClu
     if isinstance(empty_cluster, ApacheCluster):
         options += ["-p", ApacheCluster.__module__, f"--apache={bootstrap}"]
     output = python(
-        "-m", "pytest", "-v", f"--basetemp={tmp_path / 'inner'}", *options, EXAMPLES, *modules, cwd=tmp_path
+        "-m",
+        "pytest",
+        "-v",
+        "--tb=short",
+        f"--basetemp={tmp_path / 'inner'}",
+        *options,
+        EXAMPLES,
+        *modules,
+        cwd=tmp_path,
     )
     assert output.count("PASSED") >= len([*modules, *EXAMPLES.glob("*/test_*.py")])
     assert "SKIPPED" not in output
