@@ -20,7 +20,7 @@ class Snippet(NamedTuple):
     code: str
 
     def __str__(self) -> str:
-        return f"{self.page.stem.replace('-', '_')}_{self.number}"
+        return re.sub(r"\W", "_", f"{self.page.relative_to(ROOT).with_suffix('')}_{self.number}")
 
     @property
     def has_tests(self) -> bool:

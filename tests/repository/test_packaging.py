@@ -211,7 +211,9 @@ def test_the_whole_sdk_loads_no_module_of_the_server(installed: Path, applicatio
     program = (
         "import sys; before = set(sys.modules); import kraft\n"
         "assert set(sys.modules) - before == {'kraft'}\n"
-        "[getattr(kraft, name) for name in dir(kraft)]; kraft.sync.connect; print(*sys.modules)"
+        "[getattr(kraft, name) for name in dir(kraft) if name != 'SchemaRegistry']; kraft.sync.connect\n"
+        "assert 'aiohttp' not in sys.modules  # only a registry needs an HTTP client\n"
+        "kraft.SchemaRegistry; print(*sys.modules)"
     )
     loaded = run(installed / "python", "-c", program, cwd=application).stdout.split()
     assert {name.split(".")[1] for name in loaded if name.startswith("kraft.")} == {
@@ -220,7 +222,7 @@ def test_the_whole_sdk_loads_no_module_of_the_server(installed: Path, applicatio
         "sync",
         "testing",
     }
-    assert not {*SERVER, "aiohttp", "pysyncobj", "cbor2", "typer", "rich", "pytest"} & set(loaded)
+    assert not {*SERVER, "pysyncobj", "cbor2", "typer", "rich", "pytest"} & set(loaded)
 
 
 def test_an_editable_install_is_this_checkout(tmp_path: Path) -> None:
