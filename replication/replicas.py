@@ -286,6 +286,8 @@ class Replicas:
         if isinstance(before, FollowerRole):
             self.fetchers[before.leader_id].unfollow(partition.key)
         if isinstance(after, FollowerRole):
+            if isinstance(before, LeaderRole) and self.local_id in image.isr:
+                partition.uncompared_end = 0  # the new leader has followed this log
             fetcher = self.fetchers.get(after.leader_id)
             if fetcher is None:
                 fetcher = LeaderFetcher(after.leader_id, self.local_id)

@@ -24,6 +24,8 @@ Usually one of the two brokers has older metadata."""
 LAST_RETRY_AFTER = 0.5
 MOST_CHANGES = 500
 """Partitions that one request adds or drops; each costs the leader up to 10 µs. The rest follow at once."""
+MOST_COMPARED = 8
+"""Logs that are compared before one request. Each costs both brokers a disk read, while the request waits."""
 
 
 class LeaderFetcher:
@@ -38,6 +40,7 @@ class LeaderFetcher:
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._changed: dict[TopicIdPartition, None] = {}
+        self._to_compare: dict[TopicIdPartition, None] = {}
         self._dropped: dict[TopicIdPartition, None] = {}
         self._asked: dict[TopicIdPartition, FetchFrom] = {}
         self._retry_at: dict[TopicIdPartition, float] = {}
@@ -47,7 +50,7 @@ class LeaderFetcher:
     @property
     def has_news(self) -> bool:
         """Whether the next request would differ from the request in flight."""
-        return bool(self._changed or self._dropped)
+        return bool(self._changed or self._dropped or self._to_compare)
 
     def follow(self, partition: LocalReplica) -> None:
         """Start fetching a partition, or restart under a new leader epoch."""
@@ -60,7 +63,7 @@ class LeaderFetcher:
         """Stop fetching a partition."""
         if self.partitions.pop(key, None) is None:
             return
-        for waiting in (self._changed, self._retry_at, self._retry_after, self._unsynced):
+        for waiting in (self._changed, self._to_compare, self._retry_at, self._retry_after, self._unsynced):
             waiting.pop(key, None)
         if self._asked.pop(key, None) is not None:
             self._dropped[key] = None
@@ -73,6 +76,7 @@ class LeaderFetcher:
         self._session_epoch = 0
         self._asked.clear()
         self._dropped.clear()
+        self._to_compare.clear()
         wanted = [partition for key, partition in self.partitions.items() if key not in self._unsynced]
         wanted.sort(key=lambda partition: partition.attention.quiet_looks)
         self._changed = {partition.key: None for partition in wanted}
@@ -83,13 +87,20 @@ class LeaderFetcher:
         for key in [key for key, at in self._retry_at.items() if at <= now]:
             del self._retry_at[key]
             self._changed[key] = None
-        changed = []
+        changed: list[FetchFrom] = []
         self.uncompared.clear()
         for key in _taken(self._changed):
-            asked = self._ask(key)
-            if asked is not None:
-                self._asked[key] = asked
-                changed.append(asked)
+            partition = self.partitions.get(key)
+            if partition is None:
+                continue
+            if partition.uncompared_end:
+                self._to_compare[key] = None
+            else:
+                self._ask(partition, changed)
+        if self._to_compare:
+            self.uncompared = [self.partitions[key] for key in _taken(self._to_compare, MOST_COMPARED)]
+            for partition in self.uncompared:
+                self._ask(partition, changed)
         dropped = [key for key in _taken(self._dropped) if key not in self._asked]
         if self.has_news:
             wait_ms = 0
@@ -107,14 +118,12 @@ class LeaderFetcher:
             dropped,
         )
 
-    def _ask(self, key: TopicIdPartition) -> FetchFrom | None:
-        partition = self.partitions.get(key)
-        if partition is None or not isinstance(partition.role, FollowerRole):
-            return None
-        if partition.uncompared_end:
-            self.uncompared.append(partition)
-        log = partition.log
-        return FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
+    def _ask(self, partition: LocalReplica, changed: list[FetchFrom]) -> None:
+        if isinstance(partition.role, FollowerRole):
+            key, log = partition.key, partition.log
+            asked = FetchFrom(*key, partition.role.epoch, log.end_offset, log.latest_epoch, log.start_offset)
+            self._asked[key] = asked
+            changed.append(asked)
 
     def apply(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> None:
         """Apply a reply: append records, truncate diverged logs, back off rejected partitions.
@@ -213,13 +222,13 @@ class LeaderFetcher:
         self._retry_after[key] = min(after * 2, LAST_RETRY_AFTER)
 
 
-def _taken(keys: dict[TopicIdPartition, None]) -> tuple[TopicIdPartition, ...]:
-    """Remove and return the first MOST_CHANGES entries."""
-    if len(keys) <= MOST_CHANGES:
+def _taken(keys: dict[TopicIdPartition, None], most: int = MOST_CHANGES) -> tuple[TopicIdPartition, ...]:
+    """Remove and return the first `most` entries."""
+    if len(keys) <= most:
         taken = tuple(keys)
         keys.clear()
         return taken
-    taken = tuple(islice(keys, MOST_CHANGES))
+    taken = tuple(islice(keys, most))
     for key in taken:
         del keys[key]
     return taken

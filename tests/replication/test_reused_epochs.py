@@ -10,6 +10,7 @@ from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.reused_epochs import batch_to_compare, leader_checksum, truncate_if_different
 from replication.settings import ReplicationSettings
+from tests.replication.conftest import Bench
 from tests.rotten_logs import NOW_MS, Replica
 
 
@@ -49,3 +50,46 @@ def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: b
         batch = batch_to_compare(follower)
         truncated = truncate_if_different(follower, batch, leader_checksum(leader, batch))
     assert (follower.log.end_offset, follower.uncompared_end > 0) == (kept, asks_again)
+
+
+def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
+    """Each comparison may read a large batch from a cold disk, and the fetch waits meanwhile."""
+    count, bench = 100, Bench(2)
+    bench.create(*[(1, 2)] * count)
+    for index in range(count):
+        bench.produce(1, index=index)
+    bench.fetch(2, 1, times=2)
+    bench.restart(2)
+    bench.hear()
+    fetcher, compared = bench.brokers[2].replicas.fetchers[1], []
+    while len(compared) < count:
+        bench.produce(1, acks=1)
+        request = bench.fetch(2, 1).request
+        assert 0 < len(fetcher.uncompared) <= 8
+        for replica in fetcher.uncompared:
+            replica.uncompared_end = 0
+            compared.append(replica.index)
+        assert {asked.partition for asked in request.changed} <= set(compared)
+        assert request.wait_ms == 0 or len(compared) == count
+        assert bench.log_of(2) == bench.log_of(1)
+
+
+@pytest.mark.parametrize("stays_in_sync", [True, False])
+def test_a_former_leader_compares_only_outside_the_isr(stays_in_sync: bool) -> None:
+    bench = Bench(2)
+    bench.create((1, 2))
+    bench.produce(1)
+    bench.fetch(2, 1, times=2)
+    bench.fence(1)
+    bench.restart(2, clean=True)
+    bench.unfence(1)
+    bench.hear()
+    bench.fetch(1, 2, times=2)
+    bench.alter(2)
+    if stays_in_sync:
+        bench.elect_preferred()
+    else:
+        bench.fence(2)
+    bench.hear()
+    bench.fetch(2, 1)
+    assert bench.brokers[2].replicas.fetchers[1].uncompared == ([] if stays_in_sync else [bench.partition(2)])
