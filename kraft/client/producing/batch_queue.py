@@ -57,10 +57,16 @@ class BatchQueue:
     def _encode(self, batch: PendingBatch, sequence: int) -> int:
         return batch.encode(self._identity, sequence, self._compression, transactional=self._transactional)
 
-    def unseal(self, sequence: int) -> None:
-        """Let the sealed batches wait again, and continue at `sequence`. None of them may be stored."""
-        self.waiting.extendleft(reversed(self.sealed))
-        self.sealed.clear()
+    def unseal(self, sequence: int, error: KafkaError) -> None:
+        """Let the sealed batches wait again, and continue at `sequence`.
+
+        A batch that may be stored fails instead: under another sequence number it could be stored twice.
+        """
+        while self.sealed:
+            if (batch := self.sealed.pop()).attempts:
+                self._fail(batch, error)
+            else:
+                self.waiting.appendleft(batch)
         self._next_sequence = sequence
 
     def split_oldest(self) -> None:
@@ -90,12 +96,11 @@ class BatchQueue:
             self._fail(self.waiting.popleft(), error)
 
     def fail_all(self, error: KafkaError) -> None:
-        """Fail all batches. A batch that may be stored gets OutcomeUnknownError."""
-        unknown = OutcomeUnknownError(error.code, error.message)
+        """Fail all batches."""
         while self.sealed:
-            self.fail_oldest(unknown if self.sealed[0].attempts else error)
+            self.fail_oldest(error)
         self.fail_waiting(error)
 
     def _fail(self, batch: PendingBatch, error: KafkaError) -> None:
-        batch.fail(error)
+        batch.fail(OutcomeUnknownError(error.code, error.message) if batch.attempts else error)
         self._released(batch)

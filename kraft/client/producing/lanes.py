@@ -358,14 +358,17 @@ class Lane:
     def _recover(self, error: KafkaError) -> None:
         """Continue after the oldest batch was refused, or raise the error to fail all batches."""
         refused, self._window = self._sealed[0], 1
-        can_renumber = self._context.isolating and not any(batch.attempts for batch in self._sealed)
+        is_certain = not any(batch.attempts for batch in self._sealed)
+        isolating = self._context.isolating and self._epoch_bumps < _MAX_EPOCH
         if error.code in _TOO_LARGE and len(refused.records) > 1:
             self.queue.split_oldest()
-        elif can_renumber and error.code in _BAD_RECORDS:
+        elif isolating and error.code in _BAD_RECORDS:
             self.queue.fail_oldest(error)
-            self.queue.unseal(refused.sequence)
-        elif can_renumber and error.code in _BAD_SEQUENCE and refused.sequence:
-            self.queue.unseal(0)  # the leader has lost the producer's state
+            self.queue.unseal(refused.sequence, error)
+            if not is_certain:
+                self._epoch_bumps += 1
+        elif isolating and is_certain and error.code in _BAD_SEQUENCE and refused.sequence:
+            self.queue.unseal(0, error)  # the leader has lost the producer's state
             self._epoch_bumps += 1
         else:
             raise error

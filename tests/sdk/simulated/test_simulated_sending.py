@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
 import random
@@ -75,3 +76,29 @@ async def test_a_sender_follows_a_topic_that_grows_goes_and_comes_again(sim: Sim
         await send_slowly(sim, numbers, range(5, 10))
         await sim.until(lambda: len(partitions) > 3)
         assert sorted(filter(None, await sim.values(numbers))) == list(range(5, 10))
+
+
+@simulated(histories=HISTORIES)
+async def test_split_batches_tell_each_sender_the_truth(sim: Simulation) -> None:
+    results = {}
+    async with connect() as k:
+        topic = k.topic("numbers")
+        await topic.create(partitions=1, config={"max.message.bytes": 300})
+    while sim.now < 6:
+        numbers = range(len(results), len(results) + 30)
+        values = [(b"%06d" % each).ljust(400 if random.random() < 0.05 else 60) for each in numbers]
+        with contextlib.suppress(kraft.UnreachableError):
+            async with connect(batch_size=1000) as k:
+                sends = map(k.topic("numbers").send, values)
+                results.update(zip(values, await asyncio.gather(*sends, return_exceptions=True), strict=True))
+        await sim.elapse(0.4)
+    await sim.settle(quiet=1)
+    async with connect() as k:
+        stored = await sim.values(k.topic("numbers"))
+    assert stored == sorted(set(stored))
+    for value, result in results.items():
+        if isinstance(result, kraft.RecordMetadata):
+            assert stored[result.offset] == value
+        elif not isinstance(result, kraft.OutcomeUnknownError):
+            assert value not in stored
+            assert len(value) == 400 or not isinstance(result, kraft.RecordTooLargeError)
