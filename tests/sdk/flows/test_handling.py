@@ -143,6 +143,20 @@ async def test_a_cancelled_handler_makes_no_dead_letter(k, orders, name) -> None
     assert await stored(k.topic(f"{name}.failed")) == []
 
 
+async def test_a_seek_restarts_the_partition(orders) -> None:
+    seen = []
+
+    async def handler(record) -> None:
+        seen.append(record.value)
+        if seen == [0, 1, 2]:
+            await records.seek(1)
+
+    await orders.send_many(range(3))
+    async with orders.read() as records:
+        await records.handle(handler, until_end=True)
+    assert seen == [0, 1, 2, 1, 2]
+
+
 async def test_misuse_is_explained(k, orders, name) -> None:
     for wrong in ({"retries": -1}, {"backoff": "1s"}, {"dead_letter": "a b"}, {"dead_letter": name}):
         with pytest.raises(kraft.UsageError):

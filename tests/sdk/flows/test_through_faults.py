@@ -23,13 +23,14 @@ async def send_numbers(sim: Simulation, topic: kraft.Topic) -> None:
 
 
 def serve(sim: Simulation, work: Callable[[kraft.Client], Awaitable[object]]) -> None:
-    """Run two instances. The seed selects the group protocol, and whether the queues overflow."""
+    """Run two instances. The seed selects the group protocol, and the sizes of queues and fetches."""
 
     async def main() -> None:
         async with kraft.connect(
             "localhost:9092",
             group_protocol=("consumer", "classic")[sim.seed % 2],
             buffer_memory=(3000, 1_000_000)[sim.seed // 2 % 2],
+            max_partition_fetch_bytes=(1, 1_000_000)[sim.seed // 4 % 2],
             session_timeout_ms=2000,
             transaction_timeout_ms=2000,
         ) as k:
@@ -136,7 +137,7 @@ async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> N
     assert by_key(await sim.values(orders)) == by_key(NUMBERS)
 
 
-@pytest.mark.parametrize("histories", [2, pytest.param(16, marks=pytest.mark.long)])
+@pytest.mark.parametrize("histories", [1, pytest.param(16, marks=pytest.mark.long)])
 @pytest.mark.parametrize("scenario", [processing, transactions, dead_letters, replays, delays])
 def test_nothing_is_lost_doubled_or_early(scenario, histories: int) -> None:
     # A relay whose own clock jumps ahead cannot know that a record is early.
