@@ -127,6 +127,7 @@ class RecordFlow(Generic[K, V]):
     async def commit(self) -> None:
         """Wait until the finished records are committed; raises CommitFailedError."""
         if self._committer is not None and not await self._committer.flush():
+            await self._committer.discard()  # so that the end of the block does not raise again
             raise CommitFailedError(
                 f"Cannot commit: group {self._feed.settings['group_id']!r} has expelled this member. "
                 "The next owner repeats the uncommitted records. Read on, or raise max_poll_interval_ms."

@@ -13,7 +13,9 @@ from kraft.testing import Simulation, simulated
 pytestmark = pytest.mark.cluster
 
 healthy = simulated(histories=1, faults=(), duration=0, brokers=1)
-both_protocols = pytest.mark.parametrize("protocol", ["consumer", "classic"])
+both_protocols = pytest.mark.parametrize(
+    "protocol", ["consumer", pytest.param("classic", marks=pytest.mark.long)]
+)
 
 
 async def filled(k: kraft.Client, name: str, count: int = 0, partitions: int = 1) -> kraft.Topic:
@@ -161,7 +163,7 @@ async def test_a_transaction_is_atomic_whenever_it_is_cancelled(sim: Simulation)
     assert len(orders) < number
 
 
-@pytest.mark.parametrize("relay", ["reader", "explicit"])
+@pytest.mark.parametrize("relay", ["reader", pytest.param("explicit", marks=pytest.mark.long)])
 @healthy
 async def test_a_delayed_record_outlives_its_sender_and_is_punctual(sim: Simulation, relay: str) -> None:
     async with kraft.connect("localhost:9092") as k:

@@ -50,7 +50,7 @@ async def created(k: kraft.Client, name: str) -> kraft.Topic:
     return k.topic(name, value=int)
 
 
-@pytest.mark.parametrize("lost", ["request", "response"])
+@pytest.mark.parametrize("lost", [pytest.param("request", marks=pytest.mark.long), "response"])
 @healthy
 async def test_after_an_unanswered_commit_the_offsets_tell_its_outcome(sim: Simulation, lost: str) -> None:
     losses = {ApiKey.END_TXN: lost}
@@ -62,6 +62,18 @@ async def test_after_an_unanswered_commit_the_offsets_tell_its_outcome(sim: Simu
             asyncio.get_running_loop().call_later(59, losses.clear)  # the producer gives up after 60 s
         await sim.elapse(0.5)
         assert await sim.values(invoices) == [1]
+
+
+@pytest.mark.long
+@healthy
+async def test_commits_that_keep_failing_end_the_loop() -> None:
+    losses = {}
+    async with lossy_client(losses, delivery_timeout_ms=1000) as k:
+        orders = await created(k, "orders")
+        await orders.send(1)
+        losses[ApiKey.INIT_PRODUCER_ID] = "request"
+        with pytest.raises(kraft.UnreachableError, match="Group 'g' cannot commit"):
+            _ = [tx async for tx in orders.process(group="g")]
 
 
 @healthy

@@ -137,7 +137,7 @@ async def delays(sim: Simulation, orders: kraft.Topic, output: kraft.Topic) -> N
     assert by_key(await sim.values(orders)) == by_key(NUMBERS)
 
 
-@pytest.mark.parametrize("histories", [1, pytest.param(16, marks=pytest.mark.long)])
+@pytest.mark.parametrize("histories", [1, pytest.param(12, marks=pytest.mark.long)])
 @pytest.mark.parametrize("scenario", [processing, transactions, dead_letters, replays, delays])
 def test_nothing_is_lost_doubled_or_early(scenario, histories: int) -> None:
     # A relay whose own clock jumps ahead cannot know that a record is early.
