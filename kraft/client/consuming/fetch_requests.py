@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+
+import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.fetch import FetchPartition, FetchRequest
@@ -14,9 +15,6 @@ from kraft.client.connections import WITH_TOPIC_IDS, Connection
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 
-if TYPE_CHECKING:
-    from kraft.client.consuming.fetcher import FetchOptions
-
 _FIRST_WITH_IDS = 13
 """The first version of Fetch that refers to topics by id, from Kafka 3.1."""
 
@@ -24,8 +22,18 @@ LedPartitions = Mapping[TopicPartition, tuple[PartitionBuffer, Leader]]
 """The partitions of one fetch. The least recently served partition comes first."""
 
 
+class FetchRequestOptions(msgspec.Struct, frozen=True):
+    """The limits of one fetch. The subclass `FetchOptions` describes the fields."""
+
+    max_bytes: int = 8 * 1024 * 1024
+    partition_max_bytes: int = 1024 * 1024
+    max_wait: float = 0.5
+    stall: float = 3.0
+    committed_only: bool = False
+
+
 def send_fetch(
-    connection: Connection, led: LedPartitions, options: FetchOptions, max_wait: float
+    connection: Connection, led: LedPartitions, options: FetchRequestOptions, max_wait: float
 ) -> asyncio.Future[FetchResponse]:
     """Fetch from each partition's `ahead`, by topic id if the partitions and the broker allow that."""
     ids = {key: each.topic_id for key, (each, _) in led.items() if each.topic_id and any(each.topic_id)}

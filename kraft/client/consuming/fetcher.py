@@ -24,7 +24,7 @@ from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode, split_batches
-from kraft.client.consuming.fetch_requests import LedPartitions, send_fetch
+from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, send_fetch
 from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
@@ -44,7 +44,7 @@ _QUICK_MISSES = 5
 """Metadata responses without a topic before the fetcher backs off. A broker may lag behind."""
 
 
-class FetchOptions(msgspec.Struct, frozen=True):
+class FetchOptions(FetchRequestOptions, frozen=True):
     """Fetch settings. Sizes are bytes, times are seconds.
 
     A response may be silent for `max_wait` plus `stall`. `reset` (EARLIEST or LATEST) applies when an offset
@@ -52,11 +52,6 @@ class FetchOptions(msgspec.Struct, frozen=True):
     `buffer_bytes` wait to be taken. With `lazy`, `Fetched.records` are `LazyRecords` instead of a tuple.
     """
 
-    max_bytes: int = 8 * 1024 * 1024
-    partition_max_bytes: int = 1024 * 1024
-    max_wait: float = 0.5
-    stall: float = 3.0
-    committed_only: bool = False
     reset: int | None = None
     buffer_bytes: int = 64 * 1024 * 1024
     lazy: bool = False

@@ -31,7 +31,13 @@ from kraft.client.cluster import Backoff, Cluster, Topic
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.assignor import PROTOCOL, Subscriber, assign_ranges
 from kraft.client.consuming.groups.heartbeat_thread import HeartbeatThread
-from kraft.client.consuming.groups.requests import by_topic, join_group, leave_request, sync_group
+from kraft.client.consuming.groups.requests import (
+    SessionOptions,
+    by_topic,
+    join_group,
+    leave_request,
+    sync_group,
+)
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY, assign_sticky
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
@@ -42,7 +48,7 @@ NO_GENERATION = -1
 _SUBSCRIPTION_VERSION = 3
 
 
-class GroupOptions(msgspec.Struct, frozen=True):
+class GroupOptions(SessionOptions, frozen=True):
     """Settings of a group member, with Kafka's names and defaults. Times are seconds.
 
     - `rebalance_timeout` (`max.poll.interval.ms`) bounds the time between two polls, and a rebalance's wait
@@ -54,13 +60,6 @@ class GroupOptions(msgspec.Struct, frozen=True):
     - `heartbeat_thread` keeps the session alive while the event loop is blocked.
     """
 
-    group_id: str
-    instance_id: str | None = None
-    session_timeout: float = 45.0
-    rebalance_timeout: float = 300.0
-    heartbeat_interval: float = 3.0
-    metadata_max_age: float = 300.0
-    commit_timeout: float = 60.0
     reset: int | None = LATEST
     protocols: tuple[str, ...] = (PROTOCOL,)
     heartbeat_thread: bool = False
@@ -232,7 +231,10 @@ class Membership:
     async def _join_group(self, member_id: str) -> JoinGroupResponse:
         generation = self._last_generation if self._owned else NO_GENERATION
         wish = Subscription(_SUBSCRIPTION_VERSION, self._topics, by_topic(self._owned), None, generation)
-        return await join_group(self.coordinator, self._options, member_id, write_subscription(wish))
+        protocol = self._options.protocols[0]
+        return await join_group(
+            self.coordinator, self._options, member_id, protocol, write_subscription(wish)
+        )
 
     async def _sync_group(
         self, reply: JoinGroupResponse, led: Mapping[str, int] | None
@@ -259,6 +261,8 @@ class Membership:
 
     def _start_heartbeats(self) -> None:
         thread = HeartbeatThread(self._cluster, self._options, self._heartbeat)
+        if self._options.heartbeat_thread:
+            thread.start()
         self._heartbeats = asyncio.create_task(self._beat(self._member_id, thread))
         self._heartbeats.add_done_callback(lambda _: thread.stop())
 

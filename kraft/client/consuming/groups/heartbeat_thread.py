@@ -6,13 +6,10 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from kraft.client.cluster import Cluster
+from kraft.client.consuming.groups.requests import SessionOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
-
-if TYPE_CHECKING:
-    from kraft.client.consuming.membership import GroupOptions
 
 _EXIT_WAIT = 0.05
 """Seconds that `stop` waits for the thread. A thread that is sending a heartbeat ends afterwards."""
@@ -21,12 +18,11 @@ _EXIT_WAIT = 0.05
 class HeartbeatThread:
     """Calls `beat` with a connection of its own while the event loop's heartbeats are overdue.
 
-    The thread gives up after the rebalance timeout, so a handler that hangs loses its partitions. A
-    simulated event loop gets no thread.
+    The thread gives up after the rebalance timeout, so a handler that hangs loses its partitions.
     """
 
     def __init__(
-        self, cluster: Cluster, options: GroupOptions, beat: Callable[[Coordinator], Awaitable[object]]
+        self, cluster: Cluster, options: SessionOptions, beat: Callable[[Coordinator], Awaitable[object]]
     ) -> None:
         self._cluster = cluster
         self._options = options
@@ -35,7 +31,10 @@ class HeartbeatThread:
         self._alive_at = time.monotonic()
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="kraft-heartbeat", daemon=True)
-        if options.heartbeat_thread and not getattr(self._loop, "virtual_time", False):
+
+    def start(self) -> None:
+        """Start the thread, except on a simulated event loop."""
+        if not getattr(self._loop, "virtual_time", False):
             self._thread.start()
 
     def postpone(self) -> None:

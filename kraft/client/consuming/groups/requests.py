@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING
 from uuid import UUID
+
+import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.consumer_protocol import Owned
@@ -17,15 +18,24 @@ from kafkawire.protocol.groups.sync_group import SyncGroupRequest
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
 from kraft.client.coordinators import Coordinator, top_error
 
-if TYPE_CHECKING:
-    from kraft.client.consuming.membership import GroupOptions
-
 _CONSUMER = "consumer"
 _JOIN_GRACE = 5.0
 """Seconds to wait for a JoinGroup response beyond the rebalance timeout, as in Kafka's client.
 
 Meanwhile the request is repeated after each request timeout, because the connection may have fallen silent.
 """
+
+
+class SessionOptions(msgspec.Struct, frozen=True):
+    """A member's names and timeouts. The subclass `GroupOptions` describes the fields."""
+
+    group_id: str
+    instance_id: str | None = None
+    session_timeout: float = 45.0
+    rebalance_timeout: float = 300.0
+    heartbeat_interval: float = 3.0
+    metadata_max_age: float = 300.0
+    commit_timeout: float = 60.0
 
 
 def by_topic(partitions: Iterable[TopicPartition]) -> Owned:
@@ -37,10 +47,10 @@ def by_topic(partitions: Iterable[TopicPartition]) -> Owned:
 
 
 async def join_group(
-    coordinator: Coordinator, options: GroupOptions, member_id: str, subscription: bytes
+    coordinator: Coordinator, options: SessionOptions, member_id: str, assignor: str, subscription: bytes
 ) -> JoinGroupResponse:
     """Send JoinGroup. Errors other than MEMBER_ID_REQUIRED raise KafkaError."""
-    protocol = JoinGroupRequest.JoinGroupRequestProtocol(name=options.protocols[0], metadata=subscription)
+    protocol = JoinGroupRequest.JoinGroupRequestProtocol(name=assignor, metadata=subscription)
     request = JoinGroupRequest(
         group_id=options.group_id,
         session_timeout_ms=int(options.session_timeout * 1000),
@@ -63,7 +73,7 @@ def _join_error(response: JoinGroupResponse) -> ErrorCode:
 
 async def sync_group(
     coordinator: Coordinator,
-    options: GroupOptions,
+    options: SessionOptions,
     joined: JoinGroupResponse,
     assignments: Mapping[str, bytes],
 ) -> bytes:
@@ -85,7 +95,7 @@ async def sync_group(
     return bytes(response.assignment)
 
 
-def leave_request(options: GroupOptions, member_id: str) -> LeaveGroupRequest:
+def leave_request(options: SessionOptions, member_id: str) -> LeaveGroupRequest:
     """The LeaveGroup request of one member."""
     member = LeaveGroupRequest.MemberIdentity(
         member_id=member_id, group_instance_id=options.instance_id, reason=None
@@ -108,7 +118,7 @@ def committed_topics(
 
 
 async def fetch_offsets(
-    coordinator: Coordinator, options: GroupOptions, partitions: Iterable[TopicPartition]
+    coordinator: Coordinator, options: SessionOptions, partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, Found]:
     """The group's stable committed offsets. Partitions without an offset are omitted."""
     group_class = OffsetFetchRequest.OffsetFetchRequestGroup
