@@ -4,7 +4,7 @@ The two are close. The crate lacks `\Q…\E`, octal escapes and literal braces. 
 inside a class as operators, and its `\d`, `\s`, `\w` and `\b` cover all of Unicode instead of ASCII.
 
 The crate holds the GIL while it compiles. A long expression is therefore cut into pieces at its top-level
-`|`, and the estimated cost of compiling one piece is limited.
+`|`. Alternatives inside parentheses stay in one piece, which `MAX_SIZE` limits.
 """
 
 from __future__ import annotations
@@ -26,9 +26,8 @@ _FOLDED_SIZE: Final = 6000
 _IGNORES_CASE: Final = re.compile(r"\(\?[msU]*i")
 _BEYOND_ASCII: Final = re.compile(r"\\[DSWpP]|\\x\{|\[:\^|[^\x00-\x7f]")
 
-MAX_PIECE_COST: Final = 18_000
-"""The estimated cost of compiling the largest piece. Costs are microseconds, as in `Work`."""
 _USUAL_PIECE_COST: Final = 1000
+"""The estimated cost at which a piece ends. Costs are microseconds, as in `Work`."""
 _PLAIN_COST: Final = 0.6
 _FOLDED_COST: Final = 4
 """Cost of a character when case is ignored: each letter becomes a class."""
@@ -77,9 +76,7 @@ def translate(pattern: str) -> Work[tuple[list[PatternPiece], int]]:
     """Return the pieces of the expression, and its size. Raises ValueError with the reason."""
     translation = _Translation(ignores_case=bool(_IGNORES_CASE.search(pattern)))
     for token in _TOKEN.finditer(pattern):
-        cost = _TOKEN_COST * (1 if token.lastgroup == "plain" else 1 + len(token[0]))
-        _check_cost(cost)
-        yield cost
+        yield _TOKEN_COST * (1 if token.lastgroup == "plain" else 1 + len(token[0]))
         translation.add(token)
     translation.end_piece()
     return translation.pieces, translation.size
@@ -152,14 +149,8 @@ class _Translation:
     def end_piece(self) -> None:
         if self._group_starts:
             raise ValueError("missing )")
-        _check_cost(self._cost)
         self.pieces.append(PatternPiece("".join(self._parts), round(self._cost)))
         self._parts, self._cost = [self._flags], len(self._flags)
-
-
-def _check_cost(cost: float) -> None:
-    if cost > MAX_PIECE_COST:
-        raise ValueError("an alternative is too large; split it with | outside all parentheses")
 
 
 def _count(repeat: re.Match[str]) -> int:

@@ -86,11 +86,16 @@ def test_many_alternatives_are_compiled_in_steps_and_keep_their_flags(flags: str
     assert list(filter(compiled(pattern).fullmatch, texts)) == expected
 
 
-@pytest.mark.parametrize(
-    "pattern", ["." * 2000, r"\pL{90}", "(?i)" + "k" * 9000, f"[{'a' * 30_000}]"], ids=range(4)
-)
-def test_an_alternative_that_cannot_be_compiled_in_one_step_is_refused(pattern: str) -> None:
-    with pytest.raises(KafkaError, match="an alternative is too large"):
-        compiled(pattern)
-    with pytest.raises(KafkaError, match="an alternative is too large"):
-        next(compiling(pattern))
+@pytest.mark.parametrize("wrapper", ["(^({})$)", "((?i){})"])
+@pytest.mark.parametrize("name", ["eu.orders.{}", r"eu\.orders\.{}-?.*", r"\Qeu.orders.{}\E"])
+def test_a_thousand_names_in_parentheses_are_accepted(wrapper: str, name: str) -> None:
+    matches = compiled(wrapper.format("|".join(map(name.format, range(10_000, 11_000))))).fullmatch
+    assert matches("eu.orders.10999")
+    assert not matches("eu.orders.11000")
+
+
+def test_a_refusal_is_cached() -> None:
+    with pytest.raises(KafkaError, match="too large"):
+        compiled("." * 7000)
+    with pytest.raises(KafkaError, match="too large"):
+        next(compiling("." * 7000))
