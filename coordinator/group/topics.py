@@ -13,7 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from metadata.delta import MetadataDelta
 from metadata.image import TopicsImage
 
-SPARE_NAMES: Final = 3000
+SPARE_NAMES: Final = 20_000
 """Names by which one subscription may exceed the number of topics in the cluster."""
 _KEPT_EXPRESSIONS: Final = 256
 _FEW: Final = 1000

@@ -156,20 +156,20 @@ def _resolved(resolved: Resolved) -> bytes:
 
 def _partitions(assignment: PartitionSet, progress: Progress | None = None) -> bytes:
     topics = by_topic(assignment)
-    return _array(
-        (
-            topic_id
-            + _array(map(_INT32.pack, partitions), len(partitions))
-            + _assigned_in(topic_id, partitions, progress)
-            for topic_id, partitions in topics.items()
-        ),
-        len(topics),
+    tagged = (
+        set() if progress is None else {topic_id for topic_id, _ in assignment.intersection(progress.since)}
     )
+    parts: list[bytes] = []
+    for topic_id, partitions in topics.items():
+        count = len(partitions)
+        parts += topic_id, unsigned(count + 1), struct.pack(f">{count}i", *partitions)
+        parts.append(
+            _assigned_in(topic_id, partitions, progress) if progress and topic_id in tagged else _NO_TAGS
+        )
+    return _array(parts, len(topics))
 
 
-def _assigned_in(topic_id: bytes, partitions: list[int], progress: Progress | None) -> bytes:
-    if progress is None or not any((topic_id, number) in progress.since for number in partitions):
-        return _NO_TAGS
+def _assigned_in(topic_id: bytes, partitions: list[int], progress: Progress) -> bytes:
     epochs = (progress.owned_since((topic_id, number)) for number in partitions)
     body = _array(map(_INT32.pack, epochs), len(partitions))
     return b"\x01\x00" + unsigned(len(body)) + body
@@ -293,11 +293,12 @@ def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None =
     found: list[TopicIdPartition] = []
     for _ in reader.items():
         topic_id = reader.uuid()
-        partitions = [(topic_id, reader.int32()) for _ in reader.items()]
-        found += partitions
+        numbers = reader.int32s()
+        for number in numbers:
+            found.append((topic_id, number))  # noqa: PERF401 - faster for topics with few partitions
         epochs = reader.tags().get(0)
         if epochs is not None and since is not None:
-            read = [epochs.int32() for _ in epochs.items()]
-            if len(read) == len(partitions):
-                since.update(zip(partitions, read, strict=True))
+            read = epochs.int32s()
+            if len(read) == len(numbers):
+                since.update(zip(found[len(found) - len(read) :], read, strict=True))
     return frozenset(found)

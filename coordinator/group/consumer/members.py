@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -104,6 +105,7 @@ class Progress(msgspec.Struct, frozen=True):
 def by_topic(assignment: Iterable[TopicIdPartition]) -> dict[bytes, list[int]]:
     """Group partitions by topic, both sorted."""
     topics: dict[bytes, list[int]] = {}
-    for topic_id, partition in sorted(assignment):
+    # Two sorts by plain keys are faster than one sort that compares tuples.
+    for topic_id, partition in sorted(sorted(assignment, key=itemgetter(1)), key=itemgetter(0)):
         topics.setdefault(topic_id, []).append(partition)
     return topics

@@ -162,8 +162,22 @@ def test_a_subscription_may_not_have_far_more_names_than_there_are_topics(groups
     assert groups.come("a", names) is ErrorCode.INVALID_REQUEST
     groups.set_topics(t0=1)
     assert groups.come("a", names).epoch > 0
-    assert calls_of(lambda: join_with_long_subscription(groups)) < 1000
+    protocols = {"range": write_subscription(Subscription(1, (*names, "more")))}
+    assert calls_of(lambda: groups.join(protocols=protocols, requires_member_id=False)) < 1000
     assert list(groups.shard.consumer.groups["g"].members) == ["a"]
+
+
+def test_a_member_may_subscribe_before_its_ten_thousand_topics_are_known(groups: Any) -> None:
+    assert groups.come("a", tuple(f"t{number}" for number in range(10_000))).epoch > 0
+
+
+def test_assigning_many_topics_takes_few_calls_for_each(groups: Any) -> None:
+    topics = {f"t{number}": 1 for number in range(2000)}
+    groups.set_topics(**topics)
+    groups.come("a", tuple(topics))
+    groups.pass_time(0.5)
+    assert calls_of(lambda: groups.beat("a", 1)) < 15 * len(topics)
+    assert len(groups.replayed().consumer.groups["g"].owners) == len(topics)
 
 
 def test_a_classic_group_with_too_many_names_to_parse_keeps_all_its_offsets(groups: Any) -> None:

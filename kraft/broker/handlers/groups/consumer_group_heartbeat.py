@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Awaitable
 from contextlib import suppress
 
-from coordinator.group.consumer.commands import ConsumerHeartbeat, ConsumerHeartbeatReply
+from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.members import PartitionSet, by_topic
 from coordinator.patterns import compiling
 from coordinator.work import in_steps
@@ -21,6 +21,7 @@ from kafkawire.protocol.groups.consumer_group_heartbeat import (
 from kafkawire.versions.groups import names_itself
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps
 
 _NO_TOPIC = bytes(16)
 
@@ -65,18 +66,9 @@ class ConsumerGroupHeartbeatHandler:
             reply = await self._groups.consumer_heartbeat(command)
         except KafkaError as error:
             return ConsumerGroupHeartbeatResponse(error_code=error.code, error_message=error.message or None)
-        return self._answer(reply)
-
-    def _answer(self, reply: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse:
-        make = ConsumerGroupHeartbeatResponse.Assignment
         assignment = None
         if reply.assignment is not None:
-            assignment = make(
-                topic_partitions=[
-                    make.TopicPartitions(topic_id=uuid.UUID(bytes=topic_id), partitions=partitions)
-                    for topic_id, partitions in by_topic(reply.assignment).items()
-                ]
-            )
+            assignment = await self._turns.finish(_assignment(reply.assignment), request.connection)
         return ConsumerGroupHeartbeatResponse(
             error_code=ErrorCode.NONE,
             member_id=reply.member_id,
@@ -84,6 +76,15 @@ class ConsumerGroupHeartbeatHandler:
             heartbeat_interval_ms=reply.interval_ms,
             assignment=assignment,
         )
+
+
+def _assignment(assigned: PartitionSet) -> Steps[ConsumerGroupHeartbeatResponse.Assignment]:
+    make = ConsumerGroupHeartbeatResponse.Assignment
+    topics = []
+    for topic_id, partitions in by_topic(assigned).items():
+        topics.append(make.TopicPartitions(topic_id=uuid.UUID(bytes=topic_id), partitions=partitions))
+        yield
+    return make(topic_partitions=topics)
 
 
 def _owned(topics: list[ConsumerGroupHeartbeatRequest.TopicPartitions] | None) -> PartitionSet | None:
