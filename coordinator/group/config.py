@@ -23,5 +23,7 @@ class GroupConfig(msgspec.Struct, frozen=True):
     """`offsets.retention.check.interval.ms`."""
     new_member_join_timeout_ms: int = 300_000
     """A new member's longest wait for its first rebalance (a constant in Kafka)."""
+    max_member_bytes: int = 512 * 1024 * 1024
+    """Memory of all classic members of a broker, with metadata and assignments (no limit in Kafka)."""
     consumer: ConsumerGroupConfig = msgspec.field(default_factory=ConsumerGroupConfig)
     """Settings of KIP-848 groups."""

@@ -9,8 +9,9 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from coordinator.decision import LogRecord, ShardDecision, TransactionMarker
-from coordinator.group.classic.group import Empty, Stable
+from coordinator.group.classic.group import ClassicGroup, Empty, Stable
 from coordinator.group.classic.groups import ClassicGroups
+from coordinator.group.classic.memory import check_growth, member_bytes
 from coordinator.group.commands import (
     CommitOffsets,
     DeleteOffsets,
@@ -60,6 +61,7 @@ class GroupShard:
 
     `new_id` makes member ids unique, and the broker updates `topics`. `room` returns a decision's byte limit
     (see `size_of`). `timing` returns the times of a KIP-848 group, by default from `config`.
+    `held` returns the bytes of the broker's classic members, by default of this shard alone.
     """
 
     def __init__(
@@ -69,9 +71,11 @@ class GroupShard:
         topics: KnownTopics | None = None,
         room: Callable[[], int] = lambda: DEFAULT_ROOM,
         timing: TimingOf | None = None,
+        held: Callable[[], int] | None = None,
     ) -> None:
         self.config = config
         self.classic = ClassicGroups(config, new_id, room)
+        self._held = held or (lambda: self.classic.held.size)
         topics = topics or KnownTopics()
         self.offsets = Offsets(config, topics)
         consumer = config.consumer
@@ -104,7 +108,7 @@ class GroupShard:
         if value is None:
             self.classic.forget(group_id)
         elif self._loading or group_id not in self.classic.groups:
-            self.classic.restore(group_id, decode_group(value))
+            self.classic.put(ClassicGroup.from_value(group_id, decode_group(value)))
         else:
             # The record's decision has already updated the group; only members' soft state is newer.
             self.classic.written(group_id)
@@ -155,6 +159,11 @@ class GroupShard:
     def join(self, command: JoinGroup, now: float, now_ms: int) -> ShardDecision[JoinReply]:
         """See `ClassicGroups.join`."""
         command = replace(command, client_id=storable(command.client_id))
+        if not self.consumer.has(command.group_id) or self.consumer.is_empty(command.group_id):
+            group = self.classic.groups.get(command.group_id)
+            known = None if group is None else group.rejoining(command)
+            size = member_bytes(command.client_id, command.instance_id, command.protocols)
+            self._check_growth(size, 0 if known is None else known.memory(), 1)
         if self.consumer.has(command.group_id):
             return self.migration.join(command, now, now_ms)
         return self.classic.join(command, now, now_ms)
@@ -163,7 +172,14 @@ class GroupShard:
         """See `ClassicGroups.sync`."""
         if self.consumer.has(command.group_id):
             return self.migration.members.sync(command, now, now_ms)
+        group = self.classic.groups.get(command.group_id)
+        if group is not None and command.member_id == group.leader:
+            before = sum(len(each.assignment) for each in group.members.values())
+            self._check_growth(sum(map(len, command.assignments.values())), before, len(group.members))
         return self.classic.sync(command, now, now_ms)
+
+    def _check_growth(self, size: int, before: int, members: int) -> None:
+        check_growth(size - before, size // members, self._held(), self.config.max_member_bytes)
 
     def heartbeat(self, command: Heartbeat, now: float) -> ErrorCode:
         """See `ClassicGroups.heartbeat`."""

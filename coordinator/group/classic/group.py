@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from coordinator.decision import Ticket
+from coordinator.group.classic.memory import HeldBytes, member_bytes
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE, subscribed_topics
 from coordinator.group.commands import NOBODY, JoinedMember, JoinGroup, MemberIdentity, Protocol
 from coordinator.group.formats import GroupValue, MemberValue
@@ -95,6 +96,10 @@ class ClassicGroupMember(msgspec.Struct):
         names = (self.member_id, self.instance_id or "", self.client_id, self.client_host)
         return _MEMBER_OVERHEAD + sum(map(len, names))
 
+    def memory(self) -> int:
+        """See `member_bytes`."""
+        return member_bytes(self.client_id, self.instance_id, self.protocols)
+
 
 class ClassicGroup(msgspec.Struct):
     """A group, with its members in joining order.
@@ -122,6 +127,7 @@ class ClassicGroup(msgspec.Struct):
     """The total bytes of the members' metadata for each protocol."""
     size: int = 0
     """Sum of `ClassicGroupMember.size`. These three totals are maintained because every join needs them."""
+    held: HeldBytes = msgspec.field(default_factory=HeldBytes)
     topics: frozenset[str] | None = None
     """The subscribed topics, or None if unknown."""
     written: bool = False
@@ -210,10 +216,13 @@ class ClassicGroup(msgspec.Struct):
             return member_id not in self.joining and len(self.joining) >= max_size
         return member_id not in self.members and len(self.members) >= max_size
 
+    def rejoining(self, command: JoinGroup) -> ClassicGroupMember | None:
+        """The member that this join updates or replaces."""
+        return self.members.get(self.static.get(command.instance_id or "", command.member_id))
+
     def least_size_with(self, command: JoinGroup) -> int:
         """Lower bound of the group record's bytes after this join: smallest protocol, no assignments."""
-        member_id = self.static.get(command.instance_id or "", command.member_id)
-        known = self.members.get(member_id)
+        known = self.rejoining(command)
         said_before = {} if known is None else metadata_sizes(known.protocols)
         others = len(self.members) - (known is not None)
         possible = [
@@ -348,11 +357,13 @@ class ClassicGroup(msgspec.Struct):
 
     def assign(self, member: ClassicGroupMember, assignment: bytes) -> None:
         """Set a member's assignment."""
+        self.held.add(len(assignment) - len(member.assignment))
         member.assignment = assignment
 
     def _count(self, member: ClassicGroupMember, by: int) -> None:
         """Add a member to the totals, or subtract it."""
         self.size += by * member.size()
+        self.held.add(by * (member.memory() + len(member.assignment)))
         for name, size in metadata_sizes(member.protocols).items():
             self.offered[name] += by
             self.said[name] += by * size

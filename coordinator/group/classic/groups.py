@@ -21,6 +21,7 @@ from coordinator.group.classic.group import (
     Removed,
     Stable,
 )
+from coordinator.group.classic.memory import HeldBytes
 from coordinator.group.classic.rebalance import Rebalancing
 from coordinator.group.commands import (
     UNKNOWN_MEMBER,
@@ -34,7 +35,7 @@ from coordinator.group.commands import (
     SyncReply,
 )
 from coordinator.group.config import GroupConfig
-from coordinator.group.formats import GroupValue, encode_group, encode_group_key
+from coordinator.group.formats import encode_group, encode_group_key
 from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -56,14 +57,17 @@ class ClassicGroups:
         self.config = config
         self.room = room
         self.groups: dict[str, ClassicGroup] = {}
+        self.held = HeldBytes()
         self._new_id = new_id
         self.rebalancing = Rebalancing(config, room)
 
     # -- what the log says ------------------------------------------------------------------------
 
-    def restore(self, group_id: str, value: GroupValue) -> None:
-        """Replace a group by its record, while loading."""
-        self.groups[group_id] = ClassicGroup.from_value(group_id, value)
+    def put(self, group: ClassicGroup) -> None:
+        """Add or replace a group, and count its members' memory."""
+        self.groups.get(group.group_id, group).held.count_in(None)
+        self.groups[group.group_id] = group
+        group.held.count_in(self.held)
 
     def written(self, group_id: str) -> None:
         """Note that a record of the running group was appended."""
@@ -86,6 +90,7 @@ class ClassicGroups:
             for member_id in (None, *group.members, *group.pending):
                 self.rebalancing.timers.drop((group_id, member_id))
             group.state = DEAD
+            group.held.count_in(None)
 
     def loaded(self, now: float, now_ms: int) -> None:
         """Start a new session for every member."""
@@ -177,7 +182,7 @@ class ClassicGroups:
     def _join_new(
         self, group: ClassicGroup, command: JoinGroup, out: Effects, now: float, now_ms: int
     ) -> JoinReply | Ticket:
-        self.groups[group.group_id] = group
+        self.put(group)
         instance_id = command.instance_id
         member_id = f"{(instance_id or command.client_id)[:_CLIENT_ID_KEPT]}-{self._new_id()}"
         if instance_id is None and command.requires_member_id:

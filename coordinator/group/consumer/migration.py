@@ -202,7 +202,7 @@ class Migration:
         if not self._fits(records):
             return False
         draft.out.records = records
-        self._classic.groups[group.group_id] = group
+        self._classic.put(group)
         for member in group.members.values():
             rebalancing.heard_of(group, member, now)
         if rebalances:

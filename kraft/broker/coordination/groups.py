@@ -50,12 +50,16 @@ class GroupCoordinator:
         self._timing = timing
         self.topics = KnownTopics(every_topic)
         self._deleted_meanwhile: dict[int, set[str]] = {}
+        self._shards: dict[int, GroupShard] = {}
 
     def _make_shard(self, index: int, epoch: int) -> GroupShard:
         del epoch
         self._deleted_meanwhile.pop(index, None)
         room = partial(self.runtime.room, index)
-        return GroupShard(self.config, self._new_id, self.topics, room, self._timing)
+        return GroupShard(self.config, self._new_id, self.topics, room, self._timing, self._held)
+
+    def _held(self) -> int:
+        return sum(shard.classic.held.size for shard in self._shards.values())
 
     def partition_of(self, group_id: str) -> int:
         """The partition whose leader coordinates the group; -1 while there is no such topic."""
@@ -126,10 +130,12 @@ class GroupCoordinator:
 
     def loaded(self, index: int, shard: GroupShard) -> None:
         """See `Following`. The offsets of topics that were deleted meanwhile go too."""
+        self._shards[index] = shard
         shard.topics_deleted(self._deleted_meanwhile.pop(index, set()))
 
     def unloaded(self, index: int) -> None:
-        """See `Following`; nothing to do."""
+        """See `Following`."""
+        self._shards.pop(index, None)
 
     def committed(self, index: int, reply: Any) -> None:
         """See `Following`; nothing to do."""

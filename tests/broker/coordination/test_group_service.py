@@ -174,3 +174,26 @@ async def test_offsets_go_with_a_topic_that_is_deleted_while_they_load(
             await asyncio.sleep(0)
         found = await scene.committed("t", "u")
     assert found == (-1, 1)
+
+
+async def test_the_shards_of_a_broker_share_the_memory_for_members(make_replica: Any, clock: Any) -> None:
+    replicas = [make_replica(CONSUMER_OFFSETS, index=index) for index in range(2)]
+    world = RuntimeWorld(clock, lambda: [each.partition for each in replicas], _fail)
+    config = GroupConfig(initial_rebalance_delay_ms=0, max_member_bytes=300_000)
+    runtime = GroupCoordinator(config, world, lambda: 2, lambda: "id").runtime
+    for replica in replicas:
+        replica.lead()
+    runtime.reconcile()
+    protocols = (Protocol("range", bytes(100_000)),)
+    command = JoinGroup("g", "", "static", "app", "/10.0.0.1", 10_000, 60_000, "consumer", protocols)
+
+    def join(index: int) -> asyncio.Future[JoinReply]:
+        return runtime.submit(index, lambda shard, *now: shard.join(command, *now))
+
+    await join(0)
+    with pytest.raises(KafkaError) as refused:
+        await join(1)
+    assert refused.value.code is ErrorCode.COORDINATOR_NOT_AVAILABLE
+    del replicas[0]
+    runtime.reconcile()
+    assert (await join(1)).error is ErrorCode.NONE
