@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import struct
 import tracemalloc
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
 from typing import Any
@@ -26,8 +27,10 @@ from kafkawire.produce import (
     ProduceRequest,
     ProduceResult,
     decode_produce_request,
+    decode_produce_request_in_steps,
     encode_produce_response,
 )
+from logstore.steps import run
 
 VERSIONS = range(3, 14)
 every_version = pytest.mark.parametrize("version", VERSIONS)
@@ -320,3 +323,27 @@ def test_partitions_are_limited(version: int) -> None:
 @pytest.mark.parametrize("version", [-1, 0, 2, 14])
 def test_other_versions_are_unsupported(version: int) -> None:
     assert refusal(version, b"\x00" * 50) is ErrorCode.UNSUPPORTED_VERSION
+
+
+@pytest.mark.parametrize("version", [9, 13])
+@pytest.mark.parametrize("size", [None, 0, 1, 126, 127, 16_382, 16_383])
+def test_the_shortcut_for_one_batch_agrees_with_the_general_decoder(version: int, size: int | None) -> None:
+    def outcome(decode: Callable[[int, memoryview], ProduceRequest], body: bytes) -> object:
+        try:
+            return decode(version, memoryview(body))
+        except KafkaError as error:
+            return error.code
+
+    def general(version: int, body: memoryview) -> ProduceRequest:
+        return run(decode_produce_request_in_steps(version, body))
+
+    records = None if size is None else memoryview(bytes(size))
+    for topic in [bytes(range(16))] if version == 13 else ["", "ü", "t" * 126, "t" * 127]:
+        request = ProduceRequest(None, -1, 1000, [ProducePartition(topic, 3, records)])
+        whole = encode_produce_request(version, 1, request)[15:]
+        assert outcome(decode_produce_request, whole) == request
+        places = range(len(whole))
+        for at in {*places[:10], *places[8 + len(topic) : 20 + len(topic)], *places[-4:]}:
+            changed = [whole[:at] + bytes([byte]) + whole[at + 1 :] for byte in (0, 1, 2, 0x7F, 0x80, 0xFF)]
+            for body in (whole[:at], *changed):
+                assert outcome(decode_produce_request, body) == outcome(general, body)
