@@ -25,32 +25,31 @@ class Aside(Generic[T]):
     `size` is its disk traffic in bytes. `is_short` means that it is quick on a healthy disk.
     """
 
-    __slots__ = ("_error", "_result", "_work", "is_short", "size")
+    __slots__ = ("_error", "_result", "_work", "is_done", "is_short", "size")
 
     def __init__(self, work: Callable[[], T], size: int = 0, *, is_short: bool = False) -> None:
         self.size = size
         self.is_short = is_short
         self._work = work
         self._result: list[T] = []
-        self._error: Exception | None = None
+        self._error: list[Exception] = []
+        self.is_done = False
+        """Whether the work has ended."""
 
     def __call__(self) -> None:
         """Run the work. Disk and data errors are raised by `result`."""
         try:
             self._result.append(self._work())
         except (KafkaError, StorageError, FileNotFoundError) as error:
-            self._error = error
-
-    @property
-    def is_done(self) -> bool:
-        """Whether the work has ended."""
-        return bool(self._result) or self._error is not None
+            self._error.append(error)
+        self.is_done = True
 
     @property
     def result(self) -> T:
         """The work's result. Raises StorageError, KafkaError, FileNotFoundError."""
-        if self._error is not None:
-            raise self._error
+        if self._error:
+            # The error is raised once. A kept error would form a cycle, and keep the work's buffers.
+            raise self._error.pop()
         return self._result[0]
 
 

@@ -213,7 +213,7 @@ def _conclude(
 def close_after(connection: ClientConnection, error: BaseException) -> None:
     """Log a malformed or failed request, and close its connection."""
     if isinstance(error, KafkaError):
-        connection.refuse(error)
+        connection.refuse(error.with_traceback(None))  # the traceback would keep the request's buffer
     else:
         _EVENTS.error("request.failed", failure=error)
         connection.close()

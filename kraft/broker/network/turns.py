@@ -163,7 +163,10 @@ class Turns:
     async def finish(self, steps: Steps[T], client: Client | None = None) -> T:
         """Do all of the work, for callers that are coroutines anyway. See `begin`."""
         begun = self.begin(steps, client)
-        return await begun if isinstance(begun, asyncio.Future) else begun
+        try:
+            return await begun if isinstance(begun, asyncio.Future) else begun
+        finally:
+            del begun  # a failed future and its traceback would form a cycle, and keep the request's buffer
 
     async def each(self, change: Callable[[Item], T], items: Iterable[Item]) -> list[T]:
         """Apply `change` to each item in steps. The work continues if the client disconnects."""
@@ -202,6 +205,7 @@ class Turns:
             work.result.set_result(end.value)
         except Exception as error:  # noqa: BLE001 - whoever waits for the result judges it
             work.result.set_exception(error)
+            del work.result  # avoids a cycle, as in `finish`
         else:
             work.used += self._now() - began
             if queue is self._old or work.used < YOUNG_FOR:

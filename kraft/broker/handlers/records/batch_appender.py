@@ -138,7 +138,7 @@ class BatchAppender:
                 else:
                     result = self.append(request, produce, part, now, uncommitted)
             except LongPreparation as again:
-                batch = again
+                batch = again.with_traceback(None)  # a cycle with this frame would keep the buffer
             else:
                 self._context.stalls.measured(now, clock.monotonic())
                 return result

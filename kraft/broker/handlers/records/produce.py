@@ -176,7 +176,7 @@ class ProduceHandler:
                         part = produce.partitions[len(results)]
                         results.append(self._append_or_refuse(request, produce, part, begun, refused))
                 except LongPreparation as found:
-                    batch = found
+                    batch = found.with_traceback(None)  # a cycle with this frame would keep the buffer
                 else:
                     await asyncio.sleep(0)
                     continue
