@@ -307,11 +307,12 @@ class _Unfinished(Exception):  # noqa: N818 - nothing is wrong
 
 def _await_last_batches(waiting: AwaitedProduce, uncommitted: Uncommitted) -> Steps[None]:
     """Wait for the last batch that each role appended. Its commit covers the role's earlier batches."""
-    awaited: dict[LocalReplica, ReplicaRole] = {}
+    awaited: dict[LocalReplica, tuple[ReplicaRole, int]] = {}
     while uncommitted:
         partition, next_offset, role = uncommitted.pop()
-        if awaited.get(partition) is not role:
-            awaited[partition] = role
+        last_role, last_offset = awaited.get(partition, (None, 0))
+        if last_role is not role or next_offset > last_offset:  # a duplicate has its original's offset
+            awaited[partition] = role, next_offset
             waiting.on(partition, next_offset, role)
         yield
 
