@@ -27,7 +27,7 @@ _HEAP = ("-Xms256m", "-Xmx1g")
 
 
 @contextlib.asynccontextmanager
-async def running(cache: Path, directory: Path) -> AsyncIterator[Target]:
+async def running(cache: Path, directory: Path, options: Sequence[str] = ()) -> AsyncIterator[Target]:
     """One KRaft node with its files in `directory`, stopped afterwards; jars are kept in `cache`.
 
     Raises Unavailable without Java or Maven, or when the jars can not be had; StartError when it does not
@@ -35,7 +35,7 @@ async def running(cache: Path, directory: Path) -> AsyncIterator[Target]:
     """
     jars = await asyncio.to_thread(download, cache)
     port = reserve_port(_HOST)
-    async with broker(jars, directory, quorum_settings(f"PLAINTEXT://{_HOST}:{port}")):
+    async with broker(jars, directory, quorum_settings(f"PLAINTEXT://{_HOST}:{port}"), options):
         yield Target(f"Apache Kafka {version(jars)}", f"{_HOST}:{port}", 1)
 
 

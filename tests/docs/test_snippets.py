@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from interop import apache_kafka
+from interop.jvm import SHORT_LIVED
 from kraft.testing import Cluster
 from tests.docs.apache_fixture import ApacheCluster
 from tests.docs.snippets import ROOT, SNIPPETS, Snippet
@@ -28,7 +29,7 @@ PROGRAMS = [each for each in SNIPPETS if not each.has_tests and each.page.name n
 @pytest.fixture(scope="module")
 def own_apache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheCluster]:
     """Snippets use fixed names and expect an empty cluster, so they cannot use the shared broker."""
-    with entered(apache_kafka.running(CACHE, tmp_path_factory.mktemp("apache"))) as target:
+    with entered(apache_kafka.running(CACHE, tmp_path_factory.mktemp("apache"), SHORT_LIVED)) as target:
         yield ApacheCluster(target.bootstrap)
 
 

@@ -149,6 +149,8 @@ class RegistryApi:
 
     async def _retried(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         for pause in _PAUSES:
+            # Apicurio also reports a conflict when two clients register the same schema at once.
+            passing = {HTTPStatus.TOO_MANY_REQUESTS, *([HTTPStatus.CONFLICT] if pause < _PAUSES[-1] else [])}
             await asyncio.sleep(pause)
             for address in self._addresses:
                 try:
@@ -156,7 +158,7 @@ class RegistryApi:
                 except (aiohttp.ClientError, OSError) as error:
                     reason = failure_reason(error)
                     continue
-                if status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
+                if status < HTTPStatus.INTERNAL_SERVER_ERROR and status not in passing:
                     return status, content
                 _, reason = _refusal(status, content)
         urls = ", ".join(address.url for address in self._addresses)

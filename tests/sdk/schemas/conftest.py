@@ -42,7 +42,9 @@ async def small():
         yield registry
 
 
-@pytest.fixture(params=["small", pytest.param("real", marks=pytest.mark.apache)])
+@pytest.fixture(
+    params=["small", pytest.param("real", marks=[pytest.mark.apache, pytest.mark.xdist_group("registry")])]
+)
 def registry(request: pytest.FixtureRequest, small: SmallRegistry) -> kraft.SchemaRegistry:
     url = small.url if request.param == "small" else request.getfixturevalue("registry_url")
     return kraft.SchemaRegistry(url, timeout=60)

@@ -17,7 +17,8 @@ from kraft.sdk.schemas.json_schema import derived_schema
 from tests.sdk.schemas.samples import Everything, Order, message_class, read, written
 from tests.sdk.servers.apache import fetched
 
-pytestmark = pytest.mark.apache
+# Confluent's serializers do not retry a registration that collides with another test's.
+pytestmark = [pytest.mark.apache, pytest.mark.xdist_group("registry")]
 
 ORDER = Order("ä", 1250)
 
@@ -90,6 +91,12 @@ async def test_avro_agrees_with_confluent(registry, theirs, context, value, plai
     assert ours[5:] == other[5:]
     assert AvroDeserializer(theirs)(ours, context) == plain
     assert await read(serializer, other) == value
+
+
+async def test_clients_that_start_together_get_the_same_id(registry, name: str) -> None:
+    kind = make_dataclass(name, [("id", str)])
+    records = await asyncio.gather(*(written(registry.avro(kind), kind("a"), name) for _ in range(6)))
+    assert len(set(records)) == 1
 
 
 async def test_the_references_of_an_avro_writer_are_followed(registry, theirs, name) -> None:

@@ -23,6 +23,15 @@ async def test_other_addresses_and_later_attempts_are_tried(small) -> None:
     assert await written(registry.avro(Order), ORDER) == b"\0\0\0\0\1\2a\2"
 
 
+async def test_only_a_lasting_conflict_is_an_incompatibility(small) -> None:
+    serializer = kraft.SchemaRegistry(small.url).avro(Order)
+    small.scripted = [(409, b'{"message": "An artifact already exists"}')]
+    await written(serializer, ORDER)
+    small.scripted = [(409, b'{"message": "cents has no default"}')] * 3
+    with pytest.raises(kraft.IncompatibleSchemaError, match="cents has no default"):
+        await written(serializer, ORDER)
+
+
 async def test_a_silent_registry_is_given_up_without_showing_the_password(small) -> None:
     small.scripted = [None] * 3
     registry = kraft.SchemaRegistry(small.url.replace("//", "//me:hush@"), timeout=0.02)

@@ -232,7 +232,7 @@ async def test_a_denial_by_an_acl_is_explained(connect, name: str) -> None:
         allowed, forbidden = k.topic(name), k.topic(FORBIDDEN)
         await allowed.create()
         for resource, attempt in (
-            ("TOPIC", forbidden.delete),
+            ("TOPIC", forbidden.partitions),
             ("TOPIC", lambda: forbidden.send(b"a")),
             ("TOPIC", lambda: read(forbidden)),
             ("TOPIC", lambda: read(forbidden, group=name)),
