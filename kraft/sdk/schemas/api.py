@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from base64 import b64encode
 from collections.abc import Mapping
 from http import HTTPStatus
@@ -20,8 +21,8 @@ from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
 T = TypeVar("T")
 
 MAX_RESPONSE_BYTES = 16 << 20
-_PAUSES = (0.0, 0.1, 0.4)
-"""Seconds before each round through the registry's addresses."""
+_PAUSES = (0.0, 0.1, 0.2, 0.4, 0.8)
+"""The most seconds before each round through the addresses. Chance separates clients that collide."""
 _MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
 _NOT_FOUND = (40401, 40402, 40403)
 """The error codes for a missing subject, version and schema. A plain 404 means a wrong address."""
@@ -151,7 +152,7 @@ class RegistryApi:
         for pause in _PAUSES:
             # Apicurio also reports a conflict when two clients register the same schema at once.
             passing = {HTTPStatus.TOO_MANY_REQUESTS, *([HTTPStatus.CONFLICT] if pause < _PAUSES[-1] else [])}
-            await asyncio.sleep(pause)
+            await asyncio.sleep(pause * random.random())
             for address in self._addresses:
                 try:
                     status, content = await self._request(address, method, path, body)

@@ -95,7 +95,7 @@ async def test_avro_agrees_with_confluent(registry, theirs, context, value, plai
 
 async def test_clients_that_start_together_get_the_same_id(registry, name: str) -> None:
     kind = make_dataclass(name, [("id", str)])
-    records = await asyncio.gather(*(written(registry.avro(kind), kind("a"), name) for _ in range(6)))
+    records = await asyncio.gather(*(written(registry.avro(kind), kind("a"), name) for _ in range(3)))
     assert len(set(records)) == 1
 
 

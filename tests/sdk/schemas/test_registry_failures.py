@@ -27,13 +27,13 @@ async def test_only_a_lasting_conflict_is_an_incompatibility(small) -> None:
     serializer = kraft.SchemaRegistry(small.url).avro(Order)
     small.scripted = [(409, b'{"message": "An artifact already exists"}')]
     await written(serializer, ORDER)
-    small.scripted = [(409, b'{"message": "cents has no default"}')] * 3
+    small.scripted = [(409, b'{"message": "cents has no default"}')] * 5
     with pytest.raises(kraft.IncompatibleSchemaError, match="cents has no default"):
         await written(serializer, ORDER)
 
 
 async def test_a_silent_registry_is_given_up_without_showing_the_password(small) -> None:
-    small.scripted = [None] * 3
+    small.scripted = [None] * 5
     registry = kraft.SchemaRegistry(small.url.replace("//", "//me:hush@"), timeout=0.02)
     with pytest.raises(kraft.RegistryError, match=f"at {small.url}: timed out"):
         await written(registry.avro(Order), ORDER)

@@ -8,8 +8,8 @@ import sys
 import time
 
 import pytest
-from tests.docs.snippets import SNIPPETS, Snippet
 
+from tests.docs.snippets import SNIPPETS, Snippet
 from tests.sdk.security.jwt import jwt
 from tests.sdk.servers.apache import PASSWORD
 
