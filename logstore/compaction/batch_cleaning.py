@@ -73,13 +73,13 @@ class CleanedBatch(NamedTuple):
 class BatchCleaner:
     """Cleans batches in log order. `now_ms` is the start of the cleaning."""
 
-    __slots__ = ("_horizon_ms", "_keys", "_now_ms", "_transactions")
+    __slots__ = ("_horizon_ms", "_keys", "_now_ms", "transactions")
 
     def __init__(
         self, keys: KeyOffsets, transactions: CleanedTransactions, now_ms: int, delete_retention_ms: int
     ) -> None:
         self._keys = keys
-        self._transactions = transactions
+        self.transactions = transactions
         self._now_ms = now_ms
         self._horizon_ms = min(now_ms + delete_retention_ms, MAX_TIMESTAMP)
 
@@ -93,7 +93,7 @@ class BatchCleaner:
             if self._stays(record, header):
                 kept.add(record)
 
-        if not self._transactions.pass_data(header):
+        if not self.transactions.pass_data(header):
             yield from visit_records(header, data, sift)
         if not kept.count:
             return CleanedBatch(_remainder(header, stay))
@@ -120,7 +120,7 @@ class BatchCleaner:
         return header.has_delete_horizon and header.base_timestamp <= self._now_ms
 
     def _clean_marker(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
-        stale, aborted = self._transactions.pass_marker(header, control_of(data, 0, header))
+        stale, aborted = self.transactions.pass_marker(header, control_of(data, 0, header))
         if not stale:
             return CleanedBatch(data, aborted)
         if stay is not Stay.PRODUCER and (not header.record_count or self._is_past_horizon(header)):

@@ -43,6 +43,10 @@ class CleanedTransactions:
             self._open[begun.producer_id] = begun
             self._passed += 1
 
+    def has_batches(self, producer_id: int) -> bool:
+        """Whether a transactional batch of the producer has passed since its last marker."""
+        return producer_id in self._seen or producer_id in self._committed
+
     def pass_data(self, header: BatchHeader) -> bool:
         """Track a data batch; True if it belongs to an aborted transaction."""
         self._advance(header.last_offset)

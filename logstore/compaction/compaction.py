@@ -233,6 +233,7 @@ class _Cleaning:
             raise CleaningAborted  # a repair has begun since the last group
         last_ones = _LastBatches(content, self._dirt.end)
         with content.cleaned_segment(group[0].base_offset, self._chunk) as cleaned:
+            self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
             for segment in group:
                 reader = BatchReader(segment, 0, self._chunk)
                 while not reader.at_end:
@@ -252,6 +253,23 @@ class _Cleaning:
             content.swap(group)
             self._replacements = content.replacements
         return True
+
+    def _close_emptied_transactions(self, base_offset: int, transactions: CleanedTransactions) -> None:
+        """Remove the open transactions without earlier batches from the snapshot at `base_offset`.
+
+        A later cleaning may drop their markers. Recovery from the snapshot would then never end them.
+        """
+        content = self._content
+        offset, states = content.snapshots.load(at_most=base_offset)
+        emptied = [
+            state
+            for state in states
+            if state.transaction_start is not None and not transactions.has_batches(state.producer_id)
+        ]
+        if emptied and offset == base_offset:
+            for state in emptied:
+                state.transaction_start = None
+            content.durability.unsynced.append(content.snapshots.save(base_offset, states))
 
     def _sync_names(self) -> LogSteps[None]:
         yield from in_thread(self._content.sync_names)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kafkawire.aliases import Buffer
 from kafkawire.errors import KafkaError
-from kafkawire.records import BatchHeader, ControlRecord, parse_control_record, records
+from kafkawire.records import BatchHeader, ControlRecord, check_crc, parse_control_record, records
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
@@ -17,6 +17,8 @@ from logstore.steps import LogSteps, run
 _BATCHES_PER_STEP = 128
 _EARLIER_ENTRIES = 8
 _EARLIER_BYTES = 256 * 1024
+_VERIFIED_BYTES = 16 * 1024
+"""The largest batch that a replay verifies. Reading larger batches would slow down truncations."""
 
 
 def control_of(buffer: Buffer, position: int, header: BatchHeader) -> ControlRecord | None:
@@ -107,13 +109,28 @@ def replay_segment(
                 if done == _BATCHES_PER_STEP:
                     resume_at = position
                     break
-                if transaction := note_stored_batch(states, segment, position, header, now_ms):
+                if transaction := _note_unverified(states, segment, position, header, now_ms):
                     aborted.append(transaction)
             else:
                 return aborted
     except KafkaError:
         states.incomplete = True
         return aborted
+
+
+def _note_unverified(
+    states: ProducerStates, segment: Segment, position: int, header: BatchHeader, now_ms: int
+) -> AbortedTransaction | None:
+    """As `note_stored_batch`, but first verify a small batch that begins or ends a transaction."""
+    begins = header.is_transactional and not states.has_open(header.producer_id, header.producer_epoch)
+    if not (begins or header.is_control) or header.size > _VERIFIED_BYTES:
+        return note_stored_batch(states, segment, position, header, now_ms)
+    batch = segment.file.read_at(position, header.size)
+    if not check_crc(batch, 0, header):
+        states.incomplete = True
+    elif header.has_producer:
+        return note_batch(states, header, control_of(batch, 0, header), header.base_offset, now_ms)
+    return None
 
 
 def _remember_earlier(states: ProducerStates, segments: Sequence[Segment], start: int) -> None:

@@ -9,10 +9,14 @@ from __future__ import annotations
 import math
 
 from kafkawire.aliases import Buffer
+from kafkawire.errors import KafkaError
 from kafkawire.records import BatchHeader
+from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
+from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import control_of, load_producers, note_batch, replay_range, replay_segment
 from logstore.segments.aborted import AbortedTransaction
+from logstore.segments.segment import Segment
 from logstore.steps import LogSteps
 
 
@@ -22,11 +26,14 @@ class ProducerRebuild:
     Call the methods in their order. The log may grow meanwhile. All methods raise StorageError.
     """
 
-    def __init__(self, content: LogContent, start: int, end: int) -> None:
+    def __init__(self, content: LogContent, start: int, end: int, *, starts_log: bool) -> None:
+        """With `starts_log`, the producer state from before `start` is ignored."""
         self._content = content
         self._start = start
         self._end = end
-        self._loaded_at, self.states = load_producers(content.snapshots, content.segments.all, start)
+        self._loaded_at, self.states = start, ProducerStates()
+        if not starts_log:
+            self._loaded_at, self.states = load_producers(content.snapshots, content.segments.all, start)
         self.aborted: list[AbortedTransaction] = []
         """The transactions that the new segment aborts."""
         self._complete: dict[int, bool] = {}
@@ -44,15 +51,17 @@ class ProducerRebuild:
             if aborted := note_batch(self.states, header, control, header.base_offset, self._content.now_ms):
                 self.aborted.append(aborted)
 
-    def replay_later(self) -> LogSteps[None]:
+    def replay_later(self, chunk: int) -> LogSteps[None]:
         """Replay the segments from `end` on, and rewrite their snapshots and transaction indexes."""
         content, states = self._content, self.states
-        start = self._end
+        start, old_end = self._end, content.end_offset
         while later := [each for each in content.segments.all if each.base_offset >= start]:
             for segment in later:
                 base_offset = segment.base_offset
                 content.snapshots.save(base_offset, states)
                 self._complete[base_offset] = not states.incomplete
+                if base_offset < old_end and not (yield from _is_intact(segment, chunk)):
+                    states.incomplete = True  # the repair of this segment rebuilds the state again
                 aborted = yield from replay_segment(states, segment, base_offset, math.inf, content.now_ms)
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted
@@ -64,3 +73,18 @@ class ProducerRebuild:
         self._content.snapshots.keep_rebuilt(self._start, self._complete)
         self.states.verifications = self._content.producers.verifications
         self._content.producers = self.states
+
+
+def _is_intact(segment: Segment, chunk: int) -> LogSteps[bool]:
+    """Verify the checksums and offsets of a segment's present batches, since a replay trusts headers."""
+    reader, size, after = BatchReader(segment, 0, chunk), segment.size, segment.base_offset
+    while reader.position < size:
+        try:
+            header, _ = yield from reader.next()
+        except KafkaError:
+            return False
+        if header.base_offset < after or header.next_offset > segment.next_offset:
+            return False
+        after = header.next_offset
+        yield None
+    return True

@@ -20,6 +20,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, headers, placeholder_at
 from logstore.compaction.cleaned_segment import BatchReader, CleanedSegment
 from logstore.content import LogContent
+from logstore.producers.producers import ProducerStates
 from logstore.recovery.integrity import Integrity
 from logstore.recovery.producer_rebuild import ProducerRebuild
 from logstore.segments.aborted import AbortedTransaction
@@ -57,9 +58,15 @@ class Repair:
         self._aborted: list[AbortedTransaction] = []
         self.next_offset = self._end
         self.up_to = old[-1].next_offset
-        self._rebuild = (
-            ProducerRebuild(content, self._end, self.up_to) if content.producers.incomplete else None
-        )
+        self._log_start = content.start_offset
+        self._starts_log = compacted or self._log_start > self._end
+        """Whether the new segment starts without producer state.
+
+        The markers of earlier transactions may be missing: compacted in the source, or below the log start.
+        """
+        self._rebuild: ProducerRebuild | None = None
+        if content.producers.incomplete:
+            self._rebuild = ProducerRebuild(content, self._end, self.up_to, starts_log=self._starts_log)
         self._first_needed = old[0]
         """The first segment that retention must not delete."""
 
@@ -87,7 +94,7 @@ class Repair:
             for transaction in self._old[0].aborted:
                 if transaction.last_offset < self._end:
                     self._aborted.append(transaction)
-        self.next_offset = max(self._end, self._content.start_offset)
+        self.next_offset = max(self._end, self._log_start)
 
     def _copy_from(self, segment: Segment) -> LogSteps[None]:
         first_damaged = self._integrity.damaged.get(segment.base_offset, segment.base_offset)
@@ -102,6 +109,10 @@ class Repair:
             fits = fits and header.base_offset >= self._end
             if not fits or header.next_offset > first_damaged:
                 break
+            if header.next_offset <= self._log_start:
+                yield None
+                self.check()
+                continue
             yield from self._write(header, data)
             self._end = header.next_offset
 
@@ -159,8 +170,11 @@ class Repair:
         yield from self._cleaned.finish()
         self.check()
         if rebuild is not None:
-            yield from guarded(rebuild.replay_later(), self.check)
+            yield from guarded(rebuild.replay_later(self._chunk), self.check)
             rebuild.install()
+        if self._starts_log:
+            snapshot = self._content.snapshots.save(self._old[0].base_offset, ProducerStates())
+            self._content.durability.unsynced.append(snapshot)
         self._content.swap(self._old)
         self._integrity.forget(self._old)
         if self._compacted:

@@ -11,7 +11,7 @@ from logstore.config import LogConfig
 from logstore.log import Origin
 from logstore.steps import LogSteps, guarded, run
 from tests.counted_calls import calls_of
-from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, look_at_all, repair
+from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, clean_all, look_at_all, repair, rot
 
 MAGIC_BIT = 8 * 16
 MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
@@ -141,3 +141,71 @@ def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
     if replica.log.integrity.damaged:
         repair(replica.log, healthy, run)
     assert replica.log.last_stable_offset(303) == 2
+
+
+@pytest.mark.parametrize("clean", [False, True])
+@pytest.mark.parametrize("history", ["tpCpp", "pppptpCpp"])
+def test_a_repair_that_skips_deleted_records_opens_no_transaction(
+    do_all: DoAll, history: str, clean: bool
+) -> None:
+    healthy, replica, end = written(history, 360).log, written(history, 360), len(history)
+    position = replica.log.read(end - 4, 1, up_to=end).position
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[-1], 8 * (position + 30))
+    replica.log = replica.open(recovery_point=end, log_start=end - 2, clean=clean)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, healthy, do_all)
+    assert replica.log.last_stable_offset(end) == end
+    assert replica.open(recovery_point=end, log_start=end - 2).last_stable_offset(end) == end
+
+
+@pytest.mark.parametrize("byte", [5, 9, 50, 69], ids=["offset", "length", "producer id", "marker type"])
+def test_the_rebuild_trusts_no_later_corrupt_batch(do_all: DoAll, byte: int) -> None:
+    healthy, replica = written("tCtAp").log, with_rotten_second_segment(do_all, "")
+    replica.log.config = replica.config
+    append(replica, "Ap")
+    rot(replica, replica.segments()[3], byte)
+    for _ in range(2):
+        look_at_all(replica.log, do_all)
+        repair(replica.log, healthy, do_all)
+    assert replica.log.last_stable_offset(5) == 5
+    assert replica.log.integrity.aborted(0, 5) == healthy.integrity.aborted(0, 5)
+
+
+def compacted(do_all: DoAll, history: str, segment_bytes: int = 100) -> Replica:
+    """A log that was compacted long after its producer had expired."""
+    replica = written(history, segment_bytes)
+    replica.config = LogConfig(segment_bytes=100, cleanup_policy="compact,delete")
+    assert replica.log.expire_producers(2 * NOW_MS) == 1
+    clean_all(replica, do_all)
+    return replica
+
+
+@pytest.mark.parametrize("history", ["tCpp", "tApp", "tpCp"])
+def test_recovery_from_a_compacted_segment_opens_no_transaction(do_all: DoAll, history: str) -> None:
+    replica = compacted(do_all, history)
+    assert replica.open(recovery_point=2).last_stable_offset(4) == 4
+
+
+def test_a_repair_from_a_replica_without_the_marker_opens_no_transaction(do_all: DoAll) -> None:
+    healthy, replica = compacted(do_all, "tCppp", 150).log, compacted(do_all, "tCppp")
+    replica.log.advance_start(1)
+    assert replica.log.apply_retention(NOW_MS, 1) == 1
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[2], MAGIC_BIT)
+    replica.log = replica.open(recovery_point=4)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, healthy, do_all)
+    assert replica.log.last_stable_offset(5) == 5
+    assert replica.open(recovery_point=4).last_stable_offset(5) == 5
+
+
+@pytest.mark.parametrize("offset", [1, 2])
+def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, offset: int) -> None:
+    healthy, replica = written("ptCpp", 1000).log, written("ptCpp", 1000)
+    producer_id_at = replica.log.read(offset, 1, up_to=5).position + 50
+    rot(replica, replica.segments()[0], producer_id_at)
+    replica.log.truncate_to(4)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, healthy, do_all)
+    assert replica.log.last_stable_offset(4) == 4
