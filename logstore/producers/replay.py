@@ -101,21 +101,22 @@ def replay_segment(
     aborted = AbortedTransactions()
     try:
         resume_at = segment.locate(start)
-        while True:
-            yield None
-            for done, (position, header) in enumerate(segment.scan(resume_at)):
+        yield None
+        while resume_at < (size := segment.size):
+            for done, (position, header) in enumerate(segment.scan(resume_at), 1):
                 if header.base_offset >= end:
                     return aborted
-                if done == _BATCHES_PER_STEP:
-                    resume_at = position
-                    break
                 if transaction := _note_unverified(states, segment, position, header, now_ms):
                     aborted.append(transaction)
-            else:
-                return aborted
+                resume_at = position + header.size
+                if done % _BATCHES_PER_STEP == 0:
+                    yield None
+            if resume_at < size:  # a corrupt length ended the scan
+                states.incomplete = True
+                break
     except KafkaError:
         states.incomplete = True
-        return aborted
+    return aborted
 
 
 def _note_unverified(
