@@ -9,6 +9,9 @@ from kafkawire.errors import ErrorCode, KafkaError
 COMMAND_PREFIX = "controller."
 """Precedes a command's class name in its method. See `metadata.controller.commands.all_commands`."""
 
+LONG_COMMAND_PREFIX = "controller.long."
+"""Replaces COMMAND_PREFIX when the command and its reply are coded by `metadata.pieces`."""
+
 METADATA_FEED = "metadata.feed"
 """A stream from the offset given as argument. Each item is a map with one of these sets of keys:
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from itertools import chain, compress, count, repeat
+from itertools import compress, count
 from operator import is_not
 from typing import NamedTuple
 from uuid import UUID
@@ -18,7 +18,7 @@ from metadata.image import BrokerImage, ConfigResource, MetadataImage, Partition
 from metadata.records import CLUSTER_DEFAULT, ConfigResourceType
 
 
-class PartitionDelta(NamedTuple):
+class PartitionDelta(msgspec.Struct, frozen=True, gc=False):
     """One partition that was added or changed; `old` is None for a new one."""
 
     topic: str
@@ -99,6 +99,16 @@ class MetadataDelta:
         return tuple(topic for topic in self._new_topics if topic.topic_id not in self.old.topics.by_id)
 
     @cached_property
+    def grown_topics(self) -> tuple[TopicImage, ...]:
+        """Topics that existed before, and have more partitions."""
+        old = self.old.topics.by_id
+        return tuple(
+            topic
+            for topic in self._new_topics
+            if len(topic.partitions) > len(old.get(topic.topic_id, topic).partitions)
+        )
+
+    @cached_property
     def _new_topics(self) -> tuple[TopicImage, ...]:
         """The new images of added or changed topics."""
         return _others(self.new.topics, self.old.topics)
@@ -121,11 +131,12 @@ class MetadataDelta:
             was = self.old.topics.by_id.get(topic.topic_id)
             old = () if was is None else was.partitions
             # Often one of ten thousand partitions has changed, so unchanged partitions must be cheap.
-            differs = map(is_not, topic.partitions, chain(old, repeat(None)))
-            for index in compress(count(), differs):
-                previous, new = old[index] if index < len(old) else None, topic.partitions[index]
+            for index in compress(count(), map(is_not, topic.partitions, old)):
+                previous, new = old[index], topic.partitions[index]
                 if previous != new:
                     yield PartitionDelta(topic.name, topic.topic_id, index, previous, new)
+            for index, new in enumerate(topic.partitions[len(old) :], len(old)):
+                yield PartitionDelta(topic.name, topic.topic_id, index, None, new)
 
 
 def _others(these: TopicsImage, those: TopicsImage) -> tuple[TopicImage, ...]:

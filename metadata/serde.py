@@ -60,9 +60,12 @@ class _Codec(NamedTuple):
     load: Callable[[Any], Any]
 
 
-def to_wire(value: Any) -> Any:
-    """The CBOR-able form of a frozen struct: a dict of the fields that do not have their default."""
-    return _codec_of(type(value)).dump(value)
+def to_wire(value: Any, declared: object = None) -> Any:
+    """The CBOR-able form of a frozen struct: a dict of the fields that do not have their default.
+
+    Other values need their `declared` type.
+    """
+    return _codec_of(declared or type(value)).dump(value)
 
 
 def from_wire(cls: type[T], value: Any) -> T:

@@ -184,9 +184,9 @@ class Replicas:
         }
         return {word: count for word, count in counts.items() if count}
 
-    def unopened_topics(self) -> set[bytes]:
-        """The ids of topics with a partition here whose log is not open yet."""
-        return {topic_id for topic_id, _ in self._unopened}
+    def unopened_topics(self) -> set[str]:
+        """The names of topics with a partition here whose log is not open yet."""
+        return {change.topic for change in self._unopened.values()}
 
     def change_roles(self) -> LogSteps[None]:
         """Apply the pending changes of open replicas.

@@ -21,6 +21,7 @@ from benchmarks.holds.metered_node import TurnReports
 from kafkawire import fetch, produce
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.messages import MAX_REQUEST_ITEMS, decode_response, encode_request, request_class
+from kafkawire.protocol.configs.alter_configs import AlterConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import build_batch
 from kraft.local_cluster import FIRST_CONTROLLER_ID, HOST, LocalCluster, plan_cluster
@@ -106,6 +107,13 @@ def _request(key: ApiKey, **fields: object) -> bytes:
     return encode_request(key, APIS[key].max_version, 1, request_class(key)(**fields))
 
 
+def _many_configs(keys: int) -> bytes:
+    resource = AlterConfigsRequest.AlterConfigsResource
+    configs = [resource.AlterableConfig(f"plugin.key{number}", "1") for number in range(keys)]
+    resources = [resource(ConfigResourceType.TOPIC, f"t{number}", configs) for number in range(TOPICS)]
+    return _request(ApiKey.ALTER_CONFIGS, resources=resources)
+
+
 def _requests_at_limits() -> Iterator[tuple[str, bytes]]:
     batch = build_batch([(int(time.time() * 1000), None, b"value")])
     items = MAX_REQUEST_ITEMS - 1
@@ -132,6 +140,12 @@ def _requests_at_limits() -> Iterator[tuple[str, bytes]]:
     ]
     for key, path, count, fields in loads:
         yield f"{APIS[key].name} of {count:,} entries", long_request(key, path, count, **fields)
+    for key, path in (
+        (ApiKey.CREATE_TOPICS, "topics.assignments"),
+        (ApiKey.ALTER_CONFIGS, "resources.configs"),
+    ):
+        yield f"{APIS[key].name} of {items:,} nested entries", long_request(key, path, items)
+    yield f"AlterConfigs of {TOPICS:,} topics with 30 keys each", _many_configs(30)
     keys = [f"{number:030000}" for number in range(1000)]
     yield "FindCoordinator of 1,000 keys of 30 KB", _request(ApiKey.FIND_COORDINATOR, coordinator_keys=keys)
     large = build_batch([(int(time.time() * 1000), None, bytes(1_000_000))])

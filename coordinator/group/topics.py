@@ -56,18 +56,15 @@ class KnownTopics:
 
     def changed(self, delta: MetadataDelta) -> None:
         """The metadata changed."""
-        grown = {each.topic for each in delta.partitions if each.old is None}
-        if not (grown or delta.deleted_topics or delta.created_topics):
+        if not (delta.grown_topics or delta.deleted_topics or delta.created_topics):
             return
         for deleted in delta.deleted_topics:
             self._names.pop(deleted.topic_id.bytes, None)
             known = self._by_name.get(deleted.name)
             if known is not None and known.topic_id == deleted.topic_id.bytes:
                 del self._by_name[deleted.name]
-        for name in grown.union(each.name for each in delta.created_topics):
-            image = delta.new.topics.get(name)
-            assert image is not None
-            self.put(KnownTopic(name, image.topic_id.bytes, len(image.partitions)))
+        for image in (*delta.created_topics, *delta.grown_topics):
+            self.put(KnownTopic(image.name, image.topic_id.bytes, len(image.partitions)))
         # While logs are being opened, several metadata images share one offset.
         self.version = max(delta.new.offset, self.version + 1)
 

@@ -99,12 +99,14 @@ class BrokerServer:
         self._latest: MetadataImage | None = None
         self._registered_epoch = -1
         self.metadata = MetadataCache()
+        self._turns = Turns(clock.monotonic)
         self.controller = ControllerChannel(
             {
                 node_id: make_peer(node_id, address, self._controller_is_there, lambda: None)
                 for node_id, address in controllers.items()
             },
             clock.monotonic,
+            self._turns,
         )
         self._stalls = StallDetector(STALL_BOUND, STALL_REST, self._stalled, time.thread_time)
         self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
@@ -245,7 +247,7 @@ class BrokerServer:
             internal_topics=InternalTopics(self._configuration, self.metadata, self.controller),
             groups=self.groups,
             transactions=self.transactions,
-            turns=Turns(self._clock.monotonic),
+            turns=self._turns,
             on_storage_failure=self._on_failure,
         )
         sessions = ClientSessions(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -16,18 +17,27 @@ from kraft.controller.snapshots import Snapshots
 from kraft.transport.messages import CallResult
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
-from metadata.calls import COMMAND_PREFIX, DESCRIBE_QUORUM, METADATA_FEED, QuorumDescription
+from metadata.calls import (
+    COMMAND_PREFIX,
+    DESCRIBE_QUORUM,
+    LONG_COMMAND_PREFIX,
+    METADATA_FEED,
+    QuorumDescription,
+)
 from metadata.controller.commands.all_commands import (
     COMMANDS,
     BrokerConnected,
     BrokerDisconnected,
     BrokerHeartbeat,
+    Command,
     CommandSpec,
     RegisterBroker,
     RegisterBrokerReply,
+    Reply,
 )
 from metadata.image import BrokerState
 from metadata.log import CommittedBatch
+from metadata.pieces import from_pieces, to_pieces
 from metadata.serde import from_wire, to_wire
 
 FEED_ITEM = 64 * 1024
@@ -54,28 +64,35 @@ class ControllerEndpoints:
     def register(self, handlers: Handlers) -> None:
         """Add to `handlers`."""
         for spec in COMMANDS.values():
-            handlers.handle(COMMAND_PREFIX + spec.name, self._command_handler(spec))
+            handlers.handle(COMMAND_PREFIX + spec.name, partial(self._command, spec))
+            handlers.handle(LONG_COMMAND_PREFIX + spec.name, partial(self._long_command, spec))
         handlers.handle(DESCRIBE_QUORUM, self._quorum)
         handlers.handle_stream(METADATA_FEED, self._feed)
         handlers.link_opened.append(self._link_opened)
 
     # -- commands ---------------------------------------------------------------------------------
 
-    def _command_handler(self, spec: CommandSpec) -> Callable[[Link, Any], Any]:
-        async def handle(link: Link, value: Any) -> CallResult:
-            command = from_wire(spec.command, value)
-            broker_id = getattr(command, "broker_id", None)
-            if broker_id is not None and broker_id != link.peer_id and spec.name != "UnregisterBroker":
-                raise KafkaError(ErrorCode.INVALID_REQUEST, "a command in another broker's name")
-            reply = await self._service.execute(command)
-            match command, reply:
-                case BrokerHeartbeat(), _:
-                    self._associate(link, command.broker_epoch)
-                case RegisterBroker(), RegisterBrokerReply():
-                    self._associate(link, reply.broker_epoch)
-            return CallResult(to_wire(reply))
+    async def _command(self, spec: CommandSpec, link: Link, value: Any) -> CallResult:
+        return CallResult(to_wire(await self._execute(spec, link, from_wire(spec.command, value))))
 
-        return handle
+    async def _long_command(self, spec: CommandSpec, link: Link, value: Any) -> CallResult:
+        if not self._service.active:
+            raise self._service.not_active()
+        finish = self._service.coding.finish
+        reply = await self._execute(spec, link, await finish(from_pieces(spec.command, value)))
+        return CallResult(await finish(to_pieces(reply)))
+
+    async def _execute(self, spec: CommandSpec, link: Link, command: Command) -> Reply:
+        broker_id = getattr(command, "broker_id", None)
+        if broker_id is not None and broker_id != link.peer_id and spec.name != "UnregisterBroker":
+            raise KafkaError(ErrorCode.INVALID_REQUEST, "a command in another broker's name")
+        reply = await self._service.execute(command)
+        match command, reply:
+            case BrokerHeartbeat(), _:
+                self._associate(link, command.broker_epoch)
+            case RegisterBroker(), RegisterBrokerReply():
+                self._associate(link, reply.broker_epoch)
+        return reply
 
     def _quorum(self, _link: Link, _value: Any) -> CallResult:
         if not self._service.active:

@@ -77,6 +77,8 @@ class ControllerService:
 
     def __init__(self, config: ControllerConfig, clock: Clock, rng: random.Random) -> None:
         self.leadership = Leadership(0, None)
+        self.coding = StepQueue(clock.monotonic)
+        """Steps that decode long commands and encode their replies."""
         self._config = config
         self._clock = clock
         self._rng = rng

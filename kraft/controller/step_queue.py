@@ -7,7 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import TypeVar
+
+T = TypeVar("T")
 
 TURN_BUDGET = 0.005
 """Seconds of steps in one turn, after which further steps wait for the next turn."""
@@ -31,6 +35,24 @@ class StepQueue:
             step()
         else:
             self._waiting.append(step)
+
+    def finish(self, steps: Generator[None, None, T]) -> asyncio.Future[T]:
+        """Run a generator, at most one step in each turn. The future gets its result or its exception."""
+        result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self.run(partial(self._advance, steps, result))
+        return result
+
+    def _advance(self, steps: Generator[None, None, T], result: asyncio.Future[T]) -> None:
+        if result.cancelled():
+            return
+        try:
+            next(steps)
+        except StopIteration as end:
+            result.set_result(end.value)
+        except Exception as error:  # noqa: BLE001 - passed to the caller of `finish`
+            result.set_exception(error)
+        else:
+            result.get_loop().call_soon(self.run, partial(self._advance, steps, result))
 
     def _has_time(self) -> bool:
         if self._deadline is not None:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from typing import Final, Generic, Protocol, TypeVar
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigLayers, ConfigValue, value_of
@@ -61,14 +61,22 @@ def config_items(values: Iterable[str | None]) -> int:
     return sum(1 + len(value or "") // _CHARACTERS_PER_ITEM for value in values)
 
 
-def check_items(command: msgspec.Struct) -> None:
+def check_items(command: msgspec.Struct | tuple[object, ...]) -> None:
     """Raise KafkaError(POLICY_VIOLATION) for a command with too many items."""
-    for name in command.__struct_fields__:
-        value = getattr(command, name)
+    for value in command if isinstance(command, tuple) else astuple(command):
         if isinstance(value, tuple) and len(value) > MAX_ITEMS:
             raise KafkaError(
                 ErrorCode.POLICY_VIOLATION, "Unable to perform excessively large batch operation."
             )
+
+
+def check_nested_items(command: msgspec.Struct) -> Generator[None, None, None]:
+    """Apply `check_items` to each item of a command, in steps. An item is decided within one step."""
+    for value in astuple(command):
+        for item in value if isinstance(value, tuple) else ():
+            if isinstance(item, (tuple, msgspec.Struct)):
+                check_items(item)
+            yield
 
 
 def brief(error: KafkaError) -> str:

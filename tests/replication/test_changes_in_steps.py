@@ -192,10 +192,9 @@ def test_topics_are_unopened_until_the_last_log_is_open(make_bench: Make) -> Non
     bench.create(*[(1, 2, 3)] * MANY, hear=False)
     begin(bench, 1)
     replicas = bench.brokers[1].replicas
-    topic_id = bench.image.topics.by_name["t"].topic_id.bytes
     steps = replicas.open_logs()
     take(steps, 2)
-    assert (len(replicas), replicas.unopened_topics()) == (OPENED_TOGETHER, {topic_id})
+    assert (len(replicas), replicas.unopened_topics()) == (OPENED_TOGETHER, {"t"})
     run(steps)
     assert (len(replicas), replicas.unopened_topics()) == (MANY, set())
 

@@ -47,6 +47,15 @@ def collect(items: Iterable[T]) -> Steps[list[T]]:
     return collected
 
 
+def collect_nested(items: Iterable[Steps[T]]) -> Steps[list[T]]:
+    """Like `collect`, for items that take steps themselves."""
+    collected = []
+    for steps in items:
+        collected.append((yield from steps))
+        yield
+    return collected
+
+
 def in_chunks(work: Callable[[list[Item]], object], items: Iterable[Item]) -> Steps[None]:
     """Pass CHUNK items to `work` in each step."""
     rest = iter(items)

@@ -7,18 +7,28 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.broker.network.turns import Turns
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError, PeerTimeout, PeerUnavailable
 from kraft.transport.limits import DEFAULT_LIMITS
-from metadata.calls import COMMAND_PREFIX, DESCRIBE_QUORUM, QuorumDescription, leader_named_by
+from metadata.calls import (
+    COMMAND_PREFIX,
+    DESCRIBE_QUORUM,
+    LONG_COMMAND_PREFIX,
+    QuorumDescription,
+    leader_named_by,
+)
 from metadata.controller.commands.all_commands import (
     COMMANDS,
     AlterPartition,
     BrokerHeartbeat,
     Command,
+    CommandSpec,
+    ElectLeaders,
     Reply,
 )
-from metadata.controller.decision import check_items
+from metadata.controller.decision import check_items, check_nested_items
+from metadata.pieces import from_pieces, is_long, to_pieces
 from metadata.serde import from_wire, to_wire
 
 RETRY_PAUSE = 0.02
@@ -33,13 +43,16 @@ class ControllerChannel:
     `broker_epoch` is this broker's current epoch, which many commands carry; -1 before the registration.
     """
 
-    def __init__(self, peers: Mapping[int, Peer], monotonic: Callable[[], float]) -> None:
+    def __init__(
+        self, peers: Mapping[int, Peer], monotonic: Callable[[], float], turns: Turns | None = None
+    ) -> None:
         self.peers = peers
         self.broker_epoch = -1
         self.leader_id: int | None = None
         self._silent: int | None = None
         """Controllers whose last call timed out. They may be paused with their links open."""
         self._monotonic = monotonic
+        self._turns = Turns(monotonic) if turns is None else turns
         self._slots = asyncio.Semaphore(MAX_FORWARDED)
         self.on_active: Callable[[int], None] = lambda _: None
         """Called with the active controller's id after each of its replies."""
@@ -53,9 +66,25 @@ class ControllerChannel:
         spec = COMMANDS[type(command).__name__]
         if not isinstance(command, BrokerHeartbeat):
             check_items(command)  # encoding an oversized command would hold the loops of both nodes
-        ask = self._ask if isinstance(command, BrokerHeartbeat | AlterPartition) else self._ask_in_turn
+        urgent = isinstance(command, BrokerHeartbeat | AlterPartition)
+        if not urgent and _needs_pieces(command):
+            deadline = self._monotonic() + timeout
+            try:
+                return await self._call_in_pieces(spec, command, timeout)
+            except KafkaError as error:
+                # During a rolling upgrade, the controller may not know the method yet.
+                if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+                    raise
+            timeout = deadline - self._monotonic()
+        ask = self._ask if urgent else self._ask_in_turn
         value = await ask(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
         return from_wire(spec.reply, value)
+
+    async def _call_in_pieces(self, spec: CommandSpec, command: Command, timeout: float) -> Reply:
+        await self._turns.finish(check_nested_items(command))
+        pieces = await self._turns.finish(to_pieces(command))
+        value = await self._ask_in_turn(LONG_COMMAND_PREFIX + spec.name, pieces, timeout)
+        return await self._turns.finish(from_pieces(spec.reply, value))
 
     async def describe_quorum(self, timeout: float) -> QuorumDescription:
         """The quorum's state; raises as `call` does."""
@@ -134,3 +163,8 @@ class ControllerChannel:
         return sorted(
             connected, key=lambda peer: (peer.peer_id == self._silent, peer.peer_id != self.leader_id)
         )
+
+
+def _needs_pieces(command: Command) -> bool:
+    """Whether the command is long, or its reply may list all partitions."""
+    return is_long(command) or (isinstance(command, ElectLeaders) and command.partitions is None)

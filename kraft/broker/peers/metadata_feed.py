@@ -13,10 +13,12 @@ from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError
 from metadata.calls import METADATA_FEED
 from metadata.loader import MetadataLoader, MetadataPublisher
-from metadata.log import CommittedBatch
+from metadata.log import CommittedBatch, batch_bytes
 from metadata.serde import MalformedError
 
 RETRY_PAUSE = 0.02
+BYTES_PER_TURN = 4096
+"""Bytes of applied records after which the event loop serves others: some dozens of new topics."""
 
 
 class MetadataFeed:
@@ -36,6 +38,7 @@ class MetadataFeed:
         """The last published offset while the image is being rebuilt; otherwise None."""
         self._pieces: list[bytes] = []
         """The received pieces of a snapshot."""
+        self._bytes_since_pause = 0
         self._leader_id: int | None = None
         self._followed: tuple[int, asyncio.Timeout] | None = None
         """The controller being followed, and the means to stop following."""
@@ -100,6 +103,14 @@ class MetadataFeed:
             self._told = None
             self._loader.add_publisher(self._publisher)
 
+    async def _apply(self, batches: list[CommittedBatch]) -> None:
+        self._loader.on_batches(batches)
+        self._tell_if_come_as_far()
+        self._bytes_since_pause += sum(batch_bytes(each.records) for each in batches)
+        if self._bytes_since_pause >= BYTES_PER_TURN:
+            self._bytes_since_pause = 0
+            await asyncio.sleep(0)  # the stream yields received items without a pause
+
     async def _take(self, value: Any) -> None:
         match value:
             case {"snapshot": bytes(piece), "next_offset": int(next_offset), "more": bool(more)}:
@@ -110,8 +121,7 @@ class MetadataFeed:
                     publish()
                     self._tell_if_come_as_far()
             case {"batches": list(batches)}:
-                self._loader.on_batches([_batch(each) for each in batches])
-                self._tell_if_come_as_far()
+                await self._apply([_batch(each) for each in batches])
             case {"leader": leader, "term": int(_)} if leader is None or isinstance(leader, int):
                 if leader != self._leader_id:
                     self._leader_id = leader

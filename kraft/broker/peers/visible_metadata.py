@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from uuid import UUID
 
 from msgspec.structs import replace
 
@@ -11,7 +10,7 @@ from metadata.image import MetadataImage, TopicsImage
 
 
 def without_unopened(
-    image: MetadataImage, unopened: Iterable[bytes], shown: MetadataImage, whole: MetadataImage
+    image: MetadataImage, unopened: Iterable[str], shown: MetadataImage, whole: MetadataImage
 ) -> MetadataImage:
     """The image without the new topics and partitions among `unopened`, whose logs are not open yet.
 
@@ -19,14 +18,13 @@ def without_unopened(
     treats a missing topic as deleted therefore waits for a newer image.
     """
     by_name, by_id = dict(image.topics.by_name), dict(image.topics.by_id)
-    for each in unopened:
-        topic_id = UUID(bytes=each)
-        topic = by_id.pop(topic_id)
-        del by_name[topic.name]
-        known = shown.topics.by_id.get(topic_id)
-        if known is not None:
+    for name in unopened:
+        topic = by_name.pop(name)
+        del by_id[topic.topic_id]
+        known = shown.topics.by_name.get(name)
+        if known is not None and known.topic_id == topic.topic_id:
             topic = replace(topic, partitions=topic.partitions[: len(known.partitions)])
-            by_id[topic_id] = by_name[topic.name] = topic
+            by_id[topic.topic_id] = by_name[name] = topic
     return replace(
         image,
         offset=whole.offset,

@@ -26,6 +26,9 @@ ANOTHER_TOPIC: Final = 4
 AT_ONCE: Final = EFFORT_PER_STEP // (1 + UNLIKE + ANOTHER_TOPIC)
 """Up to this many partitions are changed without steps, whatever their states."""
 
+SEARCHED_PER_STEP: Final = 10_000
+"""Partitions after which a search pauses, at the end of a topic."""
+
 MakeChange = Callable[[PartitionImage, TopicRules], Change]
 """Computes a partition's change, which may depend on its replicas but not on its epochs."""
 
@@ -118,6 +121,24 @@ def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> P
         found.append((position - starts[owner], topics[owner].name))
     found.sort(key=itemgetter(0))
     return found
+
+
+def find_in_steps(
+    view: View, pick: Pick
+) -> Generator[Sequence[MetadataRecord], View, tuple[View, PartitionPlaces]]:
+    """Like `find`, in steps. Returns the latest view, and the partitions selected in the first view."""
+    found: PartitionPlaces = []
+    topics: list[TopicImage] = []
+    size = 0
+    latest = view
+    for topic in view.image.topics:
+        topics.append(topic)
+        size += len(topic.partitions)
+        if size >= SEARCHED_PER_STEP:
+            found += find(view, pick, topics)
+            topics, size = [], 0
+            latest = yield ()
+    return latest, sorted(found + find(view, pick, topics), key=itemgetter(0))
 
 
 def change_in_steps(

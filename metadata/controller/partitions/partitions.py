@@ -14,7 +14,14 @@ from metadata.controller.commands.all_commands import (
     RequestedPartition,
 )
 from metadata.controller.decision import Decision, DecisionSteps, TopicRules, View, step_is_full
-from metadata.controller.partitions.bulk_changes import AT_ONCE, BulkChanges, Pick, change_in_steps, find
+from metadata.controller.partitions.bulk_changes import (
+    AT_ONCE,
+    BulkChanges,
+    Pick,
+    change_in_steps,
+    find,
+    find_in_steps,
+)
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of
 from metadata.image import PartitionImage
@@ -41,7 +48,7 @@ def withdraw(
     The view must mark the brokers as leaving, or a leader could add them back to its ISR.
     """
     held = _held_by(view, leaving, lost=lost)
-    places = find(view, held)
+    view, places = yield from find_in_steps(view, held)
     if len(places) <= AT_ONCE:
         return view
     return (yield from change_in_steps(view, places, held, lambda now: _removal(now, leaving, lost=lost)))

@@ -13,7 +13,7 @@ from metadata.controller.commands.client_commands import (
     QuotaAlteration,
     QuotaResult,
 )
-from metadata.controller.decision import Decision, DecisionSteps, View, brief, step_is_full
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
 from metadata.image import MetadataImage, quota_entity
 from metadata.records import ClientQuotaRecord, QuotaEntityPart
 
@@ -35,10 +35,12 @@ def alter_quotas(view: View, command: AlterClientQuotas) -> DecisionSteps[AlterC
     records: list[ClientQuotaRecord] = []
     results = []
     seen: set[tuple[QuotaEntityPart, ...]] = set()
-    for number, entry in enumerate(command.entries):
-        if step_is_full(number):
+    items = 0
+    for entry in command.entries:
+        if items >= ITEMS_PER_STEP:
             view = yield () if command.validate_only else records
-            records = []
+            records, items = [], 0
+        items += max(1, len(entry.entity), len(entry.ops))
         entity = quota_entity(entry.entity)
         try:
             records += _alter(view.image, entity, entry, repeated=entity in seen)

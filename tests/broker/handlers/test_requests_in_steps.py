@@ -105,6 +105,19 @@ async def test_no_turn_visits_every_item(
     assert await most_calls_in_a_turn(port, frame) < ITEMS
 
 
+@pytest.mark.parametrize(
+    ("key", "path"),
+    [(ApiKey.ELECT_LEADERS, "topic_partitions.partitions"), (ApiKey.CREATE_PARTITIONS, "topics.assignments")],
+)
+async def test_forwarded_commands_are_coded_in_steps(
+    port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str
+) -> None:
+    for name in ("AT_ONCE", "SLICE"):
+        monkeypatch.setattr(turns, name, 0.00005)
+    await exchange(port, frame := long_request(key, path, 2 * ITEMS))  # compiles the codecs
+    assert await most_calls_in_a_turn(port, frame) < 4 * ITEMS
+
+
 async def test_each_entry_of_a_long_produce_and_fetch_has_its_result(port: int) -> None:
     for acks, offsets in ((-1, [*range(ITEMS)]), (7, [-1] * ITEMS)):
         frame = long_request(

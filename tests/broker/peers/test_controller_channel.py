@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.transport import DEFAULT_LIMITS, CallResult, NodeServer, Peer
@@ -12,12 +14,31 @@ from metadata.controller.commands.all_commands import (
     BrokerHeartbeatReply,
     CreateTopics,
     CreateTopicsReply,
+    NewTopic,
 )
-from metadata.serde import to_wire
+from metadata.pieces import VALUES_PER_PIECE
+from metadata.serde import from_wire, to_wire
+
+
+@contextlib.asynccontextmanager
+async def channel_to(server: NodeServer) -> AsyncIterator[ControllerChannel]:
+    """A channel whose link must stay up during the block."""
+    up, down = asyncio.Event(), asyncio.Event()
+    address = ("127.0.0.1", await server.start("127.0.0.1", 0))
+    peer = Peer(1, "cluster", b"secret", 2, address, on_up=up.set, on_down=down.set)
+    peer.start()
+    try:
+        async with asyncio.timeout(60):
+            await up.wait()
+            yield ControllerChannel({2: peer}, asyncio.get_running_loop().time)
+        assert not down.is_set()
+    finally:
+        await peer.close()
+        await server.close()
 
 
 async def test_heartbeats_pass_while_thousands_of_clients_wait_for_the_controller() -> None:
-    up, down, decided = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    decided = asyncio.Event()
 
     async def create(_link: object, _value: object) -> CallResult:
         await decided.wait()
@@ -27,19 +48,24 @@ async def test_heartbeats_pass_while_thousands_of_clients_wait_for_the_controlle
     server = NodeServer(2, "cluster", b"secret")
     server.handlers.handle(COMMAND_PREFIX + "CreateTopics", create)
     server.handlers.handle(COMMAND_PREFIX + "BrokerHeartbeat", lambda *_: CallResult(to_wire(alive)))
-    address = ("127.0.0.1", await server.start("127.0.0.1", 0))
-    peer = Peer(1, "cluster", b"secret", 2, address, on_up=up.set, on_down=down.set)
-    peer.start()
-    channel = ControllerChannel({2: peer}, asyncio.get_running_loop().time)
-    try:
-        async with asyncio.timeout(60), asyncio.TaskGroup() as clients:
-            await up.wait()
-            for _ in range(DEFAULT_LIMITS.calls_per_link + 1):
-                clients.create_task(channel.call(CreateTopics(()), 60))
-            await asyncio.sleep(0)
-            assert await channel.call(BrokerHeartbeat(1, 0, 0), 10) == alive
-            assert not down.is_set()
-            decided.set()
-    finally:
-        await peer.close()
-        await server.close()
+    async with channel_to(server) as channel, asyncio.TaskGroup() as clients:
+        for _ in range(DEFAULT_LIMITS.calls_per_link + 1):
+            clients.create_task(channel.call(CreateTopics(()), 60))
+        await asyncio.sleep(0)
+        assert await channel.call(BrokerHeartbeat(1, 0, 0), 10) == alive
+        decided.set()
+
+
+async def test_a_controller_of_an_earlier_release_gets_a_long_command_whole() -> None:
+    received = []
+
+    def create(_link: object, value: object) -> CallResult:
+        received.append(from_wire(CreateTopics, value))
+        return CallResult(to_wire(CreateTopicsReply(())))
+
+    server = NodeServer(2, "cluster", b"secret")
+    server.handlers.handle(COMMAND_PREFIX + "CreateTopics", create)
+    command = CreateTopics((NewTopic("t"),) * VALUES_PER_PIECE)
+    async with channel_to(server) as channel:
+        assert await channel.call(command, 60) == CreateTopicsReply(())
+    assert received == [command]

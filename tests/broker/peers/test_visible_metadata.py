@@ -25,7 +25,7 @@ def test_what_is_not_open_is_left_out_and_what_was_known_goes_on() -> None:
     newer = image(
         20, topic("grows", 1, 5, 2), topic("moves", 2, 1, 2), topic("again", 4, 1), topic("new", 5, 1)
     )
-    shown = without_unopened(newer, [UUID(int=each).bytes for each in (1, 4, 5)], whole, whole)
+    shown = without_unopened(newer, ["grows", "again", "new"], whole, whole)
     assert [(each.name, len(each.partitions), each.partitions[0].leader) for each in shown.topics] == [
         ("moves", 1, 2),
         ("grows", 2, 2),
@@ -36,5 +36,5 @@ def test_what_is_not_open_is_left_out_and_what_was_known_goes_on() -> None:
 def test_an_image_with_something_left_out_is_as_new_as_the_last_whole_one() -> None:
     """A caller that waits for all committed metadata must not mistake a new topic for a deleted topic."""
     whole = image(WHOLE)
-    shown = without_unopened(image(20, topic("new", 1, 1)), [UUID(int=1).bytes], whole, whole)
+    shown = without_unopened(image(20, topic("new", 1, 1)), ["new"], whole, whole)
     assert (shown.offset, shown.next_producer_id) == (WHOLE, WHOLE * 1000)

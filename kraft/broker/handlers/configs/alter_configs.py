@@ -9,6 +9,7 @@ from kafkawire.protocol.configs.alter_configs import AlterConfigsRequest, AlterC
 from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.configs.config_changes import change_configs
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect, collect_nested
 from metadata.controller.commands.all_commands import (
     AlterConfigOp,
     AlterConfigsResource,
@@ -24,16 +25,7 @@ class AlterConfigsHandler:
         self._context = context
 
     async def __call__(self, request: Request, message: AlterConfigsRequest) -> AlterConfigsResponse:
-        resources = await self._context.turns.collect(
-            AlterConfigsResource(
-                resource.resource_type,
-                resource.resource_name,
-                tuple(
-                    ConfigAlteration(each.name, AlterConfigOp.SET, each.value) for each in resource.configs
-                ),
-            )
-            for resource in message.resources
-        )
+        resources = await self._context.turns.finish(collect_nested(map(_resource, message.resources)))
         command = IncrementalAlterConfigs(tuple(resources), message.validate_only, replace=True)
         results = await change_configs(self._context, command)
         make = AlterConfigsResponse.AlterConfigsResourceResponse
@@ -42,3 +34,10 @@ class AlterConfigsHandler:
                 make(each.error_code, each.error_message, each.type, each.name) for each in results
             )
         )
+
+
+def _resource(asked: AlterConfigsRequest.AlterConfigsResource) -> Steps[AlterConfigsResource]:
+    ops = yield from collect(
+        ConfigAlteration(each.name, AlterConfigOp.SET, each.value) for each in asked.configs
+    )
+    return AlterConfigsResource(asked.resource_type, asked.resource_name, tuple(ops))

@@ -13,7 +13,7 @@ from kafkawire.protocol.configs.describe_client_quotas import (
 )
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
-from kraft.broker.network.turns import Steps, collect
+from kraft.broker.network.turns import Steps, collect, collect_nested
 from metadata.controller.commands.client_commands import (
     AlterClientQuotas,
     AlterClientQuotasReply,
@@ -111,13 +111,7 @@ class AlterClientQuotasHandler:
     async def __call__(
         self, request: Request, message: AlterClientQuotasRequest
     ) -> AlterClientQuotasResponse:
-        entries = await self._context.turns.collect(
-            QuotaAlteration(
-                tuple(QuotaEntityPart(part.entity_type, part.entity_name) for part in entry.entity),
-                tuple(QuotaOp(op.key, None if op.remove else op.value) for op in entry.ops),
-            )
-            for entry in message.entries
-        )
+        entries = await self._context.turns.finish(collect_nested(map(_alteration, message.entries)))
         try:
             results = await self._alter(AlterClientQuotas(tuple(entries), message.validate_only))
         except KafkaError as error:
@@ -126,19 +120,8 @@ class AlterClientQuotasHandler:
                     QuotaResult(each.entity, error.code, error.message or None) for each in entries
                 )
             )
-        make = AlterClientQuotasResponse.EntryData
         return AlterClientQuotasResponse(
-            entries=await self._context.turns.collect(
-                make(
-                    error_code=each.error_code,
-                    error_message=each.error_message,
-                    entity=[
-                        make.EntityData(entity_type=part.entity_type, entity_name=part.entity_name)
-                        for part in each.entity
-                    ],
-                )
-                for each in results
-            ),
+            entries=await self._context.turns.finish(collect_nested(map(_altered_entry, results)))
         )
 
     async def _alter(self, command: AlterClientQuotas) -> tuple[QuotaResult, ...]:
@@ -147,3 +130,17 @@ class AlterClientQuotasHandler:
         offset = reply.offset
         await self._context.metadata.wait_until(lambda image: image.offset >= offset, TIMEOUT)
         return reply.entries
+
+
+def _alteration(entry: AlterClientQuotasRequest.EntryData) -> Steps[QuotaAlteration]:
+    entity = yield from collect(QuotaEntityPart(part.entity_type, part.entity_name) for part in entry.entity)
+    ops = yield from collect(QuotaOp(op.key, None if op.remove else op.value) for op in entry.ops)
+    return QuotaAlteration(tuple(entity), tuple(ops))
+
+
+def _altered_entry(result: QuotaResult) -> Steps[AlterClientQuotasResponse.EntryData]:
+    make = AlterClientQuotasResponse.EntryData
+    entity = yield from collect(
+        make.EntityData(entity_type=part.entity_type, entity_name=part.entity_name) for part in result.entity
+    )
+    return make(error_code=result.error_code, error_message=result.error_message, entity=entity)

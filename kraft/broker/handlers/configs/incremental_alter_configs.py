@@ -11,6 +11,7 @@ from kraft.broker.handlers.configs.broker_loggers import alter_loggers
 from kraft.broker.handlers.configs.config_changes import change_configs
 from kraft.broker.handlers.long_lists import split_in_steps
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect, collect_nested
 from metadata.controller.commands.all_commands import (
     AlterConfigsResource,
     AlterConfigsResult,
@@ -29,17 +30,7 @@ class IncrementalAlterConfigsHandler:
     async def __call__(
         self, request: Request, message: IncrementalAlterConfigsRequest
     ) -> IncrementalAlterConfigsResponse:
-        resources = await self._context.turns.collect(
-            AlterConfigsResource(
-                resource.resource_type,
-                resource.resource_name,
-                tuple(
-                    ConfigAlteration(each.name, each.config_operation, each.value)
-                    for each in resource.configs
-                ),
-            )
-            for resource in message.resources
-        )
+        resources = await self._context.turns.finish(collect_nested(map(_resource, message.resources)))
         results: list[AlterConfigsResult] = []
         stored, loggers = await self._context.turns.finish(split_in_steps(_is_logger, resources))
         if stored:
@@ -59,3 +50,10 @@ class IncrementalAlterConfigsHandler:
 
 def _is_logger(resource: AlterConfigsResource) -> bool:
     return resource.type == ConfigResourceType.BROKER_LOGGER
+
+
+def _resource(asked: IncrementalAlterConfigsRequest.AlterConfigsResource) -> Steps[AlterConfigsResource]:
+    ops = yield from collect(
+        ConfigAlteration(each.name, each.config_operation, each.value) for each in asked.configs
+    )
+    return AlterConfigsResource(asked.resource_type, asked.resource_name, tuple(ops))

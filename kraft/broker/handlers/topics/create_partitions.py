@@ -10,6 +10,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect, collect_nested
 from metadata.controller.commands.all_commands import (
     CreatePartitions,
     CreatePartitionsReply,
@@ -29,7 +30,7 @@ class CreatePartitionsHandler:
     async def __call__(self, request: Request, message: CreatePartitionsRequest) -> CreatePartitionsResponse:
         counts = await self._context.turns.finish(count_in_steps(topic.name for topic in message.topics))
         once = await self._context.turns.collect(topic for topic in message.topics if counts[topic.name] == 1)
-        topics = tuple(await self._context.turns.each(_new_partitions, once))
+        topics = tuple(await self._context.turns.finish(collect_nested(map(_new_partitions, once))))
         repeated = await self._context.turns.collect(
             CreatePartitionsResult(name, ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
             for name, count in counts.items()
@@ -62,11 +63,13 @@ class CreatePartitionsHandler:
         return CreatePartitionsResponse(results=results)
 
 
-def _new_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> NewPartitions:
+def _new_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> Steps[NewPartitions]:
     if topic.assignments is None:
         return NewPartitions(topic.name, topic.count)
-    assignments = tuple(ReplicaAssignment(-1, tuple(each.broker_ids)) for each in topic.assignments)
-    return NewPartitions(topic.name, topic.count, assignments)
+    assignments = yield from collect(
+        ReplicaAssignment(-1, tuple(each.broker_ids)) for each in topic.assignments
+    )
+    return NewPartitions(topic.name, topic.count, tuple(assignments))
 
 
 def _has_all(image: MetadataImage, wanted: dict[str, int]) -> bool:

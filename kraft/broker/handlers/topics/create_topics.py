@@ -13,6 +13,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.handlers.long_lists import count_in_steps
 from kraft.broker.handlers.request_timeouts import request_timeout
 from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps, collect, collect_nested
 from metadata.controller.commands.all_commands import (
     ConfigEntry,
     CreateTopicResult,
@@ -48,7 +49,7 @@ class CreateTopicsHandler:
     async def _create(
         self, topics: list[_AskedTopic], validate_only: bool, timeout: float
     ) -> list[CreateTopicResult]:
-        new = await self._context.turns.each(_new_topic, topics)
+        new = await self._context.turns.finish(collect_nested(map(_new_topic, topics)))
         command = CreateTopics(tuple(new), validate_only)
         try:
             reply = await self._context.controller.call(command, timeout)
@@ -89,13 +90,15 @@ class CreateTopicsHandler:
         )
 
 
-def _new_topic(topic: _AskedTopic) -> NewTopic:
+def _new_topic(topic: _AskedTopic) -> Steps[NewTopic]:
+    assignments = yield from collect(
+        ReplicaAssignment(each.partition_index, tuple(each.broker_ids)) for each in topic.assignments
+    )
+    configs = yield from collect(ConfigEntry(config.name, config.value) for config in topic.configs)
     return NewTopic(
         name=topic.name,
         num_partitions=topic.num_partitions,
         replication_factor=topic.replication_factor,
-        assignments=tuple(
-            ReplicaAssignment(each.partition_index, tuple(each.broker_ids)) for each in topic.assignments
-        ),
-        configs=tuple(ConfigEntry(config.name, config.value) for config in topic.configs),
+        assignments=tuple(assignments),
+        configs=tuple(configs),
     )
