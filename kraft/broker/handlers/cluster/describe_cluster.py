@@ -36,9 +36,10 @@ class DescribeClusterHandler:
             )
         brokers = []
         image = context.metadata.image
+        listener = self._advertised(request.connection.listener)
         registered = sorted(image.brokers.items())
         for broker in [each for _, each in registered if not each.fenced or message.include_fenced_brokers]:
-            endpoint = broker.endpoint(request.connection.listener)
+            endpoint = broker.endpoint(listener)
             if endpoint is not None:
                 brokers.append(
                     DescribeClusterResponse.DescribeClusterBroker(
@@ -58,3 +59,10 @@ class DescribeClusterHandler:
             brokers=brokers,
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
         )
+
+    def _advertised(self, listener: str) -> str:
+        """Replace a dynamically added listener, which has no endpoints, by the first advertised listener."""
+        own = self._context.metadata.image.brokers.get(self._context.node_id)
+        if own is None or own.endpoint(listener) is not None:
+            return listener
+        return next((endpoint.listener for endpoint in own.endpoints), listener)

@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from cli.cluster.diagnosis import diagnose
+from cli.cluster.survey import take_survey
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
@@ -76,3 +78,13 @@ async def test_wrong_listeners_and_ports_in_use_do_not_end_the_broker(start_node
     with socket.create_server(("127.0.0.1", port)):
         await nodes.start(nodes.plan.nodes)
         assert not await alter(nodes, DELETE, "")
+
+
+async def test_kraft_cluster_lists_the_brokers_through_an_added_listener(start_nodes: Start) -> None:
+    nodes, port = await start_nodes(1, 1), reserve_port()
+    assert not await alter(nodes, APPEND, f"B://127.0.0.1:{port}")
+    _, writer = await connect(port)
+    writer.close()
+    survey = await take_survey(f"127.0.0.1:{port}", 20)
+    assert [f"{each.host}:{each.port}" for each in survey.brokers] == [nodes.plan.bootstrap]
+    assert not diagnose(survey)
