@@ -81,7 +81,8 @@ def register(
     records: list[MetadataRecord] = [_registration(command, epoch, BrokerState.FENCED)]
     records += remove_brokers(view, frozenset({command.broker_id}), lost=lost)
     sessions.start(command.broker_id, epoch, now)
-    return Decision(records, RegisterBrokerReply(epoch))
+    missing = set(existing.log_dirs) - set(command.log_dirs) if existing and command.log_dirs else ()
+    return Decision(records, RegisterBrokerReply(epoch, len(missing)))
 
 
 def catch_up(view: View, command: RegisterBroker) -> list[MetadataRecord]:

@@ -95,6 +95,14 @@ class BrokerLifecycle:
             assert isinstance(reply, RegisterBrokerReply)
             self._controller.broker_epoch = reply.broker_epoch
             self._events.info("broker.registered", epoch=reply.broker_epoch)
+            if reply.missing_log_dirs:
+                self._events.warning(
+                    "broker.log_dirs_missing",
+                    directories=reply.missing_log_dirs,
+                    reason="a log directory of the previous start is empty or not in log.dirs, "
+                    "so its replicas start empty",
+                    advice="Unless you replaced or removed a disk, check log.dirs and the mounts.",
+                )
             return reply.broker_epoch
 
     def _say_what_it_waits_for(self, error: KafkaError) -> None:

@@ -148,6 +148,8 @@ class RegisterBrokerReply(msgspec.Struct, frozen=True):
     """The broker epoch, required in all further requests of the broker."""
 
     broker_epoch: int
+    missing_log_dirs: int = 0
+    """Number of log directories that the previous registration had and this registration lacks."""
 
 
 class BrokerHeartbeat(msgspec.Struct, frozen=True):

@@ -1,10 +1,12 @@
-"""The last in-sync replica's broker loses one of its two log directories."""
+"""A broker loses one of its two log directories."""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
+
+import pytest
 
 from kraft.client.cluster import Cluster
 from kraft.client.producing.producer import IdempotentProducer
@@ -41,3 +43,16 @@ async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> Non
         await nodes.start([stale])
         await OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept}"}).start([last])
         assert await append(client) == expected
+
+
+async def test_only_a_directory_that_is_left_out_gives_a_warning(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    plan = plan_cluster(1, 1, tmp_path)
+    kept, lost = tmp_path / "kept", tmp_path / "lost"
+    for log_dirs in (f"{kept}", f"{kept},{lost}", f"{kept}"):
+        assert "broker.log_dirs_missing" not in caplog.messages
+        async with AsyncExitStack() as stack:
+            await OwnNodes(plan, stack, tmp_path, {"log.dirs": log_dirs}).start(plan.nodes)
+    (warning,) = (each for each in caplog.records if each.message == "broker.log_dirs_missing")
+    assert (warning.levelname, warning.kraft_fields["directories"]) == ("WARNING", 1)
