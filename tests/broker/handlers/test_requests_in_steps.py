@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import cProfile
 import socket
 import struct
 import sys
@@ -24,6 +25,7 @@ from kraft.broker.handlers.configs import describe_configs
 from kraft.broker.handlers.records import fetch, produce
 from kraft.broker.network import turns
 from kraft.local_cluster import HOST, plan_cluster
+from metadata.configs.keys import resolve_topic
 from metadata.records import ConfigResourceType
 from tests.own_nodes import OwnNodes
 
@@ -89,6 +91,10 @@ async def most_calls_in_a_turn(port: int, frame: bytes) -> int:
         (ApiKey.PRODUCE, BATCHES, 12),
         (ApiKey.FETCH, "topics.partitions", 12),
         (ApiKey.LIST_OFFSETS, "topics", None),
+        (ApiKey.LIST_OFFSETS, "topics.partitions", None),
+        (ApiKey.METADATA, "topics", None),
+        (ApiKey.FIND_COORDINATOR, "coordinator_keys", None),
+        (ApiKey.DESCRIBE_CONFIGS, "resources", None),
         (ApiKey.DELETE_RECORDS, "topics.partitions", None),
         (ApiKey.DESCRIBE_QUORUM, "topics.partitions", None),
         (ApiKey.ALTER_REPLICA_LOG_DIRS, "dirs.topics.partitions", None),
@@ -100,7 +106,17 @@ async def test_no_turn_visits_every_item(
 ) -> None:
     for module, name in ((turns, "AT_ONCE"), (turns, "SLICE"), (produce, "TURN")):
         monkeypatch.setattr(module, name, 0.00005)
-    frame = long_request(key, path, ITEMS, version, acks=1, transactional_id=None, session_epoch=0)
+    frame = long_request(
+        key,
+        path,
+        ITEMS,
+        version,
+        acks=1,
+        transactional_id=None,
+        session_epoch=0,
+        topic_id=None,
+        allow_auto_topic_creation=False,
+    )
     await exchange(port, frame)  # compiles the codecs
     assert await most_calls_in_a_turn(port, frame) < ITEMS
 
@@ -116,6 +132,16 @@ async def test_forwarded_commands_are_coded_in_steps(
         monkeypatch.setattr(turns, name, 0.00005)
     await exchange(port, frame := long_request(key, path, 2 * ITEMS))  # compiles the codecs
     assert await most_calls_in_a_turn(port, frame) < 4 * ITEMS
+
+
+async def test_topics_without_overrides_share_the_work_of_describing_their_configs(port: int) -> None:
+    await ask(port, long_request(ApiKey.METADATA, "topics", 20, 1))
+    options = {"resource_type": ConfigResourceType.TOPIC, "configuration_keys": ["retention.ms"]}
+    frame = long_request(ApiKey.DESCRIBE_CONFIGS, "resources", 20, **options)
+    with cProfile.Profile() as profile:
+        results = (await ask(port, frame)).results
+    assert [len(each.configs) for each in results] == [1] * 20
+    assert [each.callcount for each in profile.getstats() if each.code is resolve_topic.__code__] == [1]
 
 
 async def test_each_entry_of_a_long_produce_and_fetch_has_its_result(port: int) -> None:

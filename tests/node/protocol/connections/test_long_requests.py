@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import select
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,7 +13,12 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import MAX_MESSAGE, ErrorCode
 from kafkawire.messages import MAX_REQUEST_ITEMS
+from kafkawire.protocol.cluster.metadata import MetadataRequest
+from kraft.broker.handlers.cluster.metadata import CREATED_AT_MOST
+from kraft.local_cluster import plan_cluster
 from metadata.configs.keys import BROKER_KEYS
+from tests.node.test_internal_topics import ask
+from tests.own_nodes import OwnNodes
 
 MANY = MAX_REQUEST_ITEMS // 2
 OTHERS = 30
@@ -97,13 +104,33 @@ def test_more_than_the_limit_ends_the_connection(connect: Callable[[], Any]) -> 
     assert wire.is_closed()
 
 
-def test_long_names_that_no_topic_may_have_are_refused_by_the_broker(connect: Callable[[], Any]) -> None:
-    names = [f"{number}".ljust(32_000, "x") for number in range(60)]
-    answer = connect().call(
-        ApiKey.METADATA, 9, topics=[{"name": name} for name in names], allow_auto_topic_creation=True
-    )
+async def auto_create(nodes: OwnNodes, names: list[str]) -> list[int]:
+    """The error code of each name in a Metadata request that may create topics."""
+    topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
+    request = MetadataRequest(topics=topics, allow_auto_topic_creation=True)
+    answer = await ask(nodes.plan.nodes[-1].kafka_port, ApiKey.METADATA, 9, request)
     assert [topic.name for topic in answer.topics] == names
-    assert {topic.error_code for topic in answer.topics} == {ErrorCode.INVALID_TOPIC_EXCEPTION}
+    return [topic.error_code for topic in answer.topics]
+
+
+async def test_long_names_that_no_topic_may_have_are_refused_by_the_broker(
+    start_nodes: Callable[..., Awaitable[OwnNodes]],
+) -> None:
+    nodes = await start_nodes(1, 2)
+    controller, *_ = nodes.plan.nodes
+    await nodes.stop(controller)
+    names = [f"{number}".ljust(32_000, "x") for number in range(300)]
+    assert set(await auto_create(nodes, names)) == {ErrorCode.INVALID_TOPIC_EXCEPTION}
+
+
+async def test_only_some_of_many_unknown_names_reach_the_controller(tmp_path: Path) -> None:
+    """The controller refuses each name that it gets, because one broker cannot hold two replicas."""
+    async with AsyncExitStack() as stack:
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"default.replication.factor": "2"})
+        await nodes.start(nodes.plan.nodes)
+        codes = await auto_create(nodes, [f"t{number}" for number in range(10_000)])
+    assert codes[0] == ErrorCode.INVALID_REPLICATION_FACTOR
+    assert set(codes[CREATED_AT_MOST:]) == {ErrorCode.LEADER_NOT_AVAILABLE}
 
 
 def test_an_error_does_not_repeat_a_long_name(connect: Callable[[], Any]) -> None:
