@@ -36,8 +36,8 @@ class LocalReplica:
         self.topic = topic
         self.key = key
         self.log = log
-        self.uncompared_end = log.end_offset
-        """The end of an earlier process's batches; 0 once they match a leader's (see `reused_epochs`)."""
+        self.needs_comparison = log.end_offset > 0
+        """Whether the log of an earlier process has yet to match a leader's (see `reused_epochs`)."""
         self.local_id = local_id
         self.settings = settings
         self.outbox = outbox

@@ -287,7 +287,7 @@ class Replicas:
             self.fetchers[before.leader_id].unfollow(partition.key)
         if isinstance(after, FollowerRole):
             if isinstance(before, LeaderRole) and self.local_id in image.isr:
-                partition.uncompared_end = 0  # the new leader has followed this log
+                partition.needs_comparison = False  # the new leader has followed this log
             fetcher = self.fetchers.get(after.leader_id)
             if fetcher is None:
                 fetcher = LeaderFetcher(after.leader_id, self.local_id)

@@ -3,8 +3,11 @@
 Controllers that were restored from an older copy may assign an epoch a second time, while every broker that
 knows the epoch is down. Fetches compare only epochs and offsets, and would accept both histories.
 
-1. A follower asks for the leader's checksum of the last batch that an earlier process wrote to its log.
-2. If the checksums differ, the follower removes that batch's whole epoch, and asks again.
+1. A follower whose log is from an earlier process asks for the leader's checksum of that log's last batch.
+2. If the epochs disagree, the follower truncates as after a fetch, and asks again.
+3. If the checksums differ, the follower removes that batch's whole epoch, and asks again.
+
+A fetch acknowledges the follower's log, so the partition is fetched only after the comparison has ended.
 """
 
 from __future__ import annotations
@@ -14,48 +17,58 @@ from typing import Final, NamedTuple
 from kafkawire.errors import KafkaError
 from kafkawire.records import check_crc, read_header
 from logstore.log import EpochEnd, Log
+from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 NO_CHECKSUM: Final = -1
 """The batch is deleted, compacted or corrupt, and proves nothing."""
 ASK_AGAIN: Final = -2
-"""The leader lacks the log, or the epochs disagree. The next fetch truncates by epochs first."""
+"""The broker does not lead in the follower's leader epoch, or has not reached the batch's epoch."""
 
 
 class ComparedBatch(NamedTuple):
-    """The follower's batch that contains `offset`."""
+    """The follower's batch that contains `offset`. `leader_epoch` is from the follower's metadata."""
 
     topic_id: bytes
     partition: int
+    leader_epoch: int
     epoch: int
     offset: int
 
 
 def batch_to_compare(follower: LocalReplica) -> ComparedBatch:
-    """The last remaining batch below the follower's `uncompared_end`."""
-    follower.uncompared_end = min(follower.uncompared_end, follower.log.end_offset)
-    offset = follower.uncompared_end - 1
-    return ComparedBatch(*follower.key, follower.log.epoch_at(offset), offset)
+    """The follower's last batch."""
+    offset = follower.log.end_offset - 1
+    return ComparedBatch(*follower.key, follower.leader_epoch, follower.log.epoch_at(offset), offset)
 
 
-def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int:
-    """The checksum of the leader's batch at that offset, NO_CHECKSUM or ASK_AGAIN. Raises StorageError."""
-    if leader is None:
+def leader_checksum(leader: LocalReplica | None, batch: ComparedBatch) -> int | EpochEnd:
+    """The checksum of the leader's batch at that offset, NO_CHECKSUM, ASK_AGAIN, or the diverging epoch.
+
+    Raises StorageError.
+    """
+    if leader is None or not isinstance(leader.role, LeaderRole) or leader.leader_epoch != batch.leader_epoch:
         return ASK_AGAIN
-    if batch.epoch < 0 or batch.offset < leader.log.start_offset:
+    log = leader.log
+    if batch.epoch < 0 or batch.offset < log.start_offset:
         return NO_CHECKSUM
-    end = leader.log.end_offset_for_epoch(batch.epoch)
+    if batch.epoch > log.latest_epoch:
+        return ASK_AGAIN if batch.offset < log.end_offset else EpochEnd(batch.epoch, log.end_offset)
+    end = log.end_offset_for_epoch(batch.epoch)
     if end.epoch != batch.epoch or end.end_offset <= batch.offset:
-        return ASK_AGAIN
-    return _checksum(leader.log, batch.offset)
+        return end
+    return _checksum(log, batch.offset)
 
 
-def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum: int) -> bool:
-    """Apply the result of `leader_checksum`; return whether the log was truncated. Raises StorageError."""
+def truncate_if_different(follower: LocalReplica, batch: ComparedBatch, checksum: int | EpochEnd) -> bool:
+    """Apply the result of `leader_checksum`; return whether the epoch was reused. Raises StorageError."""
+    if isinstance(checksum, EpochEnd):
+        follower.truncate_to_agreement(checksum)
+        return False
     if checksum == ASK_AGAIN:
         return False
     if checksum == NO_CHECKSUM or _checksum(follower.log, batch.offset) in (checksum, NO_CHECKSUM):
-        follower.uncompared_end = 0
+        follower.needs_comparison = False
         return False
     follower.truncate_to_agreement(EpochEnd(batch.epoch - 1, batch.offset))
     return True

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import islice
 
+from msgspec.structs import replace
+
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
@@ -93,7 +95,7 @@ class LeaderFetcher:
             partition = self.partitions.get(key)
             if partition is None:
                 continue
-            if partition.uncompared_end:
+            if partition.needs_comparison:
                 self._to_compare[key] = None
             else:
                 self._ask(partition, changed)
@@ -117,6 +119,14 @@ class LeaderFetcher:
             changed,
             dropped,
         )
+
+    def without_uncompared(self, request: ReplicaFetch, now: float) -> ReplicaFetch:
+        """Remove the partitions that still need a comparison from the latest request, and back them off."""
+        withheld = [replica.key for replica in self.uncompared if replica.needs_comparison]
+        for key in withheld:
+            if self._asked.pop(key, None) is not None:
+                self._retry_later(key, now)
+        return replace(request, changed=[asked for asked in request.changed if asked.key not in withheld])
 
     def _ask(self, partition: LocalReplica, changed: list[FetchFrom]) -> None:
         if isinstance(partition.role, FollowerRole):

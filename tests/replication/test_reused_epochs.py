@@ -6,6 +6,7 @@ import pytest
 
 from kafkawire.records import build_batch, placeholder_at
 from logstore.config import LogConfig
+from metadata.image import PartitionImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.reused_epochs import batch_to_compare, leader_checksum, truncate_if_different
@@ -14,7 +15,7 @@ from tests.replication.conftest import Bench
 from tests.rotten_logs import NOW_MS, Replica
 
 
-def replica_of(batches: str) -> LocalReplica:
+def replica_of(batches: str, broker: int) -> LocalReplica:
     """Each batch is an epoch and a value. The value `-` was compacted away, and `!` is corrupt."""
     stored = Replica(LogConfig(segment_bytes=100))
     for offset, (epoch, value) in enumerate(batches.split()):
@@ -24,7 +25,9 @@ def replica_of(batches: str) -> LocalReplica:
             stored.log.append_as_leader(build_batch([(NOW_MS, None, value.encode())]), int(epoch), NOW_MS)
         if value == "!":
             stored.storage.flip_bit(stored.segments()[-1], 8 * 18)
-    return LocalReplica("t", (bytes(16), 0), stored.log, 1, ReplicationSettings(), PendingWork(lambda: None))
+    return LocalReplica(
+        "t", (bytes(16), 0), stored.log, broker, ReplicationSettings(), PendingWork(lambda: None)
+    )
 
 
 @pytest.mark.parametrize(
@@ -35,8 +38,11 @@ def replica_of(batches: str) -> LocalReplica:
         ("0a 1b 2c", "0a 1x 2y", 1, False),
         ("0a 0b 1c", "0a 1x", 1, False),
         ("0a", "0x", 0, False),
-        ("0a 2b", "0a 1x", 2, True),
-        ("0a 1b", "0a 1x 1y", 3, True),
+        ("0a 2b", "0a 1x", 1, False),
+        ("0a 1b 2c", "0a 1b 1x", 2, False),
+        ("0a", "0a 9x", 1, False),
+        ("0a 1b", "0a 9x", 2, True),
+        ("0a 1b", "0a 1x 1y", 1, False),
         ("0a 1-", "0a 1b", 2, False),
         ("0a 1b", "0a 1-", 2, False),
         ("0a 1!", "0a 1b", 2, False),
@@ -44,12 +50,13 @@ def replica_of(batches: str) -> LocalReplica:
     ],
 )
 def test_comparison(leader_log: str, follower_log: str, kept: int, asks_again: bool) -> None:
-    leader, follower = replica_of(leader_log), replica_of(follower_log)
-    truncated = True
-    while truncated:
+    leader, follower = replica_of(leader_log, 1), replica_of(follower_log, 2)
+    for replica in (leader, follower):
+        replica.update(PartitionImage((1, 2), (1,), 1, 5, 0), lambda _: 0, 0.0)
+    for _ in range(3):
         batch = batch_to_compare(follower)
-        truncated = truncate_if_different(follower, batch, leader_checksum(leader, batch))
-    assert (follower.log.end_offset, follower.uncompared_end > 0) == (kept, asks_again)
+        truncate_if_different(follower, batch, leader_checksum(leader, batch))
+    assert (follower.log.end_offset, follower.needs_comparison) == (kept, asks_again)
 
 
 def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
@@ -67,7 +74,7 @@ def test_comparisons_do_not_hold_up_the_other_partitions() -> None:
         request = bench.fetch(2, 1).request
         assert 0 < len(fetcher.uncompared) <= 8
         for replica in fetcher.uncompared:
-            replica.uncompared_end = 0
+            replica.needs_comparison = False
             compared.append(replica.index)
         assert {asked.partition for asked in request.changed} <= set(compared)
         assert request.wait_ms == 0 or len(compared) == count

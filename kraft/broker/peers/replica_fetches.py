@@ -16,6 +16,7 @@ from kraft.events import Events
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import PeerError
 from logstore.disk.storage import StorageError
+from logstore.log import EpochEnd
 from replication.fetches.fetch_messages import ReplicaFetchReply, decode_as
 from replication.fetches.fetcher import LeaderFetcher
 from replication.reused_epochs import NO_CHECKSUM, batch_to_compare, truncate_if_different
@@ -126,9 +127,8 @@ class FollowerLoops:
             settings.max_bytes,
         )
         if fetcher.uncompared:
-            if await self._compare_logs(fetcher, peer):
-                fetcher.reset()  # the request's offsets are outdated
-                return False
+            await self._compare_logs(fetcher, peer)
+            request = fetcher.without_uncompared(request, self._clock.monotonic())
             request = replace(request, wait_ms=0)  # a change during the comparison could not nudge
         self._to_nudge[fetcher.leader_id] = request.session_epoch
         try:
@@ -140,23 +140,19 @@ class FollowerLoops:
         fetcher.apply(ReplicaFetchReply.from_wire(response.value), payload, self._clock.monotonic())
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from
 
-    async def _compare_logs(self, fetcher: LeaderFetcher, peer: Peer) -> bool:
-        """Compare the logs of an earlier process with the leader's; return whether any log was truncated."""
-        asked = [(replica, replica.leader_epoch, batch_to_compare(replica)) for replica in fetcher.uncompared]
+    async def _compare_logs(self, fetcher: LeaderFetcher, peer: Peer) -> None:
+        """Compare the logs of an earlier process with the leader's, and truncate logs that differ."""
+        asked = [(replica, batch_to_compare(replica)) for replica in fetcher.uncompared]
         try:
-            reply = await peer.call(CHECKSUMS, [batch for *_, batch in asked], timeout=self._settings.timeout)
-            checksums = decode_as(reply.value, list[int])
+            reply = await peer.call(CHECKSUMS, [batch for _, batch in asked], timeout=self._settings.timeout)
+            checksums = decode_as(reply.value, list[int | EpochEnd])
         except KafkaError as error:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
             checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
-        truncated = False
-        async for (replica, epoch, batch), checksum in in_slices(
-            zip(asked, checksums, strict=True), self._clock
-        ):
-            if replica.follows(fetcher.leader_id, epoch) and truncate_if_different(replica, batch, checksum):
+        async for (replica, batch), checksum in in_slices(zip(asked, checksums, strict=True), self._clock):
+            still_follows = replica.follows(fetcher.leader_id, batch.leader_epoch)
+            if still_follows and truncate_if_different(replica, batch, checksum):
                 self._events.warning(
                     "log.epoch_reused", topic=replica.topic, partition=replica.index, epoch=batch.epoch
                 )
-                truncated = True
-        return truncated
