@@ -52,7 +52,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     for label, sizes, count in LOADS:
         bench.say(f"{label}: up to {count:,} records for each library")
         works = list(WORKS) if len(sizes) == 1 else ["produce", "consume"]
-        costs = await _best(bench, [(work, library) for work in works for library in DIVISORS], count, sizes)
+        tasks = [(work, library) for work in works for library in DIVISORS]
+        tasks.insert(len(DIVISORS), ("consume", "confluent-kafka"))  # the first reader finds the broker cold
+        costs = await _best(bench, tasks, count, sizes)
         for work in works:
             figures += _rates(
                 f"{WORKS[work]} {label}", costs[work], bounded=work != "iterate" and len(sizes) == 1
