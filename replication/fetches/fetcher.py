@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
+from logstore.steps import LogSteps, run
 from replication.fetches.fetch_messages import (
     NEW_SESSION,
     FetchedPartition,
@@ -140,6 +141,10 @@ class LeaderFetcher:
 
         Raises StorageError, and KafkaError CORRUPT_MESSAGE if the sizes do not match the bytes.
         """
+        run(self.apply_steps(reply, payload, now))
+
+    def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> LogSteps[None]:
+        """As `apply`, with a step for each truncation, which waits for the disk."""
         if reply.error != ErrorCode.NONE:
             self.reset()
             return
@@ -152,6 +157,8 @@ class LeaderFetcher:
                 raise KafkaError(
                     ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than its declared size"
                 )
+            if fetched.end_offset >= 0:  # only a diverged or rejected partition has an end offset
+                yield None
             self._apply_one(fetched, records, now)
 
     def _apply_one(self, fetched: FetchedPartition, records: memoryview, now: float) -> None:

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.broker.disks.spread_steps import in_slices
+from kraft.broker.disks.spread_steps import SLICE, in_slices
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.clock import Clock
 from kraft.events import Events
@@ -137,7 +137,11 @@ class FollowerLoops:
         finally:
             self._to_nudge.pop(fetcher.leader_id, None)
         payload = memoryview(response.payload)
-        fetcher.apply(ReplicaFetchReply.from_wire(response.value), payload, self._clock.monotonic())
+        reply, resumed = ReplicaFetchReply.from_wire(response.value), self._clock.monotonic()
+        for _ in fetcher.apply_steps(reply, payload, resumed):  # `in_slices` would make every fetch costlier
+            if self._clock.monotonic() - resumed >= SLICE:
+                await asyncio.sleep(0)
+                resumed = self._clock.monotonic()
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from
 
     async def _compare_logs(self, fetcher: LeaderFetcher, peer: Peer) -> None:

@@ -1,8 +1,10 @@
-"""A restarted follower acknowledges nothing until its log matches the current leader's log."""
+"""A follower compares its logs with the current leader's, and truncates them before it acknowledges."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from itertools import count, pairwise
 from types import SimpleNamespace
 from typing import Any
 
@@ -12,7 +14,6 @@ from kafkawire.records import build_batch
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.replica_fetch_answers import FetchServer
 from kraft.broker.peers.replica_fetches import CHECKSUMS, FetchSettings, FollowerLoops
-from kraft.clock import SystemClock
 from replication.fetches.fetch_messages import ReplicaFetch
 from tests.replication.conftest import WALL_MS, Bench, Broker
 
@@ -21,7 +22,8 @@ LEADER, FOLLOWER = 1, 2
 
 async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: None) -> None:
     """Run one comparison and one fetch of the follower, without a socket or a backoff."""
-    clock, failures = SystemClock(), []
+    clock: Any = SimpleNamespace(monotonic=count().__next__)  # every step uses up its slice
+    failures: list[BaseException] = []
     server: Any = FetchServer(bench.brokers[LEADER].replicas, clock, 1, failures.append)
 
     async def call(method: str, value: object, **_: object) -> SimpleNamespace:
@@ -107,3 +109,20 @@ async def test_a_leader_of_an_older_epoch_does_not_make_the_follower_truncate() 
     bench.hear(FOLLOWER)
     await exchange(bench)
     assert bench.log_of(FOLLOWER) == [(0, 0)]
+
+
+async def test_the_event_loop_serves_others_between_truncations() -> None:
+    """Each truncation syncs a file, and a former leader may have hundreds of diverged logs."""
+    partitions, bench = 5, Bench()
+    bench.create(*[(FOLLOWER, LEADER)] * partitions)
+    for index in range(partitions):
+        bench.produce(FOLLOWER, index=index)
+    bench.fence(FOLLOWER)
+    bench.hear()
+    fetching, seen = asyncio.create_task(exchange(bench)), [0]
+    while not fetching.done():
+        await asyncio.sleep(0)
+        seen.append(len(bench.brokers[FOLLOWER].cuts))
+    await fetching
+    assert seen[-1] == partitions
+    assert max(after - before for before, after in pairwise(seen)) == 1
