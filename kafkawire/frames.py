@@ -64,6 +64,8 @@ class FrameReader:
         self._view = memoryview(self._buffer)
         self._read = 0
         self._write = 0
+        self._received = 0
+        """Bytes since the start of the stream."""
         self._small_rounds = 0
         self.full = False
         """True if a whole frame waits and there is hardly room for more: stop reading until frames are
@@ -97,9 +99,12 @@ class FrameReader:
         """Whether a whole frame is buffered."""
         return self.buffered >= _SIZE_BYTES and not self.arriving
 
+    def _fits_first_buffer(self) -> bool:
+        return max(self.buffered, self.arriving) <= self._least - _LEAST_ROOM
+
     def give_back(self) -> None:
-        """Release an enlarged buffer if it is empty."""
-        if self._write == self._read and self._capacity > self._least:
+        """Release an enlarged buffer, unless the buffered bytes or the arriving frame need its room."""
+        if self._fits_first_buffer() and self._capacity > self._least:
             self._replace(self._least)
 
     def _is_full(self) -> bool:
@@ -136,6 +141,7 @@ class FrameReader:
     def received(self, count: int) -> None:
         """Record that `count` bytes were written to the buffer from `get_buffer`."""
         self._write += count
+        self._received += count
         if self._capacity - self._write < _LEAST_ROOM:
             if self._capacity < self._usual and not self.arriving and self.may_grow(self._usual):
                 self._move_to(self._usual)

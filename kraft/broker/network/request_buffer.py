@@ -109,11 +109,11 @@ class RequestBuffer(FrameReader):
 
     def progress(self) -> Arrival:
         """See `Receiver`."""
-        return Arrival(0, 0) if self.lacks_memory or self._kept else Arrival(self.arriving, self.buffered)
+        return Arrival(0, 0) if self.lacks_memory or self._kept else Arrival(self.arriving, self._received)
 
     def give_back(self) -> None:
         """See `Receiver`."""
-        if not self.buffered:
+        if self._fits_first_buffer():
             super().give_back()
             self._account()
 

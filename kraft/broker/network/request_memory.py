@@ -30,7 +30,7 @@ REBALANCE_LIMIT: Final = 256 * 1024 * 1024
 
 
 class Arrival(NamedTuple):
-    """The progress of a request: `arrived` of `size` bytes.
+    """The `size` of the arriving request, and all bytes that have `arrived` on its connection.
 
     `size` is 0 between requests, and while reading is paused.
     """
@@ -45,7 +45,7 @@ class Receiver(Protocol):
     def progress(self) -> Arrival: ...
 
     def give_back(self) -> None:
-        """Release an empty buffer."""
+        """Release a spare buffer."""
 
     def memory_is_there(self) -> None:
         """Retry the refused reservation."""

@@ -227,3 +227,32 @@ def test_requests_that_wait_for_rebalances_are_bounded_and_leave_room_for_smalle
             pass
     with memory.reserved(200):
         pass
+
+
+@pytest.mark.parametrize("size", [100, 40_000])
+async def test_a_stream_of_equal_requests_is_not_taken_for_a_stalled_request(
+    connect: Connect, listeners: Listeners, size: int
+) -> None:
+    """Every read ends within a request, so the buffer is never empty."""
+    request, count = framed(bytes(size)), LEAST_PROGRESS // size + 1
+    memory = listeners._shared.memory
+    reader, writer = await connect()
+    writer.write(request[:50])
+    for _ in range(3):
+        writer.write((request[50:] + request[:50]) * count)
+        for _ in range(count):
+            assert await receive(reader) == b"%d" % size
+        memory.wait(Slow(LARGE))
+        memory.look()
+
+
+async def test_clients_that_stop_within_a_size_prefix_make_room(
+    connect: Connect, listeners: Listeners
+) -> None:
+    for reader, writer in [await connect() for _ in range(6)]:
+        writer.write(framed(bytes(LARGE)) + b"\0")
+        await receive(reader)
+    await until_quiet(listeners)
+    reader, writer = await connect()
+    writer.write(framed(bytes(LARGE)))
+    assert await receive(reader) == b"%d" % LARGE
