@@ -12,7 +12,8 @@ MAX_FILE_BYTES = 4 << 20
 def read_setting_file(path: str | os.PathLike[str]) -> bytes:
     """Return a file's content. Raises SettingsError."""
     name = os.fspath(path)
-    if "\n" in name or "\0" in name:  # the text may be a private key, which no message may show
+    is_content = "\n" in name or "\0" in name or "-----BEGIN " in name
+    if is_content:  # the text may be a private key, which no message may show
         raise SettingsError("a location holds a file's content instead of a path. Pass the file's path.")
     try:
         with open(name, "rb") as file:

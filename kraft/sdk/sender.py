@@ -44,6 +44,20 @@ Pending = deque[tuple[PendingBatch, range]]
 """The batches that hold one caller's records, with the indexes of those records."""
 
 
+async def _drop_settled(pending: Pending) -> None:
+    """Free settled batches, and raise a failure among them.
+
+    A stuck partition must not keep the batches of other partitions in memory. Each call therefore looks past
+    a share of the unsettled batches.
+    """
+    for _ in range(len(pending) // 16 + 2):
+        while pending and pending[0][0].acknowledged.done():
+            batch, indexes = pending.popleft()
+            if error := await batch.settled(indexes):
+                raise explain(error)
+        pending.rotate(-1)
+
+
 class RecordSender:
     """The producer of one client, which independent tasks share."""
 
@@ -73,7 +87,7 @@ class RecordSender:
 
     async def send_soon(self, record: EncodedRecord) -> None:
         """Queue a record that nobody awaits. The loop gets a turn with each batch, and after `_TURN_MS`."""
-        self._raise_lost()
+        self._raise_lost("This record was not queued, because ")
         _, _, indexes = await self._queue(record)
         if indexes.start == 0 or wall_clock_ms() > self._turn_ends_ms:
             await asyncio.sleep(0)
@@ -141,10 +155,7 @@ class RecordSender:
 
     async def queue_chunk(self, chunk: EncodedChunk, pending: Pending) -> None:
         """Queue many records, and add their batches to `pending`. Raises a failure among earlier batches."""
-        while pending and pending[0][0].acknowledged.done():
-            batch, indexes = pending.popleft()
-            if error := await batch.settled(indexes):
-                raise explain(error)
+        await _drop_settled(pending)
         topic, values, keys, headers, partition = chunk
         overhead = RECORD_OVERHEAD + headers_size(headers or ())
         sizes = [overhead + len(value or b"") for value in values]
@@ -200,11 +211,11 @@ class RecordSender:
         first, earlier = self._lost or (error, 0)
         self._lost = first, earlier + count
 
-    def _raise_lost(self) -> None:
+    def _raise_lost(self, preface: str = "") -> None:
         """Raise the first failure that `_report_lost` got since the last call."""
         if self._lost is not None:
             (error, count), self._lost = self._lost, None
-            raise explain(error, f"{count} of the earlier records of send_soon failed. ")
+            raise explain(error, f"{preface}{count} of the earlier records of send_soon failed. ")
 
     async def close(self, *, failing: bool) -> None:
         """Flush and stop. With `failing`, wait up to the request timeout, and only log failures."""
@@ -212,6 +223,9 @@ class RecordSender:
         try:
             if not failing:
                 await self.flush()
+        except asyncio.CancelledError:
+            failing = True
+            raise
         finally:
             await self._stop(wait=failing)
 

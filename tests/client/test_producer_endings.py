@@ -9,8 +9,9 @@ import pytest
 
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import Cluster, ClusterOptions
-from kraft.client.errors import OutcomeUnknownError
-from kraft.client.producing.lanes import ProducerOptions
+from kraft.client.connections import dial_tcp
+from kraft.client.errors import OutcomeUnknownError, SecurityError
+from kraft.client.producing.lanes import ProducerOptions, closed
 from kraft.client.producing.producer import IdempotentProducer
 
 TOPIC = "t"
@@ -85,3 +86,34 @@ async def test_a_producer_without_a_producer_id_gives_up_in_time_and_asks_no_mor
             await producer.__aexit__(None, None, None)
     left = {str(task.get_coro()) for task in asyncio.all_tasks() - before}
     assert not [each for each in left if "IdempotentProducer" in each]
+
+
+async def test_a_refused_login_elsewhere_does_not_end_the_watch_over_a_silent_leader(fake: Any) -> None:
+    async def dial(*arguments: Any) -> None:
+        if fake.silent:
+            fake.silent.clear()
+            raise SecurityError("The token function failed.")
+        await dial_tcp(*arguments)
+
+    options = ProducerOptions(linger=0.0, stall_check=0.01)
+    async with Cluster(fake.bootstrap, IMPATIENT, dial) as cluster, asyncio.timeout(10):
+        producer = IdempotentProducer(cluster, options)
+        await (await producer.send(TOPIC, b"0", partition=0))
+        fake.silent.add(1)
+        fake.move(0, 2)
+        assert await (await producer.send(TOPIC, b"1", partition=0)) == 1
+        await producer.close(wait=False)
+
+
+async def test_a_cancelled_abort_ends_all_lanes(fake: Any) -> None:
+    asked = asyncio.Event()
+    async with Cluster(fake.bootstrap) as cluster, IdempotentProducer(cluster, AT_ONCE) as producer:
+        await (await producer.send(TOPIC, b"0", partition=0))
+        fake.before = lambda node_id, key: node_id == 1 and asked.set()
+        fake.silent |= {1, 2}
+        sent = [await producer.send(TOPIC, b"1", partition=each) for each in (0, 1)]
+        await asked.wait()
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await producer.outbox.abandon(closed(), 30)
+        assert [each.done for each in sent] == [True, True]

@@ -2,7 +2,8 @@
 
 import asyncio
 import itertools
-from collections.abc import AsyncIterator
+import sys
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from typing import Any
 
@@ -11,6 +12,7 @@ import pytest
 import kraft
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
+from kraft.client.producing.partitioning import partition_for_key
 
 
 @pytest.fixture(autouse=True)
@@ -129,3 +131,44 @@ async def test_an_exception_is_not_replaced_by_lost_records(
         async with k:
             raise ZeroDivisionError
     assert "1 of the earlier records of send_soon failed" in caplog.text
+
+
+async def test_a_first_cancellation_during_the_last_flush_drops_nothing(fake: Any) -> None:
+    async def program() -> None:
+        async with kraft.connect(fake.bootstrap) as k:
+            await k.topic("t").send_soon(b"", partition=0)
+            asyncio.get_running_loop().call_soon(task.cancel)
+
+    task = asyncio.create_task(program())
+    await asyncio.wait([task])
+    assert task.cancelled()
+    assert fake.partitions[0].end == 1
+
+
+async def test_send_many_frees_stored_records_while_one_partition_is_stuck(fake: Any) -> None:
+    value, held = bytes(20_000), []
+    stuck, working = (
+        next(key for key in (b"a", b"b", b"d") if partition_for_key(key, 2) == n) for n in (0, 1)
+    )
+
+    def values() -> Iterator[bytes]:
+        yield b""
+        yield from itertools.repeat(value, 1000)
+        held.append(sys.getrefcount(value))
+        fake.move(0, 1)
+
+    fake.partitions[0].leader = -1
+    async with kraft.connect(fake.bootstrap, buffer_memory=100_000) as k:
+        await k.topic("t").send_many(values(), key=lambda each: working if each else stuck)
+    assert [each.end for each in fake.partitions] == [1, 1000]
+    assert held[0] < 200
+
+
+async def test_send_soon_says_that_its_own_record_is_not_queued(fake: Any) -> None:
+    fake.failures.append(ErrorCode.INVALID_RECORD)
+    async with kraft.connect(fake.bootstrap, batch_size=1) as k:
+        await k.topic("t").send_soon(b"", partition=0)
+        await k.topic("t").send(b"", partition=0)
+        with pytest.raises(kraft.KafkaError, match="This record was not queued"):
+            await k.topic("t").send_soon(b"", partition=0)
+    assert fake.partitions[0].end == 1

@@ -383,5 +383,5 @@ async def refresh_if_possible(cluster: Cluster, topic: str) -> None:
     """Refresh the metadata, or keep the cached metadata if no broker responds."""
     try:
         await cluster.refresh([topic])
-    except CONNECTION_FAILURES:
+    except (KafkaError, *CONNECTION_FAILURES):
         return

@@ -239,9 +239,13 @@ class Outbox:
         """Drop unsent records and all sequence numbers. Batches in flight get `patience` seconds in total."""
         deadline = asyncio.get_running_loop().time() + patience
         lanes, self._lanes = self._lanes, {}
-        for lane in lanes.values():
-            await lane.abandon(error, max(0.0, deadline - asyncio.get_running_loop().time()))
-        await asyncio.gather(*(lane.task for lane in lanes.values()), return_exceptions=True)
+        try:
+            for lane in lanes.values():
+                await lane.abandon(error, max(0.0, deadline - asyncio.get_running_loop().time()))
+        finally:
+            for lane in lanes.values():
+                lane.stop(error)
+            await asyncio.gather(*(lane.task for lane in lanes.values()), return_exceptions=True)
 
     async def close(self) -> None:
         """Stop at once; pending deliveries fail."""

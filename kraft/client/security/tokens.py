@@ -78,8 +78,9 @@ class TokenLogin:
                 result = await asyncio.to_thread(self._function)
                 return await result if inspect.isawaitable(result) else result
         except Exception as error:  # a user's function may raise anything
+            reason = f"{type(error).__name__}({error})"  # the repr of an HTTP error may show request headers
             raise SecurityError(
-                f"The token function failed with {error!r}. Check sasl_oauth_token_provider."
+                f"The token function failed with {reason}. Check sasl_oauth_token_provider."
             ) from error
 
     async def authenticate(self, exchange: SaslExchange) -> None:

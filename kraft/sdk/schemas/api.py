@@ -70,6 +70,10 @@ def _address(url: str, credentials: str | None, headers: Mapping[str, str]) -> _
         valid = False
     if not valid:
         raise SettingsError('the registry\'s URL is invalid. Write a URL like "http://localhost:8081".')
+    if "@" in parts.path + parts.query + parts.fragment:
+        raise SettingsError(
+            "the registry's URL has '/', '?' or '#' before '@'. Pass username= and password=."
+        )
     user, _, host = parts.netloc.rpartition("@")
     own = {"Content-Type": _MEDIA_TYPE, "Accept": f"{_MEDIA_TYPE}, application/json"}
     if credentials := credentials or unquote(user):

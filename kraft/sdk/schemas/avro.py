@@ -79,8 +79,9 @@ class AvroFormat(SchemaFormat[T]):
     def encode(self, value: T) -> bytes:
         """Check the value against its type and against the schema, and encode the value."""
         record = {"$": self._dump(value)}
+        is_derived = self._reader is None  # with the user's schema, a tuple may name the branch of a union
         try:
-            validate(record, self._own.record)
+            validate(record, self._own.record, disable_tuple_notation=is_derived)  # type: ignore[call-arg]
         except ValidationError as error:
             deepest = max(error.errors, key=lambda each: len(each.field))
             expected = deepest.schema["type"] if isinstance(deepest.schema, dict) else deepest.schema
@@ -89,7 +90,9 @@ class AvroFormat(SchemaFormat[T]):
         if self._own.is_raw:
             return bytes(record["$"])
         output = BytesIO()
-        fastavro.schemaless_writer(output, self._own.record, record, strict_allow_default=True)
+        fastavro.schemaless_writer(
+            output, self._own.record, record, strict_allow_default=True, disable_tuple_notation=is_derived
+        )
         return output.getvalue()
 
     def decode(self, schema_id: int, body: bytes) -> T:

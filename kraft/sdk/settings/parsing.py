@@ -116,6 +116,8 @@ def _converted(written: str, value: object, kind: object) -> object:
 
 def _servers(settings: ClientSettings) -> str:
     """Normalize to `host:port,…`. Other clients allow a listener's name in front, and a missing port."""
+    if "@" in settings.get("bootstrap_servers", ""):
+        raise SettingsError("bootstrap_servers holds credentials. Set sasl_username and sasl_password.")
     servers = []
     for item in filter(None, map(str.strip, settings.get("bootstrap_servers", "").split(","))):
         listener, _, address = item.rpartition("://")

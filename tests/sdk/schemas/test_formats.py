@@ -170,3 +170,10 @@ async def test_a_missing_library_names_its_extra(small, monkeypatch: pytest.Monk
     monkeypatch.setitem(sys.modules, "jsonschema", None)
     with pytest.raises(kraft.UsageError, match="extra `json-schema`"):
         kraft.SchemaRegistry(small.url).json_schema(dict, schema={})
+
+
+@pytest.mark.parametrize("tags", [(), ("a", "b"), ("a", "b", "c")])
+async def test_a_tuple_in_an_avro_union_is_an_array(small, tags) -> None:
+    kind = make_dataclass("Tagged", [("tags", tuple[str, ...] | None)])
+    serializer = kraft.SchemaRegistry(small.url).avro(kind)
+    assert await read(serializer, await written(serializer, kind(tags))) == kind(tags)

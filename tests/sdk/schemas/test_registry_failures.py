@@ -130,3 +130,9 @@ async def test_an_outage_neither_sends_nor_skips_a_record(small, bootstrap, name
                 return
         async with orders.read(group=name) as records:
             assert (await anext(records)).value == ORDER
+
+
+@pytest.mark.parametrize("password", ["/hush", "12/hush", "#hush", "?hush"])
+def test_a_password_is_not_taken_for_a_path(password: str) -> None:
+    with pytest.raises(kraft.SettingsError, match="password="):
+        kraft.SchemaRegistry(f"http://me:{password}@127.0.0.1")

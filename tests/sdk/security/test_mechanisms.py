@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import aiohttp
 import pytest
 
 from kraft import SecurityError
@@ -118,3 +119,13 @@ async def test_a_function_must_return_a_token(result) -> None:
 async def test_a_function_that_hangs_is_given_up() -> None:
     with pytest.raises(SecurityError, match="TimeoutError"):
         await TokenLogin(asyncio.Event().wait, timeout=0).prepare()
+
+
+async def test_a_failed_token_request_does_not_show_its_headers() -> None:
+    async def token() -> str:
+        request = aiohttp.RequestInfo("issuer", "POST", {"Authorization": "Basic hush"}, "issuer")
+        raise aiohttp.ClientResponseError(request, (), status=503)
+
+    with pytest.raises(SecurityError, match="503") as raised:
+        await TokenLogin(token).prepare()
+    assert "hush" not in str(raised.value)

@@ -127,6 +127,9 @@ def test_a_reader_overrides_only_settings_for_reading() -> None:
         ({"ssl_context": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), "ssl_cafile": "a"}, "beside ssl_context"),
         ({"ssl_cafile": "missing.pem"}, "cannot read missing.pem"),
         ({"ssl_keyfile": "-----BEGIN PRIVATE KEY-----\nhush"}, "instead of a path"),
+        ({"ssl_keyfile": "-----BEGIN PRIVATE KEY----- hush"}, "instead of a path"),
+        ({"bootstrap_servers": "SASL_SSL://me:hush@a:1"}, "sasl_password"),
+        ({"bootstrap_servers": "me:hush@a:1"}, "sasl_password"),
         ({"ssl.ca.pem": "hush"}, "no valid certificate"),
     ],
 )
