@@ -277,6 +277,7 @@ class LogContent:
         if count == len(self.segments.all):
             self.roll()
         self.segments.remove_first(count)
+        self.producers.forget_deleted_gap(self.segments.first_offset)
         self.advance_start(self.segments.first_offset)
 
     # Replacing segments.

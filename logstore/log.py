@@ -309,7 +309,10 @@ class Log:
         return max(unstable, self._content.start_offset)
 
     def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]]:
-        """(producer id, first offset) of the aborted transactions with records in [start, end)."""
+        """(producer id, first offset) of the aborted transactions with records in [start, end).
+        Raises StorageError, or KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide an outcome."""
+        if gap := self._content.producers.gap:
+            self.integrity.refuse_transactions(max(start, gap.start), min(end, gap.end))
         return self._content.segments.aborted_transactions(start, end)
 
     def expire_producers(self, now_ms: int) -> int:
@@ -324,7 +327,10 @@ class Log:
         if offset < self._content.segments.first_offset:
             self._content.reset(offset)
         elif offset <= self._content.end_offset:
+            gap = self.producers.gap
             self._content.truncate(offset)
+            if self.producers.gap not in (None, gap):
+                self.integrity.doubt_all()  # the next verification locates the damage
 
     def reset_to(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""

@@ -55,6 +55,8 @@ class Compaction:
         first = content.cleaned_to
         if not content.start_offset <= first <= content.end_offset:
             first = content.start_offset
+        if gap := content.producers.gap:
+            stable_offset = min(stable_offset, gap.start)
         return find_dirt(
             content.segments.all, content.config, first_dirty=first, up_to=stable_offset, now_ms=now_ms
         )

@@ -18,7 +18,10 @@ TIME_INDEX = ".timeindex"
 ABORTED_INDEX = ".txnindex"
 PRODUCER_SNAPSHOT = ".snapshot"
 INCOMPLETE_SNAPSHOTS = ".incomplete"
-"""An empty file: the producer snapshots from its offset on lack the effect of a corrupt batch."""
+"""A mark: the producer snapshots from its offset on lack the effect of a corrupt batch.
+
+The file is empty, or holds a `ReplayGap` as two int64.
+"""
 DELETED = ".deleted"
 """The suffix of a deleted file that may still have readers."""
 

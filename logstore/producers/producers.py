@@ -98,10 +98,17 @@ class FinishedTransaction(NamedTuple):
     last_offset: int
 
 
+class ReplayGap(NamedTuple):
+    """The offsets [start, end) whose transactions have an unknown outcome, since a replay skipped batches."""
+
+    start: int
+    end: int
+
+
 class ProducerStates:
     """All producers of one partition by id, and the transactions that keep the last stable offset back."""
 
-    __slots__ = ("_finished", "_open", "_states", "incomplete", "verifications")
+    __slots__ = ("_finished", "_open", "_states", "gap", "verifications")
 
     def __init__(self, states: Iterable[ProducerState] = ()) -> None:
         self._states = {state.producer_id: state for state in states}
@@ -114,8 +121,12 @@ class ProducerStates:
         self._open: dict[int, int] = dict(sorted(opened))
         self._finished: list[FinishedTransaction] = []
         self.verifications = Verifications()
-        self.incomplete = False
+        self.gap: ReplayGap | None = None
+
+    @property
+    def incomplete(self) -> bool:
         """Whether a corrupt batch prevented a full replay."""
+        return self.gap is not None
 
     def __len__(self) -> int:
         return len(self._states)
@@ -264,6 +275,27 @@ class ProducerStates:
                         )
                     )
 
+    def note_gap(self, start: int, end: int) -> None:
+        """Note that a replay skips batches in [start, end). They may have ended any open transaction."""
+        start = min(start, next(iter(self._open), start))
+        known = self.gap or ReplayGap(start, end)
+        self.gap = ReplayGap(min(known.start, start), max(known.end, end))
+
+    def forget_deleted_gap(self, first_offset: int) -> bool:
+        """Forget a gap before the first segment; return whether that has closed a transaction.
+
+        A transaction without batches after the gap is closed, since its marker may never come.
+        """
+        if self.gap is None or self.gap.end > first_offset:
+            return False
+        end, self.gap = self.gap.end, None
+        ended = [
+            start for start, owner in self._open.items() if max(start, self._states[owner].last_offset) < end
+        ]
+        for start in ended:
+            self._states[self._open.pop(start)].transaction_start = None
+        return bool(ended)
+
     def first_undecided(self) -> int | None:
         """First offset of the earliest transaction that is open, None without one."""
         return next(iter(self._open), None)
@@ -287,7 +319,7 @@ class ProducerStates:
 
     def reach(self, offset: int) -> bool:
         """Whether any state may come from batches at or after `offset`."""
-        return bool(self._finished) or any(
+        return bool(self._finished or self.gap) or any(
             state.last_offset >= offset
             or state.transaction_start is not None
             or state.coordinator_epoch != NO_EPOCH

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 
 from kafkawire.aliases import Buffer
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, ControlRecord, check_crc, parse_control_record, records
 from logstore.producers.producers import ProducerStates
 from logstore.producers.snapshots import SnapshotFiles
@@ -77,6 +77,7 @@ def load_producers(
     if start is None or start < first:
         # A snapshot from before the first segment may hold transactions whose markers are deleted.
         return first, ProducerStates()
+    states.forget_deleted_gap(first)
     if len(states):
         _remember_earlier(states, segments, start)
     return start, states
@@ -99,6 +100,10 @@ def replay_segment(
     Batches that are appended between the steps count too. Raises StorageError.
     """
     aborted = AbortedTransactions()
+
+    def note_gap() -> None:
+        states.note_gap(max(start, segment.base_offset), int(min(end, segment.next_offset)))
+
     try:
         resume_at = segment.locate(start)
         yield None
@@ -106,16 +111,19 @@ def replay_segment(
             for done, (position, header) in enumerate(segment.scan(resume_at), 1):
                 if header.base_offset >= end:
                     return aborted
-                if transaction := _note_unverified(states, segment, position, header, now_ms):
-                    aborted.append(transaction)
+                try:
+                    if transaction := _note_unverified(states, segment, position, header, now_ms):
+                        aborted.append(transaction)
+                except KafkaError:
+                    note_gap()
                 resume_at = position + header.size
                 if done % _BATCHES_PER_STEP == 0:
                     yield None
             if resume_at < size:  # a corrupt length ended the scan
-                states.incomplete = True
+                note_gap()
                 break
     except KafkaError:
-        states.incomplete = True
+        note_gap()
     return aborted
 
 
@@ -128,8 +136,8 @@ def _note_unverified(
         return note_stored_batch(states, segment, position, header, now_ms)
     batch = segment.file.read_at(position, header.size)
     if not check_crc(batch, 0, header):
-        states.incomplete = True
-    elif header.has_producer:
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "the checksum is wrong")
+    if header.has_producer:
         return note_batch(states, header, control_of(batch, 0, header), header.base_offset, now_ms)
     return None
 

@@ -25,7 +25,7 @@ from logstore.disk.files import (
     write_whole,
 )
 from logstore.disk.storage import Storage
-from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch
+from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
 
 BATCHES_PER_SNAPSHOT = 2000
 """Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
@@ -36,6 +36,7 @@ _VERSION = 1
 _PREFIX = Struct(">hI")
 _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")
+_GAP = Struct(">qq")
 _NONE = -1
 
 
@@ -105,8 +106,8 @@ class SnapshotFiles:
     def save(self, offset: int, states: ProducerStates) -> str:
         """Write the snapshot at `offset` and return its path; raises StorageError."""
         path = path_of(self._directory, offset, PRODUCER_SNAPSHOT)
-        if states.incomplete and not self._is_incomplete(offset):
-            write_whole(self._storage, path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS), b"")
+        if states.gap is not None and states.gap != self._gap_at(offset):
+            self._mark(offset, states.gap)
         write_whole(self._storage, path, encode_snapshot(states))
         return path
 
@@ -124,26 +125,42 @@ class SnapshotFiles:
             except CorruptSnapshotError:
                 self._storage.remove(path)
             else:
-                states.incomplete = self._is_incomplete(offset)
+                states.gap = self._gap_at(offset)
                 return offset, states
         return None, ProducerStates()
 
-    def _is_incomplete(self, offset: int) -> bool:
-        return any(first <= offset for first in self.offsets(INCOMPLETE_SNAPSHOTS))
+    def _mark(self, offset: int, gap: ReplayGap) -> None:
+        path = path_of(self._directory, offset, INCOMPLETE_SNAPSHOTS)
+        write_whole(self._storage, path, _GAP.pack(*gap), durable=True)
+
+    def _gap_at(self, offset: int) -> ReplayGap | None:
+        """The gap of the snapshot at `offset`. A mark without a range stands for all earlier offsets."""
+        mark = max((found for found in self.offsets(INCOMPLETE_SNAPSHOTS) if found <= offset), default=None)
+        if mark is None:
+            return None
+        data = read_whole(self._storage, path_of(self._directory, mark, INCOMPLETE_SNAPSHOTS)) or b""
+        return ReplayGap(*_GAP.unpack(data)) if len(data) == _GAP.size else ReplayGap(0, mark)
+
+    def remove_stale_marks(self, first_offset: int) -> None:
+        """Remove the marks of deleted gaps, unless a snapshot has a transaction that a gap left open."""
+        if marks := [found for found in self.offsets(INCOMPLETE_SNAPSHOTS) if found <= first_offset]:
+            offset, states = self.load(at_most=first_offset)
+            if offset == first_offset and not states.forget_deleted_gap(offset) and not states.incomplete:
+                self._remove(marks, INCOMPLETE_SNAPSHOTS)
 
     def remove_after(self, offset: int) -> None:
         """Remove the snapshots after `offset`."""
         for suffix in (PRODUCER_SNAPSHOT, INCOMPLETE_SNAPSHOTS):
             self._remove((found for found in self.offsets(suffix) if found > offset), suffix)
 
-    def keep_rebuilt(self, start: int, complete: Mapping[int, bool]) -> None:
+    def keep_rebuilt(self, start: int, complete: Mapping[int, bool], gap: ReplayGap | None) -> None:
         """Remove the snapshots after `start`, except the rebuilt snapshots.
 
-        `complete` tells for each rebuilt offset whether its state is complete.
+        `complete` tells for each rebuilt offset whether its state is complete. The other states get `gap`.
         """
         marked = min((offset for offset in complete if not complete[offset]), default=None)
-        if marked is not None:
-            write_whole(self._storage, path_of(self._directory, marked, INCOMPLETE_SNAPSHOTS), b"")
+        if marked is not None and gap is not None:
+            self._mark(marked, gap)
         self._remove(found for found in self.offsets() if found > start and found not in complete)
         marks = self.offsets(INCOMPLETE_SNAPSHOTS)
         self._remove((found for found in marks if found > start and found != marked), INCOMPLETE_SNAPSHOTS)

@@ -28,7 +28,7 @@ from logstore.recovery.epoch_evidence import (
     neighbours,
 )
 from logstore.segments.aborted import AbortedTransaction
-from logstore.segments.scan import scan_valid
+from logstore.segments.scan import scan_headers, scan_valid
 from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
@@ -239,6 +239,16 @@ class Integrity:
         self._note(segments.all[segments.holding(offset)], offset)
         return _damaged(offset)
 
+    def refuse_transactions(self, start: int, end: int) -> None:
+        """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError."""
+        while (
+            start < end and (found := self.content.segments.read_closed(start, MOST_AT_ONCE, end, True)).size
+        ):
+            for _, header in scan_headers(found.file, found.position, found.position + found.size):
+                if header.is_transactional and not header.is_control:
+                    raise _unknown_outcome(header.base_offset)
+            start = found.next_offset
+
     # Background verification.
 
     def look(self, chunk: int) -> LogSteps[None]:
@@ -313,12 +323,23 @@ class Integrity:
 
     def aborted(self, start: int, end: int) -> list[AbortedTransaction]:
         """The aborted transactions whose markers lie in [start, end), for a replica that copies this
-        range."""
-        return [each for each in self.content.segments.aborted_from(start) if each.last_offset < end]
+        range. Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start."""
+        found = [each for each in self.content.segments.aborted_from(start) if each.last_offset < end]
+        if gap := self.content.producers.gap:
+            for each in found:
+                if each.first_offset < gap.end and each.last_offset >= gap.start:
+                    raise _unknown_outcome(each.first_offset)
+        return found
 
 
 def _touches(doubt: Doubt, found: LogSlice) -> bool:
     return found.position < doubt.end and found.position + found.size > doubt.start
+
+
+def _unknown_outcome(offset: int) -> KafkaError:
+    return KafkaError(
+        ErrorCode.CORRUPT_MESSAGE, f"a damaged batch may hide the end of the transaction at offset {offset}"
+    )
 
 
 def _damaged(offset: int) -> KafkaError:

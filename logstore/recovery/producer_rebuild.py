@@ -55,22 +55,31 @@ class ProducerRebuild:
         """Replay the segments from `end` on, and rewrite their snapshots and transaction indexes."""
         content, states = self._content, self.states
         start, old_end = self._end, content.end_offset
+        self._keep_old_gap()
         while later := [each for each in content.segments.all if each.base_offset >= start]:
             for segment in later:
                 base_offset = segment.base_offset
-                content.snapshots.save(base_offset, states)
+                content.durability.unsynced.append(content.snapshots.save(base_offset, states))
                 self._complete[base_offset] = not states.incomplete
                 if base_offset < old_end and not (yield from _is_intact(segment, chunk)):
-                    states.incomplete = True  # the repair of this segment rebuilds the state again
+                    # The repair of this segment rebuilds the state again.
+                    states.note_gap(base_offset, segment.next_offset)
                 aborted = yield from replay_segment(states, segment, base_offset, math.inf, content.now_ms)
+                self._keep_old_gap()
                 if not states.incomplete and list(aborted) != list(segment.aborted):
                     segment.aborted = aborted
                     segment.save_aborted()
             start = later[-1].base_offset + 1
 
+    def _keep_old_gap(self) -> None:
+        """Add the log's gap to an incomplete state, which cannot correct the transaction indexes."""
+        if self.states.incomplete and (gap := self._content.producers.gap):
+            self.states.note_gap(*gap)
+
     def install(self) -> None:
         """Replace the log's producer state. Call in the last step of `replay_later`."""
-        self._content.snapshots.keep_rebuilt(self._start, self._complete)
+        self._content.snapshots.keep_rebuilt(self._start, self._complete, self.states.gap)
+        self.states.forget_deleted_gap(self._content.segments.first_offset)
         self.states.verifications = self._content.producers.verifications
         self._content.producers = self.states
 

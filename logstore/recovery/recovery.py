@@ -125,6 +125,8 @@ class LogLoader:
         if changed or (known or []) != epochs.entries or (self._doubts_syncs and not clean):
             write_epochs(self._storage, self._directory, epochs.entries, durable=True)
         self._snapshots.remove_strays(segment.base_offset for segment in self._segments)
+        if first_offset := self._segments[0].base_offset:
+            self._snapshots.remove_stale_marks(first_offset)
         producers.expire(self._now_ms, self._config.producer_id_expiration_ms)
         inherited += self._rotten
         return LoadedLog(self._segments, epochs, producers, self._recovered, self._unsynced, inherited)
@@ -257,10 +259,13 @@ class LogLoader:
         while segment.size < file_size and segment.next_offset < min(self._recovery_point, limit):
             if segment not in self._rotten:
                 self._rotten.append(segment)
-                producers.incomplete = True
             after = segment.next_offset
             found = find_right_batch(segment.file, segment.size, file_size, after=after, limit=limit)
             segment.size = file_size if found is None else found
+            gap_end = self._recovery_point if is_last else limit
+            if found is not None:
+                gap_end = min(gap_end, read_header(segment.file.read_at(found, BATCH_OVERHEAD)).base_offset)
+            producers.note_gap(after, gap_end)
             if found is not None:
                 self._note_batches(segment, limit, producers, epochs)
         if segment in self._rotten and not is_last:

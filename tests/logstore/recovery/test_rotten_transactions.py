@@ -6,6 +6,7 @@ import contextlib
 
 import pytest
 
+from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch
 from logstore.config import LogConfig
 from logstore.log import Origin
@@ -34,7 +35,7 @@ def append(replica: Replica, history: str) -> None:
         if letter in MARKERS:
             batch = build_control_batch(MARKERS[letter], timestamp=NOW_MS, coordinator_epoch=0, **producer)
         else:
-            options = {"transactional": True, **producer} if letter == "t" else {}
+            options = {"transactional": True, "base_sequence": 0, **producer} if letter == "t" else {}
             batch = build_batch([(NOW_MS, None, b"")], **options)
         replica.log.append_as_leader(batch, 0, NOW_MS, origin=Origin.COORDINATOR)
 
@@ -209,3 +210,92 @@ def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, of
     look_at_all(replica.log, do_all)
     repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(4) == 4
+
+
+def recovered(history: str, rotten: int) -> Replica:
+    """A log whose recovery has skipped the batch at offset `rotten`."""
+    replica = written(history)
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[rotten], MAGIC_BIT)
+    replica.log = replica.open(recovery_point=rotten + 1)
+    return replica
+
+
+def refused(replica: Replica) -> list[int]:
+    """The offsets at which a reader of committed records gets an error."""
+    log, found = replica.log, []
+    for offset in range(log.start_offset, log.end_offset):
+        try:
+            log.aborted_transactions(offset, log.read(offset, 1, up_to=log.end_offset).next_offset)
+        except KafkaError:
+            found.append(offset)
+    return found
+
+
+@pytest.mark.parametrize("history", ["tCtpCtAp", "tCtpAtCp"])
+def test_only_records_of_unknown_outcome_are_refused_until_the_repair(do_all: DoAll, history: str) -> None:
+    replica = recovered(history, 4)
+    for _ in range(2):
+        assert refused(replica) == [2, 4]
+        restart(replica)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, written(history).log, do_all)
+    for _ in range(2):
+        assert refused(replica) == []
+        restart(replica)
+
+
+def test_records_stay_refused_while_a_second_corrupt_segment_blocks_the_rebuild(do_all: DoAll) -> None:
+    replica = recovered("tCtpAp", 1)
+    rot(replica, replica.segments()[3], 30)
+    for left in ([0, 2, 3], []):
+        look_at_all(replica.log, do_all)
+        repair(replica.log, written("tCtpAp").log, do_all)
+        restart(replica)
+        assert refused(replica) == left
+
+
+def test_compaction_stops_before_records_of_unknown_outcome() -> None:
+    assert recovered("ptpCtAp", 3).log.compaction.dirt(7, NOW_MS).end == 1
+
+
+def test_a_doubtful_abort_is_not_copied_to_another_replica() -> None:
+    integrity = recovered("tCtAtAp", 1).log.integrity
+    assert [each.first_offset for each in integrity.aborted(4, 7)] == [4]
+    with pytest.raises(KafkaError):
+        integrity.aborted(3, 4)
+
+
+@pytest.mark.parametrize(("history", "stable"), [("tCpp", 4), ("tCtp", 2), ("tptp", 2)])
+def test_retention_of_the_corrupt_segment_completes_producer_state(history: str, stable: int) -> None:
+    replica = recovered(history, 1)
+    replica.log.advance_start(2)
+    assert replica.log.apply_retention(NOW_MS, 4) == 2
+    for recovery_point in (4, 2, 4):
+        assert replica.log.last_stable_offset(4) == stable
+        assert not replica.log.producers.incomplete
+        replica.log = replica.open(recovery_point=recovery_point)
+
+
+def test_a_mark_is_removed_after_the_last_snapshot_that_needs_it() -> None:
+    replica = recovered("tCp", 1)
+    for start in (2, 3):
+        replica.log.advance_start(start)
+        replica.log.apply_retention(NOW_MS, start)
+        append(replica, "p|")
+    assert not [name for name in replica.storage.list(DIRECTORY) if name.endswith(".incomplete")]
+
+
+def test_a_truncation_of_the_corrupt_batch_completes_producer_state() -> None:
+    replica = recovered("ppp", 1)
+    replica.log.truncate_to(1)
+    append(replica, "tC|")
+    assert not replica.log.producers.incomplete
+
+
+def test_a_repair_is_due_when_a_truncation_meets_a_corrupt_batch(do_all: DoAll) -> None:
+    replica = written("tCpp", 1000)
+    replica.storage.flip_bit(replica.segments()[0], 8 * 50)
+    replica.log.truncate_to(3)
+    look_at_all(replica.log, do_all)
+    assert replica.log.integrity.damaged
