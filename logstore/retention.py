@@ -95,7 +95,8 @@ def _largest_timestamp(segment: Segment) -> int:
     timestamp, _ = segment.largest_timestamp
     if timestamp == NO_TIMESTAMP and segment.size:
         was_loaded = segment.loaded
-        timestamp = max(header.largest_timestamp for header in segment.last_headers(1, _TAIL))
+        last = segment.last_headers(1, _TAIL)
+        timestamp = max((header.largest_timestamp for header in last), default=NO_TIMESTAMP)
         if not was_loaded:
             segment.release()
     return timestamp

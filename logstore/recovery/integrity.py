@@ -247,7 +247,7 @@ class Integrity:
             for _, header in scan_headers(found.file, found.position, found.position + found.size):
                 if header.is_transactional and not header.is_control:
                     raise _unknown_outcome(header.base_offset)
-            start = found.next_offset
+            start = max(start + 1, found.next_offset)
 
     # Background verification.
 

@@ -264,7 +264,10 @@ class LogLoader:
             segment.size = file_size if found is None else found
             gap_end = self._recovery_point if is_last else limit
             if found is not None:
-                gap_end = min(gap_end, read_header(segment.file.read_at(found, BATCH_OVERHEAD)).base_offset)
+                resumes_at = read_header(segment.file.read_at(found, BATCH_OVERHEAD)).base_offset
+                gap_end = min(gap_end, resumes_at)
+                if resumes_at == self._recovery_point:
+                    segment.next_offset = resumes_at  # the corrupt batch was the last synced batch
             producers.note_gap(after, gap_end)
             if found is not None:
                 self._note_batches(segment, limit, producers, epochs)

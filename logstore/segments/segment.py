@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BatchHeader, check_crc, read_header
 from logstore.disk.files import ABORTED_INDEX, LOG, path_of, read_whole, write_whole
 from logstore.disk.storage import Storage, StorageError
@@ -149,7 +149,8 @@ class Segment:
         self.size = position
         indexes.truncate(position, offset)
         self.aborted.truncate(offset)
-        self._trusting_index(self.load_tail)
+        if not self._trusting_index(self.load_tail):
+            raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a wrong batch length at offset {self.next_offset}")
 
     # Opening.
 

@@ -1,0 +1,38 @@
+"""A corrupt batch costs neither the records after it nor the broker."""
+
+from __future__ import annotations
+
+from logstore.config import LogConfig
+from tests.rotten_logs import NOW_MS, Replica, append, batches_of
+
+LENGTH_AT = 9
+
+
+def with_rotten_length(count: int, offset: int, recovery_point: int) -> Replica:
+    """A recovered log of `count` batches, whose batch at `offset` seems longer than the file."""
+    replica = Replica(LogConfig())
+    for _ in range(count):
+        append(replica.log, 0, 0)
+    position = replica.log.read(offset, 1, up_to=count).position
+    replica.close_cleanly()
+    replica.storage.flip_bit(replica.segments()[0], 8 * (position + LENGTH_AT))
+    replica.log = replica.open(recovery_point=recovery_point)
+    return replica
+
+
+def test_recovery_keeps_the_records_after_the_last_synced_batch() -> None:
+    assert with_rotten_length(5, 1, recovery_point=2).log.end_offset == 5
+
+
+def test_records_appended_after_a_truncation_survive_a_kill() -> None:
+    replica = with_rotten_length(5, 1, recovery_point=5)
+    replica.log.truncate_to(3)
+    append(replica.log, 0, 1)
+    log = replica.open(recovery_point=replica.log.recovery_point)
+    assert len(batches_of(log)) == replica.log.end_offset
+
+
+def test_a_segment_without_a_readable_batch_expires() -> None:
+    log = with_rotten_length(1, 0, recovery_point=1).log
+    assert log.apply_retention(NOW_MS, 1) == 0
+    assert log.apply_retention(2 * NOW_MS, 1) == 1
