@@ -60,6 +60,11 @@ class ClientRuntime:
             self._parts[kind] = kind(self)
         return cast(P, self._parts[kind])
 
+    @property
+    def is_closing(self) -> bool:
+        """Whether `close` is under way."""
+        return self._closing.locked()
+
     def clock_ms(self) -> int:
         """Milliseconds since the epoch."""
         return time.time_ns() // 1_000_000

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
+from functools import partial
 from itertools import repeat
 from typing import TYPE_CHECKING, Generic, Literal, Self
 
 from kraft.sdk.typed_topic import K, V
 from kraft.sync.loop_thread import LoopThread
+from kraft.sync.workers import JobInterruptedError
 
 if TYPE_CHECKING:
     from kraft.client.consuming.offset_lookup import TopicPartition
@@ -76,7 +79,26 @@ class SyncReader(Generic[K, V]):
     ) -> None:
         """Call a function for each record, on up to `concurrency` threads at once, each key in order."""
         run = self._loop.in_worker(handler)
-        self._loop.call(self._twin.handle, run, concurrency=concurrency, timeout=timeout, until_end=until_end)
+        exits: list[BaseException] = []
+
+        async def attempt(owner: asyncio.Task[None] | None, record: ConsumerRecord[K, V]) -> None:
+            try:
+                await run(record)
+            except JobInterruptedError as error:
+                if isinstance(error.__cause__, SystemExit | KeyboardInterrupt) and owner and not exits:
+                    exits.append(error.__cause__)
+                    owner.cancel()  # the program is ending; the record is not at fault
+                raise
+
+        async def handle() -> None:
+            each = partial(attempt, asyncio.current_task())
+            await self._twin.handle(each, concurrency=concurrency, timeout=timeout, until_end=until_end)
+
+        try:
+            self._loop.call(handle)
+        finally:
+            if exits:
+                raise exits[0] from None
 
     @property
     def assignment(self) -> tuple[TopicPartition, ...]:

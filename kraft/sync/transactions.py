@@ -79,7 +79,8 @@ class SyncProcessor(Generic[K, V]):
 
     def _without_block(self) -> Iterator[RecordTransaction[K, V]]:
         with self:
-            yield from self
+            self._is_entered = False  # a second loop must fail to open the processor
+            yield from iter(self.__next__, None)
 
     def __next__(self) -> RecordTransaction[K, V]:
         return RecordTransaction(self._loop, self._loop.next_of(self._twin))

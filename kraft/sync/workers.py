@@ -43,6 +43,8 @@ class BlockingJob:
         except BaseException as error:
             passes = isinstance(error, Exception) and not isinstance(error, StopIteration)
             failure = error if passes else JobInterruptedError(f"The function raised {error!r}")
+            if not passes:
+                failure.__cause__ = error
             self._report(partial(self.result.set_exception, failure))
             if not isinstance(error, Exception):
                 raise

@@ -151,6 +151,23 @@ class TransactionalProducer:
         await self._init(requests.NOBODY)
         self.state = Ready()
 
+    async def check_not_fenced(self) -> None:
+        """Raise FatalTransactionError if the producer is fenced. The check aborts an open transaction.
+
+        Call this between a failure and the next `init`, which would fence the producer's successor.
+        """
+        if self._producer == requests.NOBODY:
+            return
+        self.state = Uninitialized()
+        request = requests.end_request(self.transactional_id, self._producer, commit=False)
+        try:
+            await self._ask(ApiKey.END_TXN, request, top_error, None if self._implicit else 4)
+        except KafkaError as error:
+            if error.code in (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH):
+                raise self._dead(error) from error
+            if error.code not in (ErrorCode.INVALID_TXN_STATE, ErrorCode.INVALID_PRODUCER_ID_MAPPING):
+                raise KafkaError(error.code, error.message) from error
+
     async def _init(self, producer: Producer) -> None:
         request = requests.init_request(self.transactional_id, self.transactions.timeout, producer)
         try:

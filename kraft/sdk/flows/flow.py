@@ -33,7 +33,9 @@ class RecordFlow(Generic[K, V]):
     A `transactional` flow never commits plainly: a delayed plain commit could undo a transaction's offsets.
     """
 
-    def __init__(self, runtime: ClientRuntime, feed: RecordFeed[K, V], *, transactional: bool) -> None:
+    def __init__(
+        self, runtime: ClientRuntime, feed: RecordFeed[K, V], *, transactional: bool, copies: bool
+    ) -> None:
         self._committer: ProgressCommitter | None = None
         self._runtime = runtime
         self._feed = feed
@@ -51,7 +53,7 @@ class RecordFlow(Generic[K, V]):
         settings = feed.settings
         if transactional:
             prefix = settings.get("transactional_id", settings["group_id"])
-            self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS)
+            self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS, copies=copies)
         interval, patience = (
             settings["auto_commit_interval_ms"] / 1000,
             producer_options(settings).delivery_timeout,

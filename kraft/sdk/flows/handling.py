@@ -21,7 +21,7 @@ import msgspec
 from kraft.client.consuming.group_consumer import Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.producing.batches import headers_size, record_size
-from kraft.sdk.errors import HandlerError, HandlerTimeoutError
+from kraft.sdk.errors import CLOSED, ClientClosedError, HandlerError, HandlerTimeoutError, UsageError
 from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
@@ -51,6 +51,8 @@ class _Attempt(msgspec.Struct, Generic[K, V]):
     job: KeyedJob[ConsumerRecord[K, V]]
     deadline: float
     is_decoded: bool = False
+    is_stuck: bool = False
+    """Whether the handler has outlasted a cancellation by `GRACE`."""
     timeout: HandlerTimeoutError | None = None
 
 
@@ -66,7 +68,7 @@ class KeyedHandling(RecordFlow[K, V]):
         concurrency: int,
         timeout: float,
     ) -> None:
-        super().__init__(runtime, feed, transactional=policy.dead_letter is not None)
+        super().__init__(runtime, feed, transactional=policy.dead_letter is not None, copies=True)
         self._policy = policy
         self._handler = handler
         self._concurrency = concurrency
@@ -80,7 +82,7 @@ class KeyedHandling(RecordFlow[K, V]):
         self._paused: set[TopicPartition] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._wake_at = math.inf
-        self._attempt_ended = asyncio.Event()
+        self._changed = asyncio.Event()
         self._failure: BaseException | None = None
         self._stopped = asyncio.Event()
 
@@ -106,6 +108,7 @@ class KeyedHandling(RecordFlow[K, V]):
         """Let the started records finish. Waits for the end of `run`, unless `run` waits for the caller."""
         self._is_stopping = True
         self._queues.wind_down(self._queues.partitions)
+        self._changed.set()
         if _current.get() is not self:
             await self._stopped.wait()
 
@@ -176,7 +179,7 @@ class KeyedHandling(RecordFlow[K, V]):
             attempt.deadline = self._loop.time() + GRACE
             task.cancel()
         else:  # a retry beside the running attempt would break the key's order
-            attempt.deadline = math.inf
+            attempt.deadline, attempt.is_stuck = math.inf, True
             advice = "Let CancelledError pass, and give blocking calls a timeout."
             self._fail(HandlerTimeoutError(f"{problem}, and cannot be cancelled. {advice}"))
 
@@ -186,16 +189,20 @@ class KeyedHandling(RecordFlow[K, V]):
         attempt.is_decoded = True
         if inspect.isawaitable(result := self._handler(record)):
             await result
+        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise UsageError("The handler is a generator, so its body has not run. Remove the `yield`.")
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         attempt = self._running.pop(task)
-        self._attempt_ended.set()
+        self._changed.set()
         error = _error_of(task)
         if attempt.timeout is not None:
             attempt.timeout.__cause__, error = error, attempt.timeout
         is_cancelled = self._owner is not None and self._owner.cancelling() > self._cancellations
         if error is not None and (is_cancelled or isinstance(error, KeyboardInterrupt | SystemExit)):
             self._fail(asyncio.CancelledError())  # the program is ending; the record is not at fault
+        elif error is not None and self._runtime.is_closing:  # the handler may have used the client
+            self._fail(ClientClosedError(CLOSED))
         elif self._queues.holds(attempt.job):
             try:
                 self._settle(attempt, error)
@@ -226,6 +233,7 @@ class KeyedHandling(RecordFlow[K, V]):
     def _fail(self, error: BaseException) -> None:
         if self._failure is None:
             self._failure = error
+        self._changed.set()
 
     # -- giving up partitions ---------------------------------------------------------------------
 
@@ -234,16 +242,28 @@ class KeyedHandling(RecordFlow[K, V]):
             await self._wind_down(partitions)
         self._queues.drop(partitions)
         self._apply_backpressure()
-        tasks = [task for task, attempt in self._running.items() if not self._queues.holds(attempt.job)]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            _, stuck = await asyncio.wait(tasks, timeout=GRACE)
-            if stuck:  # the partition may come back, and its keys would then run twice at once
-                self._fail(HandlerTimeoutError("A handler cannot be cancelled. Let CancelledError pass."))
+        self._changed.set()
+        await self._cancel_dropped()
         if not self._queues.partitions and not self._running and self._timer is not None:
             self._timer.cancel()
             self._wake_at = math.inf
+
+    async def _cancel_dropped(self) -> None:
+        """End the attempts of dropped records. A thread cannot be cancelled, and may use up its timeout."""
+        dropped = {task: each for task, each in self._running.items() if not self._queues.holds(each.job)}
+        for task in dropped:
+            task.cancel()
+        if awaited := [task for task, attempt in dropped.items() if not attempt.is_stuck]:
+            _, stuck = await asyncio.wait(awaited, timeout=GRACE)
+            for task in stuck:
+                dropped[task].is_stuck = True
+        # The partition may come back, and its keys would then run twice at once.
+        while self._failure is None and not all(task.done() for task in dropped):
+            self._changed.clear()
+            if self._is_stopping:
+                self._fail(HandlerTimeoutError("A handler cannot be cancelled. Let CancelledError pass."))
+            else:
+                await self._changed.wait()
 
     async def _wind_down(self, partitions: Partitions) -> None:
         """Finish the records up to the newest started record, so that the next owner repeats none."""
@@ -252,10 +272,11 @@ class KeyedHandling(RecordFlow[K, V]):
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline):
                 while any(each in queues for each in partitions) and (
-                    self._running or (self._failure is None and queues.next_retry < deadline)
+                    any(not each.is_stuck for each in self._running.values())
+                    or (self._failure is None and queues.next_retry < deadline)
                 ):
-                    self._attempt_ended.clear()
-                    await self._attempt_ended.wait()
+                    self._changed.clear()
+                    await self._changed.wait()
 
 
 def _error_of(task: asyncio.Task[None]) -> BaseException | None:

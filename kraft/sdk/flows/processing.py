@@ -73,7 +73,10 @@ class AsyncProcessor(Generic[K, V]):
     again. Without the block, `break` looks like an exception, and leaves its record unfinished.
     """
 
-    def __init__(self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool) -> None:
+    def __init__(
+        self, topic: TypedTopic[K, V], options: ReadOptions, *, until_end: bool, copies: bool = False
+    ) -> None:
+        self._copies = copies
         self._runtime = topic.runtime
         self._feed = RecordFeed(topic.runtime, [topic.name], lambda _: topic, options)
         if self._feed.member is None:
@@ -86,10 +89,11 @@ class AsyncProcessor(Generic[K, V]):
         self._flow: RecordFlow[K, V] | None = None
         self._current: RecordTransaction[K, V] | None = None
         self._is_stopped = False
+        self._is_bare = False
 
     async def __aenter__(self) -> Self:
         await self._feed.open()
-        self._flow = RecordFlow(self._runtime, self._feed, transactional=True)
+        self._flow = RecordFlow(self._runtime, self._feed, transactional=True, copies=self._copies)
         relay_beside(self._runtime, self._feed, self._options)
         try:
             if self._until_end:
@@ -119,12 +123,15 @@ class AsyncProcessor(Generic[K, V]):
                 )
 
     def __aiter__(self) -> AsyncIterator[RecordTransaction[K, V]]:
+        if self._is_bare:  # a second loop would count the first loop's failed record as finished
+            raise UsageError("The processor has run its loop. Call process() again for another loop.")
         return self._without_block() if self._flow is None else self
 
     async def _without_block(self) -> AsyncIterator[RecordTransaction[K, V]]:
         """Close the processor when the loop is left: the event loop finalizes an abandoned generator."""
         async with self:
-            async for transaction in self:
+            self._is_bare = True
+            while (transaction := await anext(self, None)) is not None:
                 yield transaction
 
     async def __anext__(self) -> RecordTransaction[K, V]:
@@ -150,7 +157,7 @@ async def replay(topic: TypedTopic[K, V], group: str, target: str | None) -> int
     options = ReadOptions(
         group=group, auto_offset_reset="earliest", isolation_level="read_committed", deliver_delayed=False
     )
-    async with Processor(topic, options, until_end=True) as processor:
+    async with Processor(topic, options, until_end=True, copies=True) as processor:
         async for transaction in processor:
             record = revived(transaction.record, target)
             await topic.runtime.lookup.partition_count(record.topic, record.partition)

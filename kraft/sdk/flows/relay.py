@@ -120,7 +120,7 @@ class _Term:
         self._topic = topic
         self._partition = TopicPartition(name, 0)
         self._feed = RecordFeed(runtime, [name], lambda _: source, options, auxiliary=True)
-        self._writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS)
+        self._writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS, copies=True)
         self._timetable = Timetable[_Delayed](producer_options(runtime.settings).buffer_size)
         self._marker: bytes | None = None
         self._is_over = False

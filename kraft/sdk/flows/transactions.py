@@ -17,6 +17,7 @@ from kraft.sdk.errors import (
     ProducerFencedError,
     TransactionAbortedError,
     UsageError,
+    explained,
 )
 from kraft.sdk.flows.delays import DelayedSending
 from kraft.sdk.flows.durations import Duration
@@ -131,6 +132,9 @@ class TransactionPool:
             with writer.explained():
                 state = writer.producer.state
                 if self._id is None or not (isinstance(state, Dead) and state.error.code in _FENCED):
+                    if self._id is not None and not writer.is_ready:
+                        with explained():
+                            await writer.producer.check_not_fenced()
                     await writer.prepare()
                 writer.producer.begin()
             transaction = _DirectTransaction(self._runtime, writer)

@@ -62,17 +62,25 @@ def unique_id(prefix: str) -> str:
 
 
 class TransactionWriter:
-    """The producer of one transactional id. `timeout_ms` applies without `transaction_timeout_ms`."""
+    """The producer of one transactional id. `timeout_ms` applies without `transaction_timeout_ms`.
 
-    def __init__(self, runtime: ClientRuntime, transactional_id: str, timeout_ms: int) -> None:
+    A writer that `copies` stored records compresses by default: a record may fit its topic only compressed.
+    """
+
+    def __init__(
+        self, runtime: ClientRuntime, transactional_id: str, timeout_ms: int, *, copies: bool = False
+    ) -> None:
         self._runtime = runtime
+        self._settings = runtime.settings.copy()
+        if copies:
+            self._settings.setdefault("compression_type", "gzip")
         self._id = transactional_id
         self._options = TransactionOptions(runtime.settings.get("transaction_timeout_ms", timeout_ms) / 1000)
         self.producer = self._new_producer()
         self.is_closed = False
 
     def _new_producer(self) -> TransactionalProducer:
-        options = producer_options(self._runtime.settings)
+        options = producer_options(self._settings)
         return TransactionalProducer(self._runtime.cluster, self._id, options, self._options)
 
     @property

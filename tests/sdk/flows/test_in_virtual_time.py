@@ -180,3 +180,70 @@ async def test_a_delayed_record_outlives_its_sender_and_is_punctual(sim: Simulat
     if delivering is not None:
         with pytest.raises(kraft.ClientClosedError):
             await delivering
+
+
+async def like_a_thread(seconds: float) -> None:
+    """Work without heeding cancellations, as a handler of `kraft.sync` does."""
+    asyncio.get_running_loop().call_later(seconds, (ended := asyncio.Event()).set)
+    while not ended.is_set():
+        with suppress(asyncio.CancelledError):
+            await ended.wait()
+
+
+@healthy
+async def test_a_rebalance_waits_for_a_slow_thread(sim: Simulation) -> None:
+    async def member(start: float, seconds: float) -> None:
+        await sim.elapse(start)
+        async with orders.read(group="g") as records:
+            await records.handle(lambda _: like_a_thread(seconds), concurrency=8, until_end=True)
+
+    async with kraft.connect("localhost:9092") as k:
+        orders = await filled(k, "orders", 8, partitions=2)
+        await asyncio.gather(member(0, 19), member(1, 0))
+
+
+@healthy
+async def test_a_hung_thread_ends_the_handling_five_seconds_after_its_timeout(sim: Simulation) -> None:
+    async with kraft.connect("localhost:9092") as k, (await filled(k, "orders", 1)).read() as records:
+        start = sim.now
+        with pytest.raises(kraft.HandlerTimeoutError, match="cannot be cancelled"):
+            await records.handle(lambda _: like_a_thread(8), timeout=1)
+        assert sim.now - start == pytest.approx(6, abs=0.5)
+        await sim.elapse(3)
+
+
+@healthy
+async def test_closing_the_client_makes_no_dead_letters(sim: Simulation) -> None:
+    async def bill(record) -> None:
+        async with k.transaction() as tx:
+            await tx.send(invoices, record.value)
+        if record.value == 10:
+            under_way.set()
+
+    async def serve() -> None:
+        async with orders.read(group="g", dead_letter="failed") as records:
+            await records.handle(bill, concurrency=4)
+
+    async with kraft.connect("localhost:9092") as k:
+        orders, invoices = await filled(k, "orders", 100), await filled(k, "invoices")
+        failed, under_way = await filled(k, "failed"), asyncio.Event()
+        serving = asyncio.create_task(serve())
+        await under_way.wait()
+    with pytest.raises(kraft.ClientClosedError):
+        await serving
+    await sim.elapse(0.5)
+    async with kraft.connect("localhost:9092") as k:
+        assert await sim.values(k.topic(failed.name)) == []
+
+
+@healthy
+async def test_a_record_that_fits_only_compressed_is_delivered_set_aside_and_replayed() -> None:
+    async with kraft.connect("localhost:9092", compression_type="gzip") as k:
+        await k.topic("orders").create(partitions=1, config={"max.message.bytes": 5000})
+        await k.topic("orders").send(bytes(100_000), after=0.1)
+    async with kraft.connect("localhost:9092") as k, asyncio.timeout(20):
+        async with k.topic("orders").read() as records:
+            assert (await anext(records)).value == bytes(100_000)
+        async with k.topic("orders").read(group="g", dead_letter="failed") as records:
+            await records.handle(lambda _: 1 / 0, until_end=True)
+        assert await k.topic("failed").replay() == 1

@@ -128,3 +128,15 @@ async def test_a_block_that_outlives_its_client_does_not_pretend_to_commit(boots
     await orders.send(1)
     with pytest.raises(kraft.ClientClosedError):
         await close_too_early()
+
+
+async def test_a_second_bare_loop_does_not_finish_the_failed_record(orders, name) -> None:
+    await orders.send_many([0, 1])
+    processor = orders.process(group=name, until_end=True)
+    with suppress(ZeroDivisionError):
+        async for tx in processor:
+            _ = 1 / tx.record.value
+    with pytest.raises(kraft.UsageError, match=r"process\(\) again"):
+        aiter(processor)
+    await processor._flow.close(failing=True)  # a second member would have to wait for a heartbeat
+    assert [tx.record.value async for tx in orders.process(group=name, until_end=True)] == [0, 1]

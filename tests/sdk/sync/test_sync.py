@@ -191,3 +191,13 @@ def test_transactions_and_processing(k: kraft.sync.Client, numbers: Numbers, nam
     for tx in numbers.process(group=name, until_end=True):
         tx.send(out, tx.record.value)
     assert first(out, 11) == list(range(-1, 10))
+
+
+def test_a_handler_that_exits_leaves_its_record_uncommitted(numbers: Numbers, name: str) -> None:
+    def leave(_: object) -> None:
+        raise SystemExit(3)
+
+    with pytest.raises(SystemExit, match="3"), numbers.read(group=name, dead_letter=f"{name}.f") as records:
+        records.handle(leave, concurrency=2, until_end=True)
+    with numbers.read(group=name) as records:
+        assert next(records).offset == 0
