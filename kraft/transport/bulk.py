@@ -8,10 +8,13 @@ from typing import Final
 
 from aiohttp import StreamReader, web
 
+from kraft.process.sending import send_file
 from kraft.transport.errors import ProtocolError
 from kraft.transport.messages import Attachment, FileSlice
 from kraft.transport.parts import ShortFileError
 
+BYTES_PER_PASS: Final = 1 << 20
+"""Sent bytes after which the event loop serves others."""
 READ_SIZE: Final = 1 << 18
 READ_BUFFER: Final = 1 << 20
 """aiohttp's read buffer for bulk answers: with its default of 64 KiB reading stops and starts too often."""
@@ -22,43 +25,49 @@ async def write_payload(
 ) -> None:
     """Send the parts in order.
 
-    Raises ShortFileError, StorageError, or OSError (disconnect, failed sendfile).
+    Raises ShortFileError, StorageError, or OSError (disconnect).
     """
+    budget = BYTES_PER_PASS
     for part in payload:
         if isinstance(part, bytes):
             await response.write(part)
-        elif part.size == 0:
-            continue  # sendfile rejects an empty slice
-        elif part.file.fileno() < 0 or not await _send_file(request, part):
-            await _copy(response, part)
+            continue
+        done = 0
+        while done < part.size:
+            if budget <= 0:
+                await asyncio.sleep(0)
+                budget = BYTES_PER_PASS
+            sent = _send_file(request, part, done) or await _copy(response, part, done)
+            done += sent
+            budget -= sent
 
 
-async def _send_file(request: web.Request, part: FileSlice) -> bool:
-    """Send the slice with sendfile. Returns False, sending nothing, if the loop or TLS prevents it."""
+def _send_file(request: web.Request, part: FileSlice, done: int) -> int:
+    """Continue the slice with sendfile, without waiting. Returns the bytes sent, or 0 if `_copy` must send.
+
+    `loop.sendfile` takes two passes of the loop for each slice. It also hangs, and keeps a stale descriptor,
+    if the connection or the file closes meanwhile.
+    """
     transport = request.transport
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the peer has gone")
-    if transport.get_extra_info("sslcontext") is not None:
-        return False
-    loop = asyncio.get_running_loop()
+    source = part.file.fileno()
+    if source < 0 or transport.get_write_buffer_size() or transport.get_extra_info("sslcontext") is not None:
+        return 0
+    target = transport.get_extra_info("socket").fileno()
     try:
-        sent = await loop.sendfile(transport, part.file, part.position, part.size, fallback=False)  # type: ignore[arg-type]
-    except (NotImplementedError, asyncio.SendfileNotAvailableError):
-        return False
-    if sent is not None and sent < part.size:
-        raise ShortFileError(f"{sent} of {part.size} bytes at {part.position}")
-    return True
+        return send_file(target, source, part.position + done, min(BYTES_PER_PASS, part.size - done))
+    except OSError:
+        return 0  # `_copy` waits for a full socket, and raises any lasting error
 
 
-async def _copy(response: web.StreamResponse, part: FileSlice) -> None:
-    """Read and write piece by piece, as fast as the peer takes them."""
-    position, end = part.position, part.position + part.size
-    while position < end:
-        piece = part.file.read_at(position, min(READ_SIZE, end - position))
-        if not piece:
-            raise ShortFileError(f"{position - part.position} of {part.size} bytes at {part.position}")
-        await response.write(piece)
-        position += len(piece)
+async def _copy(response: web.StreamResponse, part: FileSlice, done: int) -> int:
+    """Read and write the slice's next piece, at the peer's pace. Returns the piece's size."""
+    piece = part.file.read_at(part.position + done, min(READ_SIZE, part.size - done))
+    if not piece:
+        raise ShortFileError(f"{done} of {part.size} bytes at {part.position}")
+    await response.write(piece)
+    return len(piece)
 
 
 async def read_exactly(content: StreamReader, size: int, moved: Callable[[], None]) -> bytes:

@@ -38,24 +38,31 @@ class Parts:
 
     def next(self) -> bytes | None:
         """The next part, as a message; None after the last. Raises ShortFileError, StorageError."""
-        piece = next(self._pieces, None)
-        if piece is None:
+        pieces = next(self._pieces, None)
+        if pieces is None:
             return None
-        return messages.encode(Kind.PART, self.id, self._size, None, limits=self._limits, payload=[piece])
+        return messages.encode(Kind.PART, self.id, self._size, None, limits=self._limits, payload=pieces)
 
-    def _cut(self, payload: Sequence[Attachment]) -> Iterator[bytes]:
-        most = self._limits.part
+    def _cut(self, payload: Sequence[Attachment]) -> Iterator[list[bytes]]:
+        """The pieces of each part. Small slices share a part, because each part takes a pass of the loop."""
+        most = room = self._limits.part
+        pieces: list[bytes] = []
         for source in payload:
             size = len(source) if isinstance(source, bytes) else source.size
             for start in range(0, size, most):
                 length = min(most, size - start)
+                if length > room:
+                    yield pieces
+                    pieces, room = [], most
                 if isinstance(source, bytes):
                     piece = source[start : start + length]
                 else:
                     piece = source.file.read_at(source.position + start, length)
                 if len(piece) < length:
                     raise ShortFileError(f"{start + len(piece)} of {size} bytes")
-                yield piece
+                pieces.append(piece)
+                room -= length
+        yield pieces
 
 
 class PartsSender:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from aiohttp import web
 
 from kraft.transport import CallResult, Limits, PeerOptions, PeerUnavailable, ProtocolError
 from logstore.disk.storage import File, LocalStorage
@@ -158,3 +159,96 @@ async def test_a_bulk_call_that_is_too_large_for_a_request_goes_over_the_link(lo
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(limits=limits))
     for size in (1000, 200_000):
         assert (await peer.call("size", bytes(size), timeout=loopback.patience, bulk=True)).value == size
+
+
+class WatchedFile(NamedTuple):
+    """A real file that calls `on_use` before each access."""
+
+    file: File
+    on_use: Callable[[], object]
+
+    def fileno(self) -> int:
+        self.on_use()
+        return self.file.fileno()
+
+    def read_at(self, position: int, size: int) -> bytes:
+        self.on_use()
+        return self.file.read_at(position, size)
+
+
+def interrupted(file: File, event: Callable[[], None]) -> Any:
+    """The file; `event` happens one pass of the loop after an access."""
+    return WatchedFile(file, lambda: asyncio.get_running_loop().call_soon(event))
+
+
+async def test_a_topic_deleted_during_the_response_fails_the_call_at_once(
+    loopback: Any, tmp_path: Path
+) -> None:
+    """A small file.delete.delay.ms closes the file early. The other partitions wait for this call."""
+    file, server = real_file(tmp_path), loopback.server()
+    deleted = interrupted(file, file.close)
+    server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(deleted, 0, len(DATA))]))
+    peer = await loopback.connect(await server.start("127.0.0.1", 0))
+    with pytest.raises(PeerUnavailable):
+        await peer.call("fetch", None, timeout=10, bulk=True)
+
+
+async def test_a_link_lost_during_the_response_leaves_no_descriptor_in_the_loop(
+    loopback: Any, tmp_path: Path
+) -> None:
+    """The next connection gets the same descriptor number, which the loop then fails to watch."""
+    server, descriptors = loopback.server(), list[int]()
+
+    @server.app.on_response_prepare.append
+    async def note(request: Any, response: Any) -> None:
+        descriptors.append(request.transport.get_extra_info("socket").fileno())
+
+    peer = await loopback.connect(await server.start("127.0.0.1", 0))
+    file = real_file(tmp_path)
+    file.truncate(1 << 28)
+    cut = interrupted(file, server.links[0].close)
+    server.handlers.handle("fetch", lambda link, value: CallResult(None, [Slice(cut, 0, 1 << 28)]))
+    with pytest.raises(PeerUnavailable):
+        await peer.call("fetch", None, timeout=10, bulk=True)
+    await loopback.close()
+    assert not any(map(asyncio.get_running_loop().remove_writer, descriptors))
+
+
+@pytest.mark.parametrize("bulk", [False, True], ids=["parts", "bulk"])
+async def test_small_slices_share_a_pass_of_the_loop(loopback: Any, tmp_path: Path, bulk: bool) -> None:
+    """Each pass takes milliseconds on a busy leader, and producers wait for the whole response."""
+    server, passes, used_in = loopback.server(), 0, set[int]()
+    file: Any = WatchedFile(real_file(tmp_path), lambda: used_in.add(passes))
+    slices = [Slice(file, start, 6000) for start in range(0, 1_200_000, 6000)]
+    server.handlers.handle("fetch", lambda link, value: CallResult(None, slices))
+    peer = await loopback.connect(await server.start("127.0.0.1", 0))
+    call = asyncio.create_task(peer.call("fetch", None, timeout=10, bulk=bulk))
+    while not call.done():
+        await asyncio.sleep(0)
+        passes += 1
+    assert bytes(call.result().payload) == DATA[:1_200_000]
+    assert len(used_in) < len(slices) / 4
+
+
+async def test_a_call_that_waits_for_its_body_fails_with_the_link(loopback: Any) -> None:
+    server, began, released = loopback.server(), asyncio.Event(), asyncio.Event()
+
+    @server.app.middlewares.append
+    @web.middleware
+    async def stall(request: Any, handler: Any) -> Any:
+        if not request.path.endswith("fetch"):
+            return await handler(request)
+        response = web.StreamResponse(headers={"Content-Length": "2"})
+        await response.prepare(request)
+        await response.write(b"x")
+        began.set()
+        await released.wait()
+        return response
+
+    peer = await loopback.connect(await server.start("127.0.0.1", 0))
+    call = asyncio.create_task(peer.call("fetch", None, timeout=2 * loopback.patience, bulk=True))
+    await loopback.soon(began)
+    server.links[0].close()
+    with pytest.raises(PeerUnavailable):
+        await asyncio.wait_for(call, loopback.patience)
+    released.set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any
 
 import aiohttp
@@ -62,6 +62,7 @@ class PeerConnection:
         self._next_id = 0
         self._calls: dict[int, asyncio.Future[Response]] = {}
         self._streams: dict[int, IncomingStream] = {}
+        self._bulk_timeouts: list[asyncio.Timeout] = []
         self._assembly = Assembly(limits)
         self._parts = PartsSender(self._outbox, self._incomplete)
 
@@ -115,6 +116,10 @@ class PeerConnection:
         self.drop(PeerUnavailable(f"a request could not be completed: {error}"))
 
     def _fail(self, reason: str) -> None:
+        self.drop(PeerUnavailable(reason))
+        for limit in self._bulk_timeouts:
+            if not limit.expired():
+                limit.reschedule(self._loop.time())
         self._outbox.close()
         self._parts.close()
         calls, self._calls = self._calls, {}
@@ -250,13 +255,14 @@ class PeerConnection:
         counter, authorization = self._signer.sign(path, body)
         try:
             async with (
-                asyncio.timeout(timeout) as limit,
+                self._bulk_timeout(timeout) as moved,
                 self._http.post(
                     self._url.with_path(path), data=body, headers={"Authorization": authorization}
                 ) as answer,
             ):
-                data = await self._bulk_body(answer, lambda: limit.reschedule(self._loop.time() + timeout))
+                data = await self._bulk_body(answer, moved)
         except TimeoutError:
+            self._check_link()
             text = f"{self._url.authority} did not answer {method!r} within {timeout} s"
             raise PeerTimeout(text) from None
         except (aiohttp.ClientError, ConnectionError) as error:
@@ -264,6 +270,29 @@ class PeerConnection:
         proof = answer.headers.get(handshake.PROOF_HEADER, "")
         self._signer.check_reply(counter, data[: messages.header_end(data)], proof)
         return _response(messages.decode(data, self._limits))
+
+    @contextlib.asynccontextmanager
+    async def _bulk_timeout(self, timeout: float) -> AsyncIterator[Callable[[], None]]:
+        """A timeout that expires early if the link is lost; yields a function that restarts the timeout.
+
+        Closing aiohttp's session does not wake a call that waits for its body.
+        """
+
+        def restart() -> None:
+            self._check_link()
+            limit.reschedule(self._loop.time() + timeout)
+
+        self._check_link()
+        async with asyncio.timeout(timeout) as limit:
+            self._bulk_timeouts.append(limit)
+            try:
+                yield restart
+            finally:
+                self._bulk_timeouts.remove(limit)
+
+    def _check_link(self) -> None:
+        if self._lost.done():
+            raise PeerUnavailable(f"{self._url.authority}: the link is lost")
 
     async def _bulk_body(self, answer: aiohttp.ClientResponse, moved: Callable[[], None]) -> bytes:
         if answer.status == 401:
