@@ -33,6 +33,8 @@ _T = TypeVar("_T")
 
 FIRST_BACKOFF = 0.02
 LAST_BACKOFF = 0.05
+_MIN_IDLE = 1.0
+"""Seconds that a new connection has for its first request, however small `max_idle` is."""
 
 _LOOKUPS = frozenset({ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID})
 """Requests of `call_any` that share the producers' connections. Admin requests may block for seconds."""
@@ -80,6 +82,9 @@ class ClusterOptions(msgspec.Struct, frozen=True):
     After `stall_check` without a response from a coordinator, the client checks whether the coordinator has
     moved. If no broker responds within `metadata_timeout`, the silent brokers are asked again for
     `slow_metadata_timeout`, unless that is None.
+
+    A connection that was idle for `max_idle` is replaced, because a firewall may have dropped it silently.
+    A `max_idle` of 0 or less keeps all connections.
     """
 
     client_id: str = "kraft"
@@ -89,6 +94,7 @@ class ClusterOptions(msgspec.Struct, frozen=True):
     stall_check: float = 1.0
     security: Security = PLAINTEXT
     slow_metadata_timeout: float | None = None
+    max_idle: float = 540.0
 
 
 def parse_bootstrap(text: str) -> tuple[tuple[str, int], ...]:
@@ -236,15 +242,20 @@ class Cluster:
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
         """The open connection to a broker for a purpose, or None."""
         broker = self.brokers.get(node_id)
-        if broker is None:
+        return None if broker is None else self._reusable((broker.host, broker.port, purpose))
+
+    def _reusable(self, place: tuple[str, int, str]) -> Connection | None:
+        connection, limit = self._connections.get(place), self.options.max_idle
+        if connection is None or not connection.is_open:
             return None
-        connection = self._connections.get((broker.host, broker.port, purpose))
-        return connection if connection is not None and connection.is_open else None
+        if limit > 0 and connection.idle_time > max(limit, _MIN_IDLE):
+            connection.close()
+            return None
+        return connection
 
     async def _connect(self, host: str, port: int, purpose: str) -> Connection:
         place = (host, port, purpose)
-        connection = self._connections.get(place)
-        if connection is not None and connection.is_open:
+        if (connection := self._reusable(place)) is not None:
             return connection
         self._refuse_if_closed()
         opening = self._opening.get(place)

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 MAX_RESPONSE_BYTES = 100 * 1024 * 1024
 MAX_UNANSWERED = 1000
+_CROWDED = MAX_UNANSWERED // 2
 
 Dial = Callable[[Callable[[], "Connection"], str, int], Awaitable[None]]
 """Connect a new protocol, made by the first argument, to (host, port); raises OSError."""
@@ -94,6 +95,30 @@ class Connection(asyncio.BufferedProtocol):
         self._next_id = 0
         self._versions: Mapping[int, int] = {}
         self._session: SaslSession | None = None
+        self._vacancies: list[asyncio.Future[None]] = []
+        self.answered_at = 0.0
+        """The loop's time of the last response."""
+
+    @property
+    def idle_time(self) -> float:
+        """Seconds since the last response; 0 while a request is pending."""
+        return 0.0 if self._unanswered else asyncio.get_running_loop().time() - self.answered_at
+
+    @property
+    def is_crowded(self) -> bool:
+        """True while producers must wait for a `vacancy`, which leaves room for other requests."""
+        return (len(self._unanswered) >= _CROWDED or bool(self._vacancies)) and self.is_open
+
+    def vacancy(self) -> asyncio.Future[None]:
+        """A future that is done when a crowded connection has room again, or is closed."""
+        self._vacancies.append(asyncio.get_running_loop().create_future())
+        return self._vacancies[-1]
+
+    def _announce_vacancy(self) -> None:
+        waiting, self._vacancies = self._vacancies, []
+        for each in waiting:
+            if not each.done():
+                each.set_result(None)
 
     @property
     def is_open(self) -> bool:
@@ -222,6 +247,9 @@ class Connection(asyncio.BufferedProtocol):
                 self._answer(frame)
         except FrameError:
             self.close()
+        if self._vacancies and len(self._unanswered) <= _CROWDED // 2:
+            # The producers that have just got a response run first, and queue behind the waiting producers.
+            asyncio.get_running_loop().call_soon(self._announce_vacancy)
 
     def _answer(self, frame: memoryview) -> None:
         if len(frame) < 4:
@@ -231,6 +259,7 @@ class Connection(asyncio.BufferedProtocol):
         if unanswered is None:
             self.close()
             return
+        self.answered_at = unanswered.reply.get_loop().time()
         if unanswered.reply.done():
             return
         try:
@@ -244,6 +273,7 @@ class Connection(asyncio.BufferedProtocol):
         """Called by the event loop."""
         self._transport, self._lost_by = None, exc
         self.close()
+        self._announce_vacancy()
         unanswered, self._unanswered = self._unanswered, {}
         for each in unanswered.values():
             if not each.reply.done():

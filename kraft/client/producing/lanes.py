@@ -294,7 +294,10 @@ class Lane:
         connection = cluster.connected(leader.node_id) or await cluster.connection(leader.node_id)
         replies: deque[asyncio.Future[Any]] = deque()
         while not self.is_empty and bumps == self._epoch_bumps:
-            while len(replies) < self._window:
+            if not replies and connection.is_crowded:
+                await self._reply(connection, connection.vacancy(), leader)
+                continue
+            while len(replies) < self._window and not connection.is_crowded:
                 if len(replies) == len(sealed):
                     # A partial batch is sent only when nothing is in flight, so a busy lane fills batches.
                     if len(self._waiting) <= bool(replies):
@@ -326,10 +329,11 @@ class Lane:
         """Await a response. A leader change raises _RetryError; a timeout closes the connection."""
         cluster = self._context.cluster
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + cluster.options.request_timeout
+        began = loop.time()
 
         async def look() -> _RetryError | None:
-            if loop.time() > deadline:
+            # On a slow network, a request may wait long behind the requests of other lanes.
+            if loop.time() > max(began, connection.answered_at) + cluster.options.request_timeout:
                 connection.close()
                 return _RetryError()
             await refresh_if_possible(cluster, self.topic)

@@ -17,6 +17,7 @@ import msgspec
 from kraft.client.connections import failure_reason
 from kraft.client.errors import SettingsError
 from kraft.sdk.schemas.errors import IncompatibleSchemaError, RegistryError
+from kraft.sdk.schemas.schema_ids import SchemaIds
 
 T = TypeVar("T")
 
@@ -93,6 +94,7 @@ class RegistryApi:
         timeout: float,
     ) -> None:
         self._addresses = [_address(url, credentials, headers) for url in urls.split(",")]
+        self.ids = SchemaIds()
         self._tls = tls
         self._timeout = aiohttp.ClientTimeout(total=timeout)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from typing import Generic, Literal, NamedTuple, TypedDict, TypeVar, get_args
@@ -72,7 +71,6 @@ class RegistrySerializer(Serializer[T]):
         self._format = form
         self._options = options
         self._prefix = b""
-        self._registering = asyncio.Lock()
 
     def bind(self, topic: str, *, is_key: bool) -> Serializer[T]:
         """Return the serializer for the topic's subject."""
@@ -81,9 +79,9 @@ class RegistrySerializer(Serializer[T]):
 
     async def prepare_encoding(self) -> None:
         """Obtain the schema's id. The registry checks the evolution of a new schema."""
-        async with self._registering:
-            if not self._prefix:
-                self._prefix = _MAGIC + (await self._schema_id(self._options["subject"])).to_bytes(4)
+        key = self._format.schema(), frozenset(self._options.items())
+        schema_id = await self._api.ids.get(key, lambda: self._schema_id(self._options["subject"]))
+        self._prefix = _MAGIC + schema_id.to_bytes(4)
 
     async def _schema_id(self, subject: str) -> int:
         schema = await self._with_references(self._format.schema(), {})

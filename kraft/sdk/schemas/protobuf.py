@@ -26,12 +26,13 @@ class ProtobufFormat(SchemaFormat[T]):
             raise TypeError("Expected a message class that protoc has generated")
         self._kind: type[Message] = kind
         self._text = text
+        self._files: dict[str, SchemaText] = {}
         indexes = _indexes(kind.DESCRIPTOR)
         self._indexes = b"\0" if indexes == [0] else b"".join(map(zigzag, (len(indexes), *indexes)))
 
     def schema(self) -> SchemaText:
         """The class's file with its imports; raises UsageError if no text can be derived."""
-        return _schema(self._kind.DESCRIPTOR.file, self._text, {})
+        return _schema(self._kind.DESCRIPTOR.file, self._text, self._files)
 
     def encode(self, value: T) -> bytes:
         """Encode a message. Equal messages get equal bytes, as keys need."""

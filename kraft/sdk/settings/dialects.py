@@ -54,15 +54,14 @@ _VALUE_SYNONYMS: Final[Mapping[str, Mapping[str, object]]] = {
 _WITHOUT_EFFECT = """
     acks request_required_acks enable_idempotence retries message_send_max_retries max_in_flight
     max_in_flight_requests_per_connection retry_backoff_ms retry_backoff_max_ms reconnect_backoff_ms
-    reconnect_backoff_max_ms connections_max_idle_ms socket_timeout_ms socket_keepalive_enable
+    reconnect_backoff_max_ms socket_timeout_ms socket_keepalive_enable
     socket_nagle_disable socket_connection_setup_timeout_max_ms socket_send_buffer_bytes
     socket_receive_buffer_bytes send_buffer_bytes receive_buffer_bytes receive_message_max_bytes
     client_dns_lookup broker_address_family broker_address_ttl client_rack api_version api_version_request
     api_version_fallback_ms broker_version_fallback batch_num_messages queue_buffering_max_messages
     compression_level sticky_partitioning_linger_ms queued_min_messages queued_max_messages_kbytes
-    fetch_min_bytes fetch_error_backoff_ms fetch_queue_backoff_ms check_crcs exclude_internal_topics
-    enable_partition_eof enable_auto_offset_store consumer_timeout_ms rebalance_timeout_ms
-    partition_assignment_strategy group_remote_assignor default_api_timeout_ms
+    fetch_min_bytes fetch_error_backoff_ms fetch_queue_backoff_ms check_crcs
+    rebalance_timeout_ms default_api_timeout_ms
     topic_metadata_refresh_interval_ms metadata_max_idle_ms metadata_recovery_strategy enable_metrics_push
     statistics_interval_ms debug log_level log_connection_close logger loop ssl_truststore_type
     ssl_keystore_type sasl_oauthbearer_config sasl_kerberos_service_name sasl_kerberos_domain_name
@@ -71,18 +70,34 @@ WITHOUT_EFFECT: Final = frozenset(_WITHOUT_EFFECT.split())
 """Settings that tune another client's internals, or ask for less than this client guarantees."""
 
 FIXED: Final = {
-    "partitioner": ("murmur2", "murmur2_random"),
-    "enable_ssl_certificate_verification": ("true",),
-    "ssl_protocol": ("tls", "tlsv1.2", "tlsv1.3"),
-    "ssl_enabled_protocols": ("tlsv1.2", "tlsv1.2,tlsv1.3", "tlsv1.3,tlsv1.2"),
-    "sasl_oauthbearer_method": ("default",),
+    "partitioner": r"murmur2(_random)?",
+    "enable_ssl_certificate_verification": r"true",
+    "ssl_protocol": r"tls(v1\.[23])?",
+    "ssl_enabled_protocols": r"(tlsv1\.3,)?tlsv1\.2(,tlsv1\.3)?",
+    "sasl_oauthbearer_method": r"default",
+    "enable_auto_offset_store": r"true|1",
+    "enable_partition_eof": r"false|0",
+    "exclude_internal_topics": r"true|1",
+    "consumer_timeout_ms": r"inf|-1|200",  # 200 is aiokafka's default, and ends no loop there
+    "group_remote_assignor": r"uniform",
+    "partition_assignment_strategy": r".*(roundrobin|sticky).*",
 }
-"""Settings that are accepted with the values that describe this client."""
+"""Settings that are accepted with the values that describe this client, as lower-case patterns."""
 
 ADVICE: Final = {
     r"(key|value)_(de)?serializer": "Give the topic its types: topic(name, key=…, value=…)",
     r"(error|stats|throttle)_cb|on_(delivery|commit)": "Calls return their results and raise their errors",
     r"partitioner(_class)?": "Keys are hashed as in Java, by murmur2. Pass partition= to choose",
+    r"enable_auto_offset_store": (
+        "A record counts as handled when the loop asks for the next. If that suits, remove the setting. "
+        "Otherwise use records.handle(…), or set enable_auto_commit=False and call records.commit(offsets)"
+    ),
+    r"enable_partition_eof|consumer_timeout_ms": "Use records.poll(…) or records.handle(…, until_end=True)",
+    r"exclude_internal_topics": "Patterns skip internal topics. Read an internal topic by name",
+    r"partition_assignment_strategy|group_remote_assignor": (
+        "A group may give the same partition number of two topics to different members. "
+        "If that suits, remove the setting. Otherwise use read(group=None, partitions=…)"
+    ),
     r"schema_registry_.*|basic_auth_.*": "Pass the registry's settings to kraft.SchemaRegistry",
     r"sasl_(oauthbearer|login)_.*": "Pass a function that brings tokens as sasl_oauth_token_provider",
     r"sasl_kerberos_.*": "Use PLAIN, SCRAM or OAUTHBEARER",

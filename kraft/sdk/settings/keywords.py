@@ -82,3 +82,4 @@ class ClientSettings(ProducerSettings, ConsumerSettings, SecuritySettings, total
     client_id: Annotated[str, Meta(max_length=8000)]
     request_timeout_ms: Timeout
     socket_connection_setup_timeout_ms: Timeout
+    connections_max_idle_ms: Annotated[float, Meta(ge=-1)]

@@ -35,6 +35,7 @@ def cluster_options(settings: ClientSettings) -> ClusterOptions:
         client_id="client_id",
         request_timeout="request_timeout_ms",
         connect_timeout="socket_connection_setup_timeout_ms",
+        max_idle="connections_max_idle_ms",
     )
     if settings.keys() & SecuritySettings.__annotations__.keys():
         from kraft.sdk.settings.security import security_of

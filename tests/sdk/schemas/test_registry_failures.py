@@ -136,3 +136,20 @@ async def test_an_outage_neither_sends_nor_skips_a_record(small, bootstrap, name
 def test_a_password_is_not_taken_for_a_path(password: str) -> None:
     with pytest.raises(kraft.SettingsError, match="password="):
         kraft.SchemaRegistry(f"http://me:{password}@127.0.0.1")
+
+
+async def test_all_serializers_of_a_subject_share_one_registration(small) -> None:
+    registry = kraft.SchemaRegistry(small.url)
+    for _ in range(2):
+        await asyncio.gather(*(written(registry.avro(Order), ORDER, "a") for _ in range(3)))
+    assert len(small.requests) == 1
+    assert (await written(registry.avro(Order), ORDER, "b"))[4] == 2
+    assert (await written(registry.avro(int), 1, "a"))[4] == 3
+
+
+async def test_waiting_senders_share_one_failure(small) -> None:
+    small.scripted = [(403, b"")] * 3
+    bound = kraft.SchemaRegistry(small.url).avro(Order).bind("a", is_key=False)
+    results = await asyncio.gather(*(bound.prepare_encoding() for _ in range(3)), return_exceptions=True)
+    assert [type(each) for each in results] == [kraft.RegistryError] * 3
+    assert len(small.requests) == 1

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import aiokafka
 import pytest
+from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 
 import kraft
 from kafkawire.compression import Compression
@@ -42,6 +43,9 @@ CONFLUENT = {
     "sasl.username": "alice",
     "sasl.password": "hush",
     "acks": "all",
+    "enable.auto.offset.store": True,
+    "enable.partition.eof": False,
+    "partition.assignment.strategy": "range,roundrobin",
     "partitioner": "murmur2_random",
 }
 AIOKAFKA = {
@@ -111,6 +115,14 @@ def test_a_reader_overrides_only_settings_for_reading() -> None:
         ({"value_serializer": str.encode}, "topic(name"),
         ({"partitioner": "consistent_random"}, "murmur2"),
         ({"enable.ssl.certificate.verification": False}, "ssl_context"),
+        ({"enable.auto.offset.store": False}, "enable_auto_commit=False"),
+        ({"enable.partition.eof": "true"}, "until_end=True"),
+        ({"consumer_timeout_ms": 1000}, "until_end=True"),
+        ({"exclude.internal.topics": False}, "by name"),
+        ({"group.remote.assignor": "range"}, "partitions="),
+        ({"partition.assignment.strategy": "range"}, "partitions="),
+        ({"partition_assignment_strategy": [RangePartitionAssignor]}, "partitions="),
+        ({"partition.assignment.strategy": "com.example.ZoneAssignor"}, "partitions="),
         ({"bootstrap_servers": ""}, "is missing"),
         ({"bootstrap_servers": "a:b"}, "is not host:port"),
         ({"bootstrap_servers": "SSL://a:1"}, "security_protocol='SSL'"),

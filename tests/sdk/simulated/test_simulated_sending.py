@@ -10,6 +10,7 @@ import random
 import pytest
 
 import kraft
+from kraft.client.connections import Connection
 from kraft.testing import ALL_FAULTS, Simulation, simulated
 from tests.sdk.simulated.programs import HISTORIES, connect, create, grow, impatiently, send_slowly
 
@@ -102,3 +103,57 @@ async def test_split_batches_tell_each_sender_the_truth(sim: Simulation) -> None
         elif not isinstance(result, kraft.OutcomeUnknownError):
             assert value not in stored
             assert len(value) == 400 or not isinstance(result, kraft.RecordTooLargeError)
+
+
+@simulated(histories=1, brokers=1, faults=())
+async def test_an_idle_connection_is_replaced(sim: Simulation) -> None:
+    for limit in (2000, 0, -1):
+        async with connect(connections_max_idle_ms=limit) as k:
+            topic, cluster = k.topic("numbers"), k.runtime.cluster
+            await topic.create(exist_ok=True)
+            first = await cluster.connection(*cluster.brokers)
+            for pause in (1.5, 1.5, 2.5):
+                assert first.is_open
+                await sim.elapse(pause)
+                await topic.send(b"")
+            assert first.is_open == (limit <= 0)
+
+
+async def narrow_uplink(k: kraft.Client, pause: float) -> Connection:
+    """Let the connection to the only broker carry one request every `pause` seconds."""
+    connection = await k.runtime.cluster.connection(*k.runtime.cluster.brokers)
+    loop, write, free_at = asyncio.get_running_loop(), connection._transport.write, 0.0
+
+    def write_later(data: bytes) -> None:
+        nonlocal free_at
+        free_at = max(free_at, loop.time()) + pause
+        loop.call_at(free_at, write, data)
+
+    connection._transport.write = write_later
+    return connection
+
+
+@simulated(histories=1, brokers=1, faults=())
+async def test_many_busy_partitions_leave_room_for_other_requests(sim: Simulation) -> None:
+    async with connect() as k:  # any other bootstrap address would be a second connection
+        (broker,) = k.runtime.cluster.brokers.values()
+    async with kraft.connect(f"{broker.host}:{broker.port}", batch_size=1) as k:
+        numbers = k.topic("numbers", value=int)
+        await numbers.create(partitions=220)
+        await narrow_uplink(k, 0.0005)
+        sends = asyncio.gather(*(numbers.send(each, partition=each % 220) for each in range(220 * 6)))
+        async with asyncio.TaskGroup() as others:
+            while not sends.done():
+                others.create_task(k.topics())
+                await sim.elapse(0.01)
+        assert [each.offset for each in await sends] == [each // 220 for each in range(220 * 6)]
+
+
+@simulated(histories=1, brokers=1, faults=())
+async def test_a_slow_connection_stays_open_while_responses_arrive(sim: Simulation) -> None:
+    async with kraft.connect("localhost:9092", request_timeout_ms=2000) as k:
+        numbers = k.topic("numbers", value=int)
+        await numbers.create(partitions=20)
+        connection = await narrow_uplink(k, 0.4)
+        await asyncio.gather(*(numbers.send(each, partition=each) for each in range(20)))
+        assert connection.is_open
