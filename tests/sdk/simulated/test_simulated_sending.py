@@ -139,14 +139,14 @@ async def test_many_busy_partitions_leave_room_for_other_requests(sim: Simulatio
         (broker,) = k.runtime.cluster.brokers.values()
     async with kraft.connect(f"{broker.host}:{broker.port}", batch_size=1) as k:
         numbers = k.topic("numbers", value=int)
-        await numbers.create(partitions=220)
-        await narrow_uplink(k, 0.0005)
-        sends = asyncio.gather(*(numbers.send(each, partition=each % 220) for each in range(220 * 6)))
+        await numbers.create(partitions=300)
+        await narrow_uplink(k, 0.0002)
+        sends = asyncio.gather(*(numbers.send(each, partition=each % 300) for each in range(300 * 7)))
         async with asyncio.TaskGroup() as others:
             while not sends.done():
                 others.create_task(k.topics())
-                await sim.elapse(0.01)
-        assert [each.offset for each in await sends] == [each // 220 for each in range(220 * 6)]
+                await sim.elapse(0.005)
+        assert [each.offset for each in await sends] == [each // 300 for each in range(300 * 7)]
 
 
 @simulated(histories=1, brokers=1, faults=())
