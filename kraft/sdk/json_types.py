@@ -6,6 +6,7 @@ if a reader with the same type can read the value.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, get_args, is_typeddict
 
@@ -28,7 +29,7 @@ def json_functions(kind: Any) -> _Functions:
     if kind is None:
         raise TypeError("None has no values")
     if kind is Any:
-        return _dump, msgspec.json.decode
+        return _msgspec_functions(kind)
     if uses_pydantic(kind):
         encode, decode = _pydantic_functions(kind)
     elif unknown := [each for each in _custom_types(kind) if each is not object]:
@@ -109,7 +110,7 @@ def _msgspec_functions(kind: Any) -> _Functions:
         data = _dump(value)
         decoded = decode(data)
         if decoded != value:
-            _refuse_bytes_as_text(value, decoded, "$")
+            _refuse_altered(value, decoded, "$")
         return data
 
     return encode, decode
@@ -131,13 +132,15 @@ def _unencodable_path(value: object) -> str:
     return ""
 
 
-def _refuse_bytes_as_text(value: object, decoded: object, path: str) -> None:
-    """Refuse bytes in a text field and the reverse. JSON has bytes as base64, so decoding accepts both."""
+def _refuse_altered(value: object, decoded: object, path: str) -> None:
+    """Refuse values that JSON alters silently: NaN becomes null, and bytes in a text field become base64."""
+    if decoded is None and isinstance(value, float) and not math.isfinite(value):
+        raise ValueError(f"JSON cannot hold {value} - at `{path}`")
     if {type(value), type(decoded)} in ({str, bytes}, {str, bytearray}):
         raise wrong_type(type(decoded), value, path)
     decoded_parts = _parts(decoded)
     for name, part in _parts(value).items():
-        _refuse_bytes_as_text(part, decoded_parts.get(name), path + name)
+        _refuse_altered(part, decoded_parts.get(name), path + name)
 
 
 def _parts(value: object) -> dict[str, object]:

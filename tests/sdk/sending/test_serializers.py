@@ -92,6 +92,8 @@ def test_a_value_has_its_format_and_comes_back(kind: Any, value: object, data: b
         (User, User.model_construct(age="3"), "age"),
         (User, User.model_construct(age=object()), "age"),
         (Point, {"x": float("nan")}, "$.x"),
+        (list[float | None], [None, float("inf")], "$[1]"),
+        (kraft.JSON, {"a": [None, float("nan")]}, "$.a[1]"),
         (kraft.JSON, {"a": [print]}, "$.a[0]"),
         (kraft.Serializer(lambda value: 1 / 0, bytes), 1, "ZeroDivisionError"),
         (kraft.Serializer(str, bytes), 1, "bytes-like"),
