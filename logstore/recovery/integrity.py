@@ -35,6 +35,8 @@ from logstore.steps import LogSteps
 
 MOST_AT_ONCE = 1 << 20
 """Bytes that a read verifies and returns at most, but for a first batch that is larger."""
+MAX_VERIFIED_BATCHES = 256
+"""Batches that a read verifies and returns at most. A fetch reads up to 100 partitions in one step."""
 
 
 class Doubt(msgspec.Struct):
@@ -165,6 +167,7 @@ class Integrity:
         except KafkaError:
             return 0, -1, -1
         before = end = (0, -1)
+        verified = 0
         while len(data) - end[0] >= BATCH_OVERHEAD:
             try:
                 header = read_header(data, end[0])
@@ -176,11 +179,13 @@ class Integrity:
             following = end[0] + header.size
             if (
                 following > size
+                or verified == MAX_VERIFIED_BATCHES
                 or not check_crc(data, end[0], header)
                 or not self.fits(header, segment, found.position + end[0])
             ):
                 break
             before, end = end, (following, header.next_offset)
+            verified += 1
         return (*end, first.base_offset)
 
     def _confirm_gap(self, offset: int, found: LogSlice) -> None:

@@ -368,3 +368,15 @@ def test_a_replica_that_began_at_its_leaders_start_offset_repairs_one_segment(
     log.integrity.unreadable(102)
     with repairing(log.integrity, log.end_offset, 1000) as work:
         assert (work.next_offset, work.up_to) == (102, 103)
+
+
+def test_a_read_after_a_restart_verifies_a_bounded_number_of_batches() -> None:
+    replica = Replica(LogConfig())
+    batch = build_batch([(NOW_MS, None, b"x")])
+    for _ in range(1000):
+        replica.log.append_as_leader(batch, 0, NOW_MS)
+    wanted = batches_of(replica.log)
+    replica.close_cleanly()
+    replica.reopen()
+    assert 1 < replica.log.read(0, 1 << 20, up_to=1000).next_offset < 500
+    assert batches_of(replica.log) == wanted
