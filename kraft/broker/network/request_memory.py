@@ -2,7 +2,8 @@
 
 A small request fits into its connection's own buffer. A larger request reserves its whole size before it is
 read, and waits while no memory is left. Any free memory admits a request, so every request can be received
-under any limit. Requests above MIDDLING bytes leave a quarter of the limit to smaller requests.
+under any limit. Requests above MIDDLING bytes leave a quarter of the limit to smaller requests, and
+requests above HUGE bytes leave half.
 
 While connections wait, a client that stalls within a request is disconnected. If waiting connections hold all
 the memory, one of them may exceed the limit to avoid a deadlock.
@@ -20,6 +21,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""
 MIDDLING: Final = 256 * 1024
+HUGE: Final = 4 * 1024 * 1024
 INTERVAL: Final = 5.0
 """Seconds between progress checks while connections wait for memory."""
 LEAST_PROGRESS: Final = 64 * 1024
@@ -83,7 +85,9 @@ class RequestMemory:
         return all(each is receiver or each in self._waiting for each in self._taken)
 
     def _has_room(self, size: int) -> bool:
-        return self.total < (self._limit if size <= MIDDLING else self._limit - self._limit // 4)
+        if size <= MIDDLING:
+            return self.total < self._limit
+        return self.total < self._limit - self._limit // (4 if size <= HUGE else 2)
 
     def set(self, receiver: Receiver, size: int) -> None:
         """Set a connection's reservation to `size` bytes."""

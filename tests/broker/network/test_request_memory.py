@@ -256,3 +256,9 @@ async def test_clients_that_stop_within_a_size_prefix_make_room(
     reader, writer = await connect()
     writer.write(framed(bytes(LARGE)))
     assert await receive(reader) == b"%d" % LARGE
+
+
+def test_stalled_requests_of_the_largest_size_leave_room_for_ordinary_batches() -> None:
+    memory, largest = RequestMemory(), 100 * 1024 * 1024
+    assert sum(memory.take(Slow(largest), largest) for _ in range(10)) > 1
+    assert all(memory.take(Slow(LARGE), LARGE) for _ in range(50))
