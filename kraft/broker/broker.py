@@ -69,7 +69,7 @@ STALL_REST = 10.0
 
 
 def _bulk_from() -> int | None:
-    """uvloop cannot send files, and its WebSocket costs less than asyncio's response from a file."""
+    """None on uvloop, where the WebSocket costs less CPU than a separate HTTP request with sendfile."""
     return 256 * 1024 if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop) else None
 
 

@@ -29,6 +29,8 @@ CHECKSUMS = "replica.checksums"
 
 PAUSE_AFTER_MISTAKE = 1.0
 """Seconds to back off after an unexpected exception."""
+RETRY_BULK_AFTER = 300.0
+"""Seconds to fetch over the link after a failed bulk fetch. New connections may fail while a link works."""
 
 
 class FetchSettings(msgspec.Struct, frozen=True):
@@ -86,7 +88,7 @@ class FollowerLoops:
 
     async def _follow(self, fetcher: LeaderFetcher, wake: asyncio.Event) -> None:
         leader_id = fetcher.leader_id
-        catching_up = False
+        catching_up, retry_bulk_at = False, self._clock.monotonic()
         while True:
             if not fetcher.partitions and not fetcher.has_news:
                 wake.clear()
@@ -96,9 +98,12 @@ class FollowerLoops:
                 fetcher.reset()
                 await asyncio.sleep(0.02)
                 continue
+            bulk = catching_up and self._clock.monotonic() >= retry_bulk_at
             try:
-                catching_up = await self._exchange(fetcher, peer, bulk=catching_up)
+                catching_up = await self._exchange(fetcher, peer, bulk=bulk)
             except PeerError as error:
+                if bulk:
+                    retry_bulk_at = self._clock.monotonic() + RETRY_BULK_AFTER
                 self._events.info("fetch.failed", leader=leader_id, reason=str(error))
                 fetcher.reset()
                 await asyncio.sleep(0.02)
