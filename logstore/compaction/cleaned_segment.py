@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import BATCH_OVERHEAD, BatchHeader, check_crc, read_header
-from logstore.disk.files import ABORTED_INDEX, CLEANED, LOG, path_of, write_whole
+from logstore.disk.files import ABORTED_INDEX, CLEANED, LOG, path_of, sync_file, write_whole
 from logstore.disk.storage import Storage
 from logstore.segments.aborted import AbortedTransaction, AbortedTransactions
 from logstore.segments.indexes import Indexes
@@ -127,8 +125,7 @@ class CleanedSegment:
         indexes = self._indexes.save(self._storage, self._directory, self._base_offset, behind=CLEANED)
         self._file.sync()
         for path in (*indexes, aborted):
-            with contextlib.closing(self._storage.open(path)) as file:
-                file.sync()
+            sync_file(self._storage, path)
         self._storage.sync_directory(self._directory)
 
     def close(self) -> None:

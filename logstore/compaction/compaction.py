@@ -235,7 +235,7 @@ class _Cleaning:
             raise CleaningAborted  # a repair has begun since the last group
         last_ones = _LastBatches(content, self._dirt.end)
         with content.cleaned_segment(group[0].base_offset, self._chunk) as cleaned:
-            self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
+            yield from self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
             for segment in group:
                 reader = BatchReader(segment, 0, self._chunk)
                 while not reader.at_end:
@@ -256,7 +256,9 @@ class _Cleaning:
             self._replacements = content.replacements
         return True
 
-    def _close_emptied_transactions(self, base_offset: int, transactions: CleanedTransactions) -> None:
+    def _close_emptied_transactions(
+        self, base_offset: int, transactions: CleanedTransactions
+    ) -> LogSteps[None]:
         """Remove the open transactions without earlier batches from the snapshot at `base_offset`.
 
         A later cleaning may drop their markers. Recovery from the snapshot would then never end them.
@@ -271,7 +273,7 @@ class _Cleaning:
         if emptied and offset == base_offset:
             for state in emptied:
                 state.transaction_start = None
-            content.durability.unsynced.append(content.snapshots.save(base_offset, states))
+            yield from content.snapshots.rewrite(base_offset, states)
 
     def _sync_names(self) -> LogSteps[None]:
         yield from in_thread(self._content.sync_names)

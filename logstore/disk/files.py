@@ -59,6 +59,12 @@ def read_whole(storage: Storage, path: str) -> bytes | None:
         return file.read_at(0, file.size())
 
 
+def sync_file(storage: Storage, path: str) -> None:
+    """Make a file's content durable; raises StorageError, FileNotFoundError."""
+    with contextlib.closing(storage.open(path)) as file:
+        file.sync()
+
+
 def write_whole(storage: Storage, path: str, data: Buffer, *, durable: bool = False) -> None:
     """Overwrite a file in place; raises StorageError.
 

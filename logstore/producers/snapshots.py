@@ -22,10 +22,12 @@ from logstore.disk.files import (
     offset_in_name,
     path_of,
     read_whole,
+    sync_file,
     write_whole,
 )
 from logstore.disk.storage import Storage
 from logstore.producers.producers import ProducerState, ProducerStates, RememberedBatch, ReplayGap
+from logstore.steps import LogSteps, in_thread
 
 BATCHES_PER_SNAPSHOT = 2000
 """Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
@@ -110,6 +112,14 @@ class SnapshotFiles:
             self._mark(offset, states.gap)
         write_whole(self._storage, path, encode_snapshot(states))
         return path
+
+    def rewrite(self, offset: int, states: ProducerStates) -> LogSteps[None]:
+        """Save and sync a snapshot before a swap; raises StorageError, FileNotFoundError.
+
+        A power cut could otherwise restore the old snapshot, with transactions that no replay would end.
+        """
+        path = self.save(offset, states)
+        yield from in_thread(lambda: sync_file(self._storage, path))
 
     def load(self, at_most: int) -> tuple[int | None, ProducerStates]:
         """The latest readable snapshot at or before an offset, with its offset.

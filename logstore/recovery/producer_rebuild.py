@@ -59,7 +59,7 @@ class ProducerRebuild:
         while later := [each for each in content.segments.all if each.base_offset >= start]:
             for segment in later:
                 base_offset = segment.base_offset
-                content.durability.unsynced.append(content.snapshots.save(base_offset, states))
+                yield from content.snapshots.rewrite(base_offset, states)
                 self._complete[base_offset] = not states.incomplete
                 if base_offset < old_end and not (yield from _is_intact(segment, chunk)):
                     # The repair of this segment rebuilds the state again.

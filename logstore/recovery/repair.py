@@ -26,7 +26,7 @@ from logstore.recovery.producer_rebuild import ProducerRebuild
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
-from logstore.steps import LogSteps, guarded, in_thread
+from logstore.steps import LogSteps, guarded, in_thread, run
 
 _BASE_OFFSET = attrgetter("base_offset")
 
@@ -173,8 +173,8 @@ class Repair:
             yield from guarded(rebuild.replay_later(self._chunk), self.check)
             rebuild.install()
         if self._starts_log:
-            snapshot = self._content.snapshots.save(self._old[0].base_offset, ProducerStates())
-            self._content.durability.unsynced.append(snapshot)
+            # The rebuilt state, this snapshot and the segment must change in one step.
+            run(self._content.snapshots.rewrite(self._old[0].base_offset, ProducerStates()))
         self._content.swap(self._old)
         self._integrity.forget(self._old)
         if self._compacted:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import random
 
 import pytest
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import ControlType, build_batch, build_control_batch
 from logstore.config import LogConfig
+from logstore.disk.files import write_whole
+from logstore.disk.memory import MemoryStorage
 from logstore.log import Origin
 from logstore.steps import LogSteps, guarded, run
 from tests.counted_calls import calls_of
@@ -18,9 +21,9 @@ MAGIC_BIT = 8 * 16
 MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
 
 
-def written(history: str, segment_bytes: int = 100) -> Replica:
+def written(history: str, segment_bytes: int = 100, seed: int = 3) -> Replica:
     """A log with a batch for each letter: t(ransactional), p(lain), C(ommit), A(bort). `|` is a restart."""
-    replica = Replica(LogConfig(segment_bytes=segment_bytes))
+    replica = Replica(LogConfig(segment_bytes=segment_bytes), MemoryStorage(random.Random(seed)))
     append(replica, history)
     return replica
 
@@ -299,3 +302,52 @@ def test_a_repair_is_due_when_a_truncation_meets_a_corrupt_batch(do_all: DoAll) 
     replica.log.truncate_to(3)
     look_at_all(replica.log, do_all)
     assert replica.log.integrity.damaged
+
+
+def test_an_empty_mark_refuses_all_earlier_transactions_until_the_repair(do_all: DoAll) -> None:
+    """Earlier releases wrote marks without a range."""
+    replica = recovered("tCtpCtAp", 4)
+    mark = f"{DIRECTORY}/00000000000000000005.incomplete"
+    write_whole(replica.storage, mark, b"")
+    replica.log = replica.open(recovery_point=8)
+    for _ in range(2):
+        assert refused(replica) == [0, 2, 4]
+        restart(replica)
+    look_at_all(replica.log, do_all)
+    repair(replica.log, written("tCtpCtAp").log, do_all)
+    restart(replica)
+    assert refused(replica) == []
+    assert replica.log.aborted_transactions(0, 8) == [(PRODUCER, 5)]
+    assert not replica.storage.exists(mark)
+
+
+def test_a_power_cut_after_compaction_opens_no_transaction() -> None:
+    for seed in range(20):
+        replica = written("tCpp|", seed=seed)
+        log = replica.log
+        log.config = replica.config = LogConfig(segment_bytes=100, cleanup_policy="compact")
+        log.expire_producers(2 * NOW_MS)
+        for turn in range(1, 4):
+            log.compaction.cleaned_to = 0
+            run(log.compaction.clean(4, turn * NOW_MS, memory=1 << 20))
+        replica.storage.crash()
+        assert replica.open(recovery_point=2).last_stable_offset(4) == 4
+
+
+@pytest.mark.parametrize(
+    ("history", "segment_bytes", "log_start"), [("tCpp|", 100, 0), ("ptCpp|", 150, 3)], ids=["later", "first"]
+)
+def test_snapshots_of_a_repair_survive_a_power_cut(
+    do_all: DoAll, history: str, segment_bytes: int, log_start: int
+) -> None:
+    healthy = written(history, segment_bytes).log
+    for seed in range(20):
+        replica = written(history, segment_bytes, seed)
+        replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
+        replica.log = replica.open(recovery_point=history.index("C") + 1)
+        restart(replica)
+        replica.log.advance_start(log_start)
+        look_at_all(replica.log, do_all)
+        repair(replica.log, healthy, do_all)
+        replica.storage.crash()
+        assert replica.open(recovery_point=4, log_start=log_start).last_stable_offset(4) == 4
