@@ -55,9 +55,10 @@ class LogSyncState:
         """
         opened: list[File] = []
         files: list[Syncable] = [segments.active.file]
-        if segments.active.base_offset > self.recovery_point:
+        # A segment that ends at the recovery point counts: the removal of a torn write may be unsynced.
+        if segments.active.base_offset >= self.recovery_point:
             for segment in reversed(segments.all[:-1]):
-                if segment.next_offset <= self.recovery_point:
+                if segment.next_offset < self.recovery_point:
                     break
                 files.append(segment.file)
         for path in self.unsynced:

@@ -10,6 +10,7 @@ from kafkawire.records import build_batch, headers
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
+from tests.rotten_logs import Replica, append
 
 
 @pytest.mark.parametrize("seed", range(80))
@@ -34,3 +35,17 @@ def test_a_power_cut_never_mixes_what_was_cut_with_what_took_its_place(seed: int
     data = after.read(0, 1 << 20, up_to=after.end_offset).bytes()
     epochs = [header.partition_leader_epoch for _, header in headers(data)]
     assert epochs == [0] + [1] * (len(epochs) - 1)
+
+
+def test_a_removed_torn_write_does_not_cost_later_synced_segments() -> None:
+    for seed in range(20):
+        replica = Replica(LogConfig(segment_bytes=150), MemoryStorage(random.Random(seed)))
+        append(replica.log, 0, 0)
+        file = replica.storage.open(replica.segments()[0])
+        file.write_at(file.size(), b"torn")
+        file.sync()
+        replica.log = replica.open(recovery_point=1)
+        append(replica.log, 0, 0)
+        replica.close_cleanly()
+        replica.storage.crash()
+        assert replica.open(recovery_point=1).end_offset == 2
