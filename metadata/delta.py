@@ -127,9 +127,14 @@ class MetadataDelta:
         return frozenset(each for each in old.keys() | new.keys() if old.get(each) != new.get(each))
 
     def _changed_partitions(self) -> Iterator[PartitionDelta]:
+        known = self.old.topics.by_name
         for topic in self._new_topics:
-            was = self.old.topics.by_id.get(topic.topic_id)
-            old = () if was is None else was.partitions
+            was = known.get(topic.name)
+            if was is None or was.topic_id != topic.topic_id:
+                for index, new in enumerate(topic.partitions):
+                    yield PartitionDelta(topic.name, topic.topic_id, index, None, new)
+                continue
+            old = was.partitions
             # Often one of ten thousand partitions has changed, so unchanged partitions must be cheap.
             for index in compress(count(), map(is_not, topic.partitions, old)):
                 previous, new = old[index], topic.partitions[index]

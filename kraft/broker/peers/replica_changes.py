@@ -67,7 +67,7 @@ class ReplicaChanges:
             self._events.info("partitions.changed", offset=image.offset, **changed)
         if self._change_roles():
             self._late.set()
-        if self._replicas.unopened_topics():
+        if self._replicas.has_unopened_logs:
             self._unopened.set()
         self._show_visible()
 
