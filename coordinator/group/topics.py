@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from hashlib import blake2b
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from coordinator.patterns import matching
@@ -107,7 +108,7 @@ class KnownTopics:
 
     def existing(self, names: Iterable[str]) -> list[KnownTopic]:
         """The named topics that exist, sorted by name."""
-        return [self._by_name[name] for name in sorted(filter(self._by_name.__contains__, names))]
+        return sorted(filter(None, map(self._by_name.get, names)), key=attrgetter("name"))
 
     def matches(self, regexes: Iterable[str]) -> Work[dict[str, tuple[str, ...]]]:
         """The sorted names that each expression matches. Invalid expressions are left out."""

@@ -19,6 +19,7 @@ _INT8 = Struct(">b")
 _INT16 = Struct(">h")
 _INT32 = Struct(">i")
 _INT64 = Struct(">q")
+_UUID = Struct("16s")
 
 
 @lru_cache(64)
@@ -67,9 +68,9 @@ class Reader:
         return values
 
     def uuid(self) -> bytes:
-        content = self._content(16)
-        assert content is not None
-        return bytes(content)
+        value: bytes = _UUID.unpack_from(self._data, self.position)[0]
+        self.position += 16
+        return value
 
     def string(self) -> str:
         text = self.nullable_string()

@@ -20,11 +20,12 @@ from coordinator.group.consumer.assignors import changed_targets
 from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import encode
 from coordinator.group.consumer.group import ConsumerGroup
+from coordinator.group.consumer.members import PartitionSet
 from coordinator.group.consumer.records import GroupChange, TargetChange, TargetEpochChange
 from coordinator.group.outcome import Effects
 from coordinator.group.timers import Timers
 from coordinator.group.topics import KnownTopics
-from coordinator.work import in_steps
+from coordinator.work import Work, in_steps
 
 DELAY: Final = 0.25
 """Seconds from a group's request to its round. Members that join meanwhile share one assignment."""
@@ -102,11 +103,19 @@ class BackgroundAssignments:
         epoch = group.epoch
         targets = yield from in_steps(changed_targets(group, self._topics, self._default_assignor))
         for member_id, target in targets.items():
+            decision = yield from in_steps(_target_decision(group.group_id, member_id, target))
             if member_id in group.members:
-                yield _decision(TargetChange(group.group_id, member_id, target))
+                yield decision
                 if member_id in group.members and group.targets.get(member_id) != target:
                     return  # the record was refused: the target is not complete
         yield _decision(TargetEpochChange(group.group_id, epoch))
+
+
+def _target_decision(group_id: str, member_id: str, target: PartitionSet) -> Work[ShardDecision[None]]:
+    """Encode a target. A large target is encoded in one step, and replayed in the next."""
+    decision = _decision(TargetChange(group_id, member_id, target))
+    yield 2 * len(target)
+    return decision
 
 
 def _decision(change: GroupChange) -> ShardDecision[None]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Iterable, KeysView, MutableMapping
+from itertools import chain
 from typing import NamedTuple, assert_never
 
 from msgspec.structs import replace
@@ -170,20 +171,16 @@ class ConsumerGroup:
         """Whether no member owns the partition."""
         return partition not in self.owners
 
-    def wants(self, member: ConsumerMember) -> set[str]:
+    def wants(self, member: ConsumerMember) -> KeysView[str]:
         """A member's subscribed topic names, including the matches of its expression."""
-        names = set(member.topics)
         if member.regex is not None and member.regex in self.regexes:
-            names.update(self.regexes[member.regex].topics)
-        return names
+            return _union(member.topics, self.regexes[member.regex].topics)
+        return _union(member.topics)
 
-    def subscribed(self) -> set[str]:
+    def subscribed(self) -> KeysView[str]:
         """The names that any member subscribes to."""
-        names = set[str]().union(*self.subscriptions)
-        for regex, resolved in self.regexes.items():
-            if regex in self.regex_users:
-                names.update(resolved.topics)
-        return names
+        matched = (resolved.topics for regex, resolved in self.regexes.items() if regex in self.regex_users)
+        return _union(*self.subscriptions, *matched)
 
     def stale_regexes(self, version: int) -> list[str]:
         """Expressions in use that have not been matched against this version of the topics."""
@@ -214,6 +211,11 @@ class ConsumerGroup:
                 ErrorCode.UNKNOWN_MEMBER_ID, f"{member_id} is not a member of group {self.group_id}"
             )
         return member
+
+
+def _union(*lists: tuple[str, ...]) -> KeysView[str]:
+    """Join sorted lists of names. The result keeps their order, so sorting the result is cheap."""
+    return dict.fromkeys(chain(*lists)).keys()
 
 
 def _add(counts: MutableMapping[str, int], key: str, by: int) -> None:

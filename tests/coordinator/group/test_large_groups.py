@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tracemalloc
 from collections.abc import Callable
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -185,3 +186,29 @@ def test_a_classic_group_with_too_many_names_to_parse_keeps_all_its_offsets(grou
     assert calls_of(lambda: groups.settle(protocols={"range": subscription})) < 1000
     deleted = groups.do(groups.shard.delete_offsets, DeleteOffsets("g", (("other", 0),)))
     assert deleted.reply == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
+
+
+def test_a_large_target_is_encoded_and_replayed_in_different_steps(groups: Any) -> None:
+    topics = {f"t{number}": 1 for number in range(3000)}
+    groups.set_topics(**topics)
+    groups.come("a", tuple(topics))
+    groups.clock.advance(0.5)
+    steps = groups.shard.tick(groups.clock.now, groups.clock.now_ms)
+    taken: list[Any] = [None]
+    while taken[-1] is None or not taken[-1].records:
+        calls = calls_of(lambda: taken.append(next(steps)))
+    assert calls < 100
+    assert size_of(taken[-1].records) > len(topics)
+
+
+def test_a_member_that_leaves_after_any_step_gets_no_target(make_groups: Any) -> None:
+    for steps in range(1, 12):
+        world = make_groups()
+        world.set_topics(t=3000)
+        world.come("a")
+        world.clock.advance(0.5)
+        for decision in filter(None, islice(world.shard.tick(world.clock.now, world.clock.now_ms), steps)):
+            world.apply(decision)
+        world.beat("a", -1)
+        world.pass_time(1)
+        assert not world.shard.consumer.groups["g"].targets
