@@ -79,8 +79,8 @@ def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[Partit
 
 def encode_offsets(offsets: Mapping[PartitionName, int]) -> str:
     """The text of an offset checkpoint."""
-    lines = [f"{topic} {partition} {offset}" for (topic, partition), offset in sorted(offsets.items())]
-    return _text(lines)
+    # Sorting the items would make a tuple for each partition, and set off the garbage collector.
+    return _text([f"{key[0]} {key[1]} {offsets[key]}" for key in sorted(offsets)])
 
 
 def write_offsets(

@@ -38,6 +38,7 @@ RETRY_AFTER = 5.0
 """Seconds to back off after no replica could repair a log."""
 MOST_RETRY_AFTER = 60.0
 """The longest backoff. Each attempt may copy a whole segment before it fails."""
+_LOOKS_AT_ONCE = 1000
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
@@ -98,13 +99,14 @@ class LogScrubber:
 
     async def _work(self) -> bool:
         """Repair a log or verify a segment; return False if there is no work."""
+        suspects = await self._suspects()
         now = self._clock.monotonic()
-        for partition in self._replicas:
+        for partition in suspects:
             log = partition.log
             if log.integrity.damaged and log.failed is None and self._retry_at.get(partition.key, now) <= now:
                 await self._mend(partition)
                 return True
-        for partition in self._replicas:
+        for partition in suspects:
             if partition.log.integrity.is_doubted and partition.log.failed is None:
                 await self._spread(partition, partition.log.integrity.look(_CHUNK))
                 return True
@@ -113,6 +115,20 @@ class LogScrubber:
             for partition in self._replicas:
                 partition.log.integrity.doubt_all()
         return False
+
+    async def _suspects(self) -> list[LocalReplica]:
+        """Find the replicas whose logs are damaged, and the first replica whose log is doubted."""
+        damaged: list[LocalReplica] = []
+        doubted: list[LocalReplica] = []
+        for number, partition in enumerate(self._replicas, 1):
+            log = partition.log
+            if log.integrity.damaged:
+                damaged.append(partition)
+            elif not doubted and log.integrity.is_doubted and log.failed is None:
+                doubted.append(partition)
+            if number % _LOOKS_AT_ONCE == 0:
+                await asyncio.sleep(0)
+        return [each for each in (*damaged, *doubted) if self._replicas.by_key(each.key) is each]
 
     async def _spread(self, partition: LocalReplica, steps: Iterable[LogStep]) -> None:
         with contextlib.suppress(RepairAborted, FileNotFoundError):

@@ -110,3 +110,19 @@ async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.Monk
     assert waits[0] >= RETRY_AFTER
     assert MOST_RETRY_AFTER <= waits[-1] < 2 * MOST_RETRY_AFTER
     assert not failures
+
+
+async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:
+    visits = itertools.count()
+
+    class Many(Here):
+        def __iter__(self) -> Iterator[LocalReplica]:
+            while next(visits) < 5000:
+                yield self.partition
+
+    here: Any = Many()
+    settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
+    scrubber = LogScrubber(here, here, lambda _: None, Clock(), settings, lambda _: None, lambda _: None)
+    async with running(scrubber.run()):
+        await asyncio.sleep(0)
+        assert 0 < next(visits) <= 2000
