@@ -52,7 +52,7 @@ class AsyncTopic(TypedTopic[K, V]):
         if after is not None:
             from kraft.sdk.flows.delays import DelayedSending
 
-            record = await self.runtime.part(DelayedSending).divert(record, after)
+            return await self.runtime.part(DelayedSending).send(record, after)
         return await self.runtime.sender.send(record)
 
     async def send_soon(

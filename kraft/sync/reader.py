@@ -78,12 +78,15 @@ class SyncReader(Generic[K, V]):
         until_end: bool = False,
     ) -> None:
         """Call a function for each record, on up to `concurrency` threads at once, each key in order."""
+        from kraft.sdk.flows.handling import check_handler
+
         run = self._loop.in_worker(handler)
+        check_handler(handler)
         exits: list[BaseException] = []
 
-        async def attempt(owner: asyncio.Task[None] | None, record: ConsumerRecord[K, V]) -> None:
+        async def attempt(owner: asyncio.Task[None] | None, record: ConsumerRecord[K, V]) -> object:
             try:
-                await run(record)
+                return await run(record)
             except JobInterruptedError as error:
                 if isinstance(error.__cause__, SystemExit | KeyboardInterrupt) and owner and not exits:
                     exits.append(error.__cause__)

@@ -71,6 +71,7 @@ class Fetcher:
     def __init__(self, cluster: Cluster, options: FetchOptions, bell: Bell) -> None:
         self.paused: set[TopicPartition] = set()
         """Partitions that are neither fetched nor taken. Their buffered records are kept."""
+        self._held: set[TopicPartition] = set()
         self.recreated: set[TopicPartition] = set()
         """Partitions whose topic has another id than in `add`. They are not fetched."""
         self._cluster = cluster
@@ -134,6 +135,10 @@ class Fetcher:
         self.paused.difference_update(partitions)
         self._bell.ring()
 
+    def hold(self, partitions: set[TopicPartition]) -> None:
+        """Treat these partitions as paused until the next call. `paused` stays the application's choice."""
+        self._held = partitions
+
     def seek(self, partition: TopicPartition, offset: int) -> None:
         """Continue at `offset`, and discard records fetched from the previous position."""
         if partition not in self._tracked:
@@ -164,6 +169,7 @@ class Fetcher:
                 or tracked.asking
                 or tracked.error
                 or partition in self.paused
+                or partition in self._held
             ):
                 continue
             leader = self._cluster.known_leader(*partition)
@@ -205,7 +211,7 @@ class Fetcher:
         fetched: list[Fetched] = []
         left = max_records
         for partition, tracked in list(self._tracked.items()):
-            if left == 0 or partition in self.paused:
+            if left == 0 or partition in self.paused or partition in self._held:
                 continue
             if tracked.error is not None and not tracked.chunks and not fetched:
                 error, tracked.error = tracked.error, None

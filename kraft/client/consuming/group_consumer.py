@@ -97,6 +97,8 @@ class GroupConsumer:
         self._assignment: Partitions = ()
         self._revoking: Partitions = ()
         self._revocations = 0
+        self.has_joined = False
+        """Whether the first assignment has arrived, which may be empty."""
         self._joining: asyncio.Task[_Joined] | None = None
         self._callback: asyncio.Future[None] | None = None
 
@@ -210,7 +212,7 @@ class GroupConsumer:
             self.topics.expire()  # the reason may be a deleted topic
             await self._revoke(revoked)
             return
-        self._joining = None
+        self._joining, self.has_joined = None, True
         self.fetcher.add(added, topic_ids)
         self._assignment = tuple(sorted(assigned))
         self._membership.own(self._assignment)

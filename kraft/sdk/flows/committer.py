@@ -23,23 +23,16 @@ from kraft.client.bell import Bell
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
-from kraft.client.producing.batches import headers_size, record_size
 from kraft.sdk.errors import ClientClosedError
-from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_passing
+from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_passing
 from kraft.sdk.outgoing import EncodedRecord
 
 _OUTPUT_INTERVAL = 0.1
 """Seconds between transactions with output, at most: the `commit.interval.ms` of Kafka Streams."""
 
 _RETRY_PAUSE = 0.1
-_MOST_BYTES = 1024 * 1024
 _OVERDUE = 1.0
 """Seconds after which the application waits for a commit. The application may be blocking the event loop."""
-
-
-def encoded_size(record: EncodedRecord) -> int:
-    """Estimate a record's bytes."""
-    return record_size(record.key, record.value) + (headers_size(record.headers) if record.headers else 0)
 
 
 class _Progress(msgspec.Struct):
@@ -80,7 +73,7 @@ class ProgressCommitter:
     def is_behind(self) -> bool:
         """Whether the application should wait for `flush` before it takes more records."""
         is_overdue = self._writing is not None and self._now() > self._began + _OVERDUE
-        return is_overdue or self._collected.size > _MOST_BYTES
+        return is_overdue or self._collected.size > BURST_BYTES
 
     def add(self, partition: TopicPartition, offset: int, output: Sequence[EncodedRecord]) -> None:
         """Collect a partition's next offset to read, and the output of the records newly before it."""
@@ -180,4 +173,5 @@ class ProgressCommitter:
             stored = await self._consumer.committed(offsets)
             if {each: found.offset for each, found in stored.items()} == offsets:
                 return
-        await self._writer.write(progress.output, (offsets, self._consumer.group_metadata))
+        with self._writer.side_topics.restoring(each.topic for each in progress.output):
+            await self._writer.write(progress.output, (offsets, self._consumer.group_metadata))

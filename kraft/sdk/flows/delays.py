@@ -10,8 +10,8 @@ from kraft.client.admin import Admin
 from kraft.sdk.errors import CLOSED, ClientClosedError, UsageError
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.relay import DelayRelays, delay_topic, relay, with_delay_topics, wrapped
-from kraft.sdk.flows.side_topics import ensure_side_topic
-from kraft.sdk.outgoing import EncodedRecord
+from kraft.sdk.flows.side_topics import SideTopics
+from kraft.sdk.outgoing import EncodedRecord, RecordMetadata
 from kraft.sdk.runtime import ClientRuntime
 
 _CONFIG = {"cleanup.policy": "compact", "segment.ms": "3600000", "segment.bytes": str(128 * 1024 * 1024)}
@@ -31,6 +31,12 @@ class DelayedSending:
         self._in_order = asyncio.Lock()
         runtime.on_close(self._close)
 
+    async def send(self, record: EncodedRecord, after: Duration) -> RecordMetadata:
+        """Store a delayed record outside a transaction."""
+        record = await self.divert(record, after)
+        with self._runtime.part(SideTopics).restoring([record.topic]):
+            return await self._runtime.sender.send(record)
+
     async def divert(self, record: EncodedRecord, after: Duration) -> EncodedRecord:
         """Make the record for the delay topic, and create that topic. Without a delay, return `record`."""
         runtime, delay = self._runtime, seconds("after", after, signed=True)
@@ -42,7 +48,7 @@ class DelayedSending:
             raise UsageError(f"The delay topic {name!r} exceeds 249 characters. Use a shorter topic name.")
         async with self._in_order:
             await runtime.lookup.partition_count(record.topic, record.partition, create=True)
-            await ensure_side_topic(runtime, name, record.topic, _CONFIG)
+            await runtime.part(SideTopics).ensure(name, record.topic, _CONFIG)
         runtime.check()
         self._start_relay(record.topic, max(0, delay - _LEAD))
         return wrapped(record, uuid.uuid4().bytes, due_ms)
@@ -68,7 +74,7 @@ class DelayedSending:
 async def deliver_delayed(runtime: ClientRuntime, topic: str) -> None:
     """Run a relay until the task is cancelled; raises lasting failures, and ClientClosedError."""
     await runtime.partition_count(topic)
-    await ensure_side_topic(runtime, delay_topic(topic), topic, _CONFIG)
+    await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG)
     task = asyncio.create_task(relay(runtime, topic))
 
     async def stop() -> None:

@@ -95,6 +95,7 @@ class RecordFlow(Generic[K, V]):
         self.check()
         if self._committer is not None and self._committer.is_behind:
             await self._committer.flush()
+        feed.consumer.fetcher.hold(self._unwanted())
         is_open = await feed.fill(_CHECK_INTERVAL, feed.settings["max_poll_records"])
         self.check()
         if not is_open or self._is_stopping:
@@ -108,6 +109,12 @@ class RecordFlow(Generic[K, V]):
                 self.finish(partition, offset)
         return not await self._is_at_end()
 
+    def _unwanted(self) -> set[TopicPartition]:
+        """The partitions of which the flow wants no further records at the moment."""
+        if (ends := self._ends) is None:
+            return set()
+        return {each for each, at in self._feed.consumer.fetcher.positions.items() if at >= ends.get(each, 0)}
+
     def take(self) -> ConsumerRecord[K, V] | None:
         """Take the next record that `fill` has found."""
         handout = self._feed.handout
@@ -116,7 +123,6 @@ class RecordFlow(Generic[K, V]):
             if self._ends is None or record.offset < self._ends.get(record.topic_partition, 0):
                 return handout.ready.popleft()
             handout.put_back({record.topic_partition})
-            self._feed.consumer.fetcher.paused.add(record.topic_partition)
         return None
 
     def finish(self, partition: TopicPartition, offset: int, output: Sequence[EncodedRecord] = ()) -> None:
@@ -145,6 +151,8 @@ class RecordFlow(Generic[K, V]):
             return False
         if member is None or self._committer is None:
             return True
+        if member.on_assigned and not member.consumer.has_joined:  # the callback may seek
+            return False
         await self._committer.flush()
         with explained():
             stored = await member.consumer.committed(ends)

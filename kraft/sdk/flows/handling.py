@@ -26,7 +26,7 @@ from kraft.sdk.flows.dead_letters import REASON_BYTES, dead_letter
 from kraft.sdk.flows.failure_policy import FailurePolicy
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.key_queues import KeyedJob, KeyQueues
-from kraft.sdk.flows.side_topics import ensure_side_topic
+from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.flows.writer import GRACE
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
@@ -45,6 +45,16 @@ _WIND_DOWN = 10.0
 
 _current: ContextVar[object] = ContextVar("handling", default=None)
 """The handling to which the running code belongs. Handlers and rebalance callbacks inherit the value."""
+
+_GENERATOR = "The handler is a generator, so its body has not run. Remove the `yield`."
+
+
+def check_handler(handler: object) -> None:
+    """Raise UsageError for a handler that would fail with every record."""
+    if not callable(handler):
+        raise UsageError(f"{handler!r} cannot be called. Pass a function that takes a record.")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise UsageError(_GENERATOR)
 
 
 class _Attempt(msgspec.Struct, Generic[K, V]):
@@ -79,7 +89,6 @@ class KeyedHandling(RecordFlow[K, V]):
         capacity = producer_options(runtime.settings).buffer_size
         self._queues = KeyQueues[ConsumerRecord[K, V], EncodedRecord](capacity)
         self._running: dict[asyncio.Task[None], _Attempt[K, V]] = {}
-        self._paused: set[TopicPartition] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._wake_at = math.inf
         self._changed = asyncio.Event()
@@ -120,12 +129,11 @@ class KeyedHandling(RecordFlow[K, V]):
             if missing is not None and (partitions := self._feed.consumer.fetcher.partitions):
                 config = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
                 served = partitions[0].topic
-                await ensure_side_topic(self._runtime, missing, served, config, extra_bytes=REASON_BYTES)
+                await self._runtime.part(SideTopics).ensure(missing, served, config, extra_bytes=REASON_BYTES)
                 missing = None
                 continue
             while (record := self.take()) is not None:
                 await self._queue(record)
-            self._apply_backpressure()
             self._advance()
 
     async def _queue(self, record: ConsumerRecord[K, V]) -> None:
@@ -135,13 +143,8 @@ class KeyedHandling(RecordFlow[K, V]):
         size = _JOB_BYTES + record_size(record.raw_key, record.raw_value) + headers_size(list(record.headers))
         self._queues.add(KeyedJob(record, partition, record.offset, record.raw_key, size))
 
-    def _apply_backpressure(self) -> None:
-        """Pause full partitions. Partitions that the application has paused stay paused."""
-        fetcher, full = self._feed.consumer.fetcher, self._queues.full
-        if relieved := self._paused - full:
-            fetcher.resume(sorted(relieved))
-        self._paused = (self._paused & full) | (full - fetcher.paused)
-        fetcher.paused |= full
+    def _unwanted(self) -> set[TopicPartition]:
+        return super()._unwanted() | self._queues.full
 
     # -- attempts ---------------------------------------------------------------------------------
 
@@ -188,9 +191,9 @@ class KeyedHandling(RecordFlow[K, V]):
         _ = record.key, record.value
         attempt.is_decoded = True
         if inspect.isawaitable(result := self._handler(record)):
-            await result
-        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise UsageError("The handler is a generator, so its body has not run. Remove the `yield`.")
+            result = await result
+        if inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise UsageError(_GENERATOR)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         attempt = self._running.pop(task)
@@ -241,7 +244,6 @@ class KeyedHandling(RecordFlow[K, V]):
         if orderly:
             await self._wind_down(partitions)
         self._queues.drop(partitions)
-        self._apply_backpressure()
         self._changed.set()
         await self._cancel_dropped()
         if not self._queues.partitions and not self._running and self._timer is not None:

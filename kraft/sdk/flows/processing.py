@@ -9,11 +9,11 @@ from typing import Generic, Self
 
 from kafkawire.errors import KafkaError
 from kraft.sdk.errors import BufferFullError, UsageError
-from kraft.sdk.flows.committer import encoded_size
 from kraft.sdk.flows.dead_letters import revived
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.flows.transactions import AsyncTransaction
+from kraft.sdk.flows.writer import encoded_size
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.options import FAILURE_OPTIONS, ReadOptions

@@ -27,9 +27,8 @@ from kraft.client.consuming.group_consumer import Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.sdk.errors import UnknownTopicError
-from kraft.sdk.flows.committer import encoded_size
 from kraft.sdk.flows.timetable import Timetable
-from kraft.sdk.flows.writer import BURST_TIMEOUT_MS, TransactionWriter, is_passing
+from kraft.sdk.flows.writer import BURST_BYTES, BURST_TIMEOUT_MS, TransactionWriter, encoded_size, is_passing
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.options import ReadOptions
@@ -120,7 +119,7 @@ class _Term:
         self._topic = topic
         self._partition = TopicPartition(name, 0)
         self._feed = RecordFeed(runtime, [name], lambda _: source, options, auxiliary=True)
-        self._writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS, copies=True)
+        self.writer = TransactionWriter(runtime, name, BURST_TIMEOUT_MS, copies=True)
         self._timetable = Timetable[_Delayed](producer_options(runtime.settings).buffer_size)
         self._marker: bytes | None = None
         self._is_over = False
@@ -134,26 +133,27 @@ class _Term:
             while self._partition not in self._feed.consumer.fetcher.partitions:
                 await self._feed.fill(_RETRY_PAUSE, 1)
                 self._feed.handout.discard(self._feed.consumer.fetcher.partitions)
-            await self._writer.prepare()
+            await self.writer.prepare()
             await self._begin_pass()
             while not self._is_over:
                 await self._step()
         finally:
             try:
-                await self._writer.close()
+                await self.writer.close()
             finally:
                 await self._feed.close(failing=True)
 
     async def _begin_pass(self) -> None:
         self._marker = uuid.uuid4().bytes
-        await self._writer.write([self._tombstone(self._marker)])
+        await self.writer.write([self._tombstone(self._marker)])
         self._feed.handout.discard([self._partition])
         self._feed.consumer.fetcher.seek(self._partition, 0)
 
     async def _step(self) -> None:
         timetable, handout, wait = self._timetable, self._feed.handout, _RETRY_PAUSE
-        if self._marker is None:
-            if due := timetable.take(self._runtime.clock_ms(), _BATCH):
+        # Tombstones for a deleted delay topic would keep the transaction open, and hold back readers.
+        if self._marker is None and self._partition.topic in self._runtime.cluster.topics:
+            if due := timetable.take(self._runtime.clock_ms(), _BATCH, BURST_BYTES):
                 await self._deliver(due)
             if timetable.needs_pass:
                 timetable.begin_pass()
@@ -186,12 +186,12 @@ class _Term:
         await lookup.partition_count(self._topic)
         try:
             await lookup.partition_count(self._topic, max(each.record.partition or 0 for each in due))
-            await self._writer.write(
+            await self.writer.write(
                 [each.record for each in due] + [self._tombstone(each.name) for each in due]
             )
         except KafkaError as error:
             is_refusal = error.code in _REFUSALS or isinstance(error, UnknownTopicError)
-            if not is_refusal or not self._writer.is_ready:
+            if not is_refusal or not self.writer.is_ready:
                 raise
             if len(due) == 1:
                 _log.warning(
@@ -207,14 +207,18 @@ class _Term:
 
 async def relay(runtime: ClientRuntime, topic: str) -> None:
     """Deliver a topic's delayed records, term after term. Raises lasting failures and UnknownTopicError."""
+    extra_ms = 0
     while True:
+        term = _Term(runtime, topic)
+        term.writer.extra_ms = extra_ms
         try:
-            await _Term(runtime, topic).run()
+            await term.run()
         except KafkaError as error:
             if not is_passing(error) or isinstance(error, UnknownTopicError):
                 raise
             _log.info("the relay of %s starts over: %s", topic, error)
             await asyncio.sleep(_RETRY_PAUSE)
+        extra_ms = term.writer.extra_ms
 
 
 async def with_delay_topics(runtime: ClientRuntime, topics: Sequence[str]) -> list[str]:
@@ -266,7 +270,9 @@ class DelayRelays:
             try:
                 await relay(self._runtime, topic)
             except UnknownTopicError:
-                return
+                if not {topic, delay_topic(topic)} <= self._runtime.cluster.topics.keys():
+                    return
+                await asyncio.sleep(_RETRY_PAUSE)  # a sender has created the delay topic again
             except KafkaError as error:
                 _log.warning("this client cannot deliver the delayed records of %s: %s", topic, error)
                 await asyncio.sleep(_LASTING_PAUSE)

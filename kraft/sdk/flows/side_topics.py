@@ -2,16 +2,71 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.admin import Admin
 from kraft.sdk.errors import explained
 from kraft.sdk.runtime import ClientRuntime
 
+_log = logging.getLogger(__name__)
 
-async def ensure_side_topic(
-    runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str], *, extra_bytes: int = 0
+_CHECK_INTERVAL = 0.5
+"""Seconds between checks whether a write waits for a deleted topic."""
+
+
+class SideTopics:
+    """The side topics of one client."""
+
+    def __init__(self, runtime: ClientRuntime) -> None:
+        self._runtime = runtime
+        self._creators: dict[str, Callable[[], Awaitable[None]]] = {}
+        self._writes: Counter[str] = Counter()
+        self._task: asyncio.Task[None] | None = None
+        runtime.on_close(self._close)
+
+    async def ensure(
+        self, name: str, served: str, config: Mapping[str, str], *, extra_bytes: int = 0
+    ) -> None:
+        """Create the topic if it is missing, and remember its settings for `restoring`."""
+        self._creators[name] = partial(_create, self._runtime, name, served, config, extra_bytes)
+        await self._creators[name]()
+
+    @contextmanager
+    def restoring(self, topics: Iterable[str]) -> Iterator[None]:
+        """Surround a write to `topics`. A deleted side topic among them is created again meanwhile."""
+        names = Counter(self._creators.keys() & topics)
+        self._writes += names
+        if names and (self._task is None or self._task.done()) and not self._runtime.is_closing:
+            self._runtime.check()
+            self._task = asyncio.create_task(self._restore())
+        try:
+            yield
+        finally:
+            self._writes -= names
+
+    async def _restore(self) -> None:
+        while self._writes:
+            await asyncio.sleep(_CHECK_INTERVAL)
+            for name in sorted(self._writes):
+                try:
+                    await self._creators[name]()
+                except KafkaError as error:  # the write reports its own failure
+                    _log.info("cannot create %s again: %s", name, error)
+
+    async def _close(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+
+
+async def _create(
+    runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str], extra_bytes: int
 ) -> None:
     """Create a missing topic with one partition, and as durable as the `served` topic.
 

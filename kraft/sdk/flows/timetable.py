@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import bisect
 import math
+from itertools import accumulate
 from typing import Generic, TypeVar
 
 import msgspec
@@ -80,9 +81,10 @@ class Timetable(Generic[R]):
         if rank is not None:
             self._room += self._entries.pop(bisect.bisect_left(self._entries, rank, key=_rank)).size
 
-    def take(self, now_ms: int, limit: int) -> list[R]:
-        """Remove and return up to `limit` due records, the earliest first."""
+    def take(self, now_ms: int, limit: int, most_bytes: float = math.inf) -> list[R]:
+        """Remove and return up to `limit` due records, the earliest first. Stops after `most_bytes`."""
         due = self._entries[: min(limit, bisect.bisect_left(self._entries, (now_ms + 1.0, 0), key=_rank))]
+        del due[bisect.bisect_left(list(accumulate(each.size for each in due)), most_bytes) + 1 :]
         for entry in due:
             self.remove(entry.name)
         return [entry.record for entry in due]

@@ -104,10 +104,12 @@ class _DirectTransaction(AsyncTransaction):
         super().__init__(runtime)
         self._writer = writer
         self._in_order = asyncio.Lock()
+        self.topics: set[str] = set()
 
     async def _add(self, record: EncodedRecord) -> None:
         async with self._in_order:
-            with self._writer.explained():
+            self.topics.add(record.topic)
+            with self._writer.explained(), self._writer.side_topics.restoring(self.topics):
                 await self._writer.send(record)
 
     async def end(self) -> None:
@@ -143,7 +145,7 @@ class TransactionPool:
                     yield transaction
                 finally:
                     await transaction.end()
-                with writer.explained():
+                with writer.explained(), writer.side_topics.restoring(transaction.topics):
                     await writer.producer.commit()
             finally:
                 if not writer.is_closed:

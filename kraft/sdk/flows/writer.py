@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError, OutcomeUnknownError
+from kraft.client.producing.batches import headers_size, record_size
 from kraft.client.producing.transactions import Broken, Open, Ready, TransactionalProducer, TransactionOptions
 from kraft.sdk.errors import explain, explained
+from kraft.sdk.flows.side_topics import SideTopics
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
@@ -22,6 +24,15 @@ GRACE = 5.0
 
 BURST_TIMEOUT_MS = 10_000
 """The default timeout of transactions that never wait for the application, as in Kafka Streams."""
+
+BURST_BYTES = 1024 * 1024
+"""Bytes after which such a transaction takes no more records."""
+
+_SLOW_BYTES_PER_MS = 10
+"""The speed of the slowest line for which a timeout is extended."""
+
+_LONGEST_TIMEOUT_MS = 900_000
+"""The default of the brokers' `transaction.max.timeout.ms`."""
 
 _PASSING = frozenset(
     {
@@ -38,6 +49,11 @@ _PASSING = frozenset(
         ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
     }
 )
+
+
+def encoded_size(record: EncodedRecord) -> int:
+    """Estimate a record's bytes."""
+    return record_size(record.key, record.value) + (headers_size(record.headers) if record.headers else 0)
 
 
 def is_passing(error: KafkaError) -> bool:
@@ -75,9 +91,17 @@ class TransactionWriter:
         if copies:
             self._settings.setdefault("compression_type", "gzip")
         self._id = transactional_id
-        self._options = TransactionOptions(runtime.settings.get("transaction_timeout_ms", timeout_ms) / 1000)
+        self._timeout_ms = timeout_ms
+        self.extra_ms = 0
+        """Time that `prepare` adds to `timeout_ms`, because a slow `write` has failed."""
+        self.side_topics = runtime.part(SideTopics)
         self.producer = self._new_producer()
         self.is_closed = False
+
+    @property
+    def _options(self) -> TransactionOptions:
+        extended = min(self._timeout_ms + self.extra_ms, _LONGEST_TIMEOUT_MS)
+        return TransactionOptions(self._settings.get("transaction_timeout_ms", extended) / 1000)
 
     def _new_producer(self) -> TransactionalProducer:
         options = producer_options(self._settings)
@@ -90,11 +114,17 @@ class TransactionWriter:
 
     async def prepare(self) -> None:
         """Take over the id unless the writer is ready. Afterwards the id's last transaction has ended."""
-        if not self.is_ready:
+        if not self.is_ready or self.producer.transactions != self._options:
             await self.producer.close()
             self.producer = self._new_producer()
-            with explained():
-                await self.producer.init()
+            try:
+                with explained():
+                    await self.producer.init()
+            except KafkaError as error:
+                if error.code is not ErrorCode.INVALID_TRANSACTION_TIMEOUT or not self.extra_ms:
+                    raise
+                self.extra_ms //= 2
+                await self.prepare()
 
     async def send(self, record: EncodedRecord) -> None:
         """Add a record to the open transaction."""
@@ -106,10 +136,12 @@ class TransactionWriter:
 
     async def write(
         self,
-        records: Iterable[EncodedRecord],
+        records: Sequence[EncodedRecord],
         offsets: tuple[Mapping[TopicPartition, int], GroupMetadata] | None = None,
     ) -> None:
         """Commit records and a group's offsets as one transaction. The writer must be ready."""
+        now = asyncio.get_running_loop().time
+        slow_from = now() + self._timeout_ms / 1000
         self.producer.begin()
         try:
             if offsets is not None:  # first, so that an expelled member writes no record
@@ -118,8 +150,12 @@ class TransactionWriter:
                 await self.send(record)
             await self.producer.commit()
         except KafkaError:
+            if now() > slow_from:
+                self.extra_ms = sum(map(encoded_size, records)) // _SLOW_BYTES_PER_MS
             await self.abort()
             raise
+        if now() < slow_from:
+            self.extra_ms = 0
 
     async def abort(self) -> None:
         """Try to abort an open transaction. Otherwise `prepare` or the coordinator's timeout aborts it."""

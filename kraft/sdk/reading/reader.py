@@ -14,7 +14,7 @@ from kraft.client.consuming.watched_topics import TopicSelection
 from kraft.sdk.errors import UsageError, explained
 from kraft.sdk.flows.durations import Duration, seconds
 from kraft.sdk.flows.failure_policy import FailurePolicy
-from kraft.sdk.flows.handling import KeyedHandling
+from kraft.sdk.flows.handling import KeyedHandling, check_handler
 from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.outgoing import epoch_ms
 from kraft.sdk.reading.feed import RecordFeed
@@ -141,8 +141,7 @@ class TopicReader(Generic[K, V]):
         self._feed.check()
         if self._handling is not None:
             raise UsageError("The reader has a handler already. Raise concurrency=, or open another reader.")
-        if not callable(handler):
-            raise UsageError(f"{handler!r} cannot be called. Pass a function that takes a record.")
+        check_handler(handler)
         if not isinstance(concurrency, int) or concurrency < 1:
             raise UsageError(f"concurrency={concurrency!r} is wrong. Pass an int from 1.")
         limit = seconds("timeout", timeout)

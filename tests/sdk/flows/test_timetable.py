@@ -50,3 +50,10 @@ def test_due_records_leave_once_and_in_order_through_passes_and_restarts(capacit
                 log += [(name, None) for name in taken]
             assert delivered == sorted((name for name in waiting if waiting[name] <= now), key=waiting.get)
             waiting = {name: due for name, due in waiting.items() if due > now}
+
+
+def test_a_take_ends_with_the_record_that_reaches_the_byte_limit() -> None:
+    table = Timetable(1000)
+    for offset, size in enumerate([500, 60, 60, 60]):
+        table.add(bytes([offset]), offset, 0, size, offset)
+    assert [table.take(0, limit=9, most_bytes=100) for _ in range(4)] == [[0], [1, 2], [3], []]

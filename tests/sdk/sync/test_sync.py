@@ -201,3 +201,13 @@ def test_a_handler_that_exits_leaves_its_record_uncommitted(numbers: Numbers, na
         records.handle(leave, concurrency=2, until_end=True)
     with numbers.read(group=name) as records:
         assert next(records).offset == 0
+
+
+def test_a_generator_is_no_handler(numbers: Numbers) -> None:
+    def generator(record: object):
+        yield record
+
+    with numbers.read() as records, pytest.raises(kraft.HandlerError, match="yield"):
+        records.handle(lambda record: generator(record.value), until_end=True)
+    with numbers.read() as records, pytest.raises(kraft.UsageError, match="yield"):
+        records.handle(generator, until_end=True)
