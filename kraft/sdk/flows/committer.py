@@ -14,16 +14,18 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
-from kafkawire.errors import KafkaError
+from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.bell import Bell
+from kraft.client.cluster import describe_topics
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
-from kraft.sdk.errors import ClientClosedError
+from kraft.sdk.errors import ClientClosedError, explained
 from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_passing
 from kraft.sdk.outgoing import EncodedRecord
 
@@ -164,7 +166,10 @@ class ProgressCommitter:
     async def _attempt(self, progress: _Progress, *, may_be_committed: bool) -> None:
         if self._writer is not None:
             await self._writer.prepare()
+        ids = {each.topic: self._consumer.fetcher.topic_id(each) for each in progress.offsets}
+        known = self._consumer.cluster.topics
         deleted = self._consumer.topics.missing
+        deleted += [name for name in ids if name in known and ids[name] not in (None, known[name].topic_id)]
         offsets = {each: offset for each, offset in progress.offsets.items() if each.topic not in deleted}
         if self._writer is None:
             await self._consumer.commit(offsets)
@@ -173,5 +178,18 @@ class ProgressCommitter:
             stored = await self._consumer.committed(offsets)
             if {each: found.offset for each, found in stored.items()} == offsets:
                 return
+        check = partial(self._check_topics, {each.topic: ids[each.topic] for each in offsets})
         with self._writer.side_topics.restoring(each.topic for each in progress.output):
-            await self._writer.write(progress.output, (offsets, self._consumer.group_metadata))
+            await self._writer.write(progress.output, (offsets, self._consumer.group_metadata), check)
+
+    async def _check_topics(self, ids: Mapping[str, bytes | None]) -> None:
+        """Fail the transaction if an input topic was recreated, since the group would skip its first records.
+
+        TxnOffsetCommit names topics without their ids.
+        """
+        cluster = self._consumer.cluster
+        with explained():
+            for topic in describe_topics(await cluster.metadata(sorted(ids))):
+                if ids[topic.name] not in (None, topic.topic_id):
+                    await cluster.refresh()
+                    raise KafkaError(ErrorCode.UNKNOWN_TOPIC_ID, f"{topic.name} was recreated")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from kafkawire.errors import ErrorCode, KafkaError
@@ -138,6 +138,7 @@ class TransactionWriter:
         self,
         records: Sequence[EncodedRecord],
         offsets: tuple[Mapping[TopicPartition, int], GroupMetadata] | None = None,
+        check_offsets: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Commit records and a group's offsets as one transaction. The writer must be ready."""
         now = asyncio.get_running_loop().time
@@ -146,6 +147,8 @@ class TransactionWriter:
         try:
             if offsets is not None:  # first, so that an expelled member writes no record
                 await self.producer.send_offsets(*offsets)
+            if check_offsets is not None:
+                await check_offsets()
             for record in records:
                 await self.send(record)
             await self.producer.commit()

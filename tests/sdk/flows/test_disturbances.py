@@ -49,9 +49,9 @@ async def test_a_relay_without_its_delay_topic_does_not_hold_back_readers(sim: S
     async with kraft.connect("localhost:9092") as k:
         orders = await filled(k, "orders")
         await orders.send(0, after=3)
-        await sim.elapse(2)
+        await sim.elapse(2.8)
         await delete_elsewhere("kraft-delayed.orders")
-        await sim.elapse(1.2)
+        await sim.elapse(0.4)
         await orders.send(1)
         async with orders.read(deliver_delayed=False) as records:
             assert (await asyncio.wait_for(anext(records), 0.5)).value == 1
@@ -72,6 +72,27 @@ async def test_a_deleted_dead_letter_topic_is_created_again(sim: Simulation) -> 
             await records.handle(fail, until_end=True)
         await sim.elapse(0.5)
         assert await sim.values(k.topic("failed", value=int)) == [1]
+
+
+@pytest.mark.parametrize("gap", [0, 0.5])
+@healthy
+async def test_the_offsets_of_a_deleted_input_do_not_reach_its_namesake(sim: Simulation, gap: float) -> None:
+    async def create_again() -> None:
+        await sim.elapse(gap)
+        async with kraft.connect("localhost:9092") as other:
+            await filled(other, "orders", 4)
+
+    async with kraft.connect("localhost:9092") as k, asyncio.timeout(20):
+        orders, invoices = await filled(k, "orders", 2), await filled(k, "invoices")
+        async with orders.process(group="g") as processor:
+            await (await anext(processor)).commit()
+            await (await anext(processor)).send(invoices, -1)
+            await delete_elsewhere("orders")
+            async with running(create_again()):
+                await sim.elapse(0.2)
+                assert (await anext(processor)).record.offset == 0
+        await sim.elapse(0.5)
+        assert await sim.values(invoices) == [-1]
 
 
 class SlowLine:
