@@ -10,7 +10,7 @@ from itertools import repeat
 from typing import TYPE_CHECKING, Generic, Literal, Self
 
 from kraft.sdk.typed_topic import K, V
-from kraft.sync.loop_thread import LoopThread
+from kraft.sync.loop_thread import IN_CALLBACK, LoopThread
 from kraft.sync.workers import JobInterruptedError
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ class SyncReader(Generic[K, V]):
     def __init__(self, loop: LoopThread, twin: TopicReader[K, V]) -> None:
         self._loop = loop
         self._twin = twin
+        self._closing: asyncio.Task[None] | None = None
 
     def __enter__(self) -> Self:
         self._loop.call(self._twin.__aenter__)
@@ -46,10 +47,16 @@ class SyncReader(Generic[K, V]):
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._loop.clean_up(self._twin.__aexit__, kind, error, traceback)
+        if (closing := self._closing) is not None and error is None:
+            self._loop.clean_up(lambda: closing)
 
     def close(self) -> None:
         """Commit the handled records, leave the group, and end the iteration."""
-        self._loop.clean_up(self._twin.close)
+        self._loop.clean_up(self._start_closing if IN_CALLBACK.get() else self._twin.close)
+
+    async def _start_closing(self) -> None:
+        """Close in the background, because closing waits for the running rebalance callback."""
+        self._closing = self._closing or asyncio.create_task(self._twin.close())
 
     def __iter__(self) -> Self:
         return self

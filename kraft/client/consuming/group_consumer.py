@@ -129,6 +129,11 @@ class GroupConsumer:
         """The member's identity, for `TransactionalProducer.send_offsets`."""
         return self._membership.metadata
 
+    @property
+    def is_holding_back(self) -> bool:
+        """Whether records wait for a join. The heartbeat thread cannot finish a join for a blocked loop."""
+        return self._membership.was_blocked.is_set() and isinstance(self._membership.standing, Joining)
+
     def seek(self, partition: TopicPartition, offset: int) -> None:
         """Continue at `offset`; ValueError if the partition is not assigned."""
         self.fetcher.seek(partition, offset)
@@ -152,7 +157,7 @@ class GroupConsumer:
             if self._closed:
                 break
             fetcher.start()
-            fetched = fetcher.take(max_records)
+            fetched = fetcher.take(0 if self.is_holding_back else max_records)
             if fetched:
                 fetcher.start()
                 return fetched

@@ -8,6 +8,7 @@ rejoins with its partitions, revokes the partitions that it was not assigned aga
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -119,6 +120,8 @@ class Membership:
         self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self.polled_at = 0.0
         """The loop's time of the last poll; infinite while a poll waits for records."""
+        self.was_blocked = threading.Event()
+        """Set once the heartbeat thread has stood in for the event loop."""
         self.is_eager = options.protocols[0] == PROTOCOL
         self._cluster = cluster
         self._options = options
@@ -126,7 +129,7 @@ class Membership:
         self._bell = bell
         self._owned: tuple[TopicPartition, ...] = ()
         self._last_generation = NO_GENERATION
-        self._interval = options.heartbeat_interval
+        self._interval = self._longest_interval = options.heartbeat_interval
         self._pulse = Bell()
         self._heartbeats: asyncio.Task[None] | None = None
 
@@ -260,7 +263,8 @@ class Membership:
     # -- being a member ---------------------------------------------------------------------------
 
     def _start_heartbeats(self) -> None:
-        thread = HeartbeatThread(self._cluster, self._options, self._heartbeat)
+        options = msgspec.structs.replace(self._options, heartbeat_interval=self._longest_interval)
+        thread = HeartbeatThread(self._cluster, options, self._heartbeat)
         if self._options.heartbeat_thread:
             thread.start()
         self._heartbeats = asyncio.create_task(self._beat(self._member_id, thread))
@@ -287,6 +291,8 @@ class Membership:
 
     async def _heartbeat(self, coordinator: Coordinator) -> ErrorCode:
         """Send a heartbeat and return its error code. The heartbeat thread passes its own `coordinator`."""
+        if coordinator is not self.coordinator:
+            self.was_blocked.set()
         patience = max(self._options.heartbeat_interval, self._options.session_timeout / 3)
         try:
             async with asyncio.timeout(patience):

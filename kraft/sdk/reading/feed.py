@@ -206,6 +206,8 @@ class RecordFeed(Generic[K, V]):
                 raise
             raise KafkaError(error.code, f"{error.message}. {_ADVICE[error.code]}") from error
         self.handout.add(fetched)
+        if self.member is not None and self.member.consumer.is_holding_back:
+            self.handout.put_back(set(self.member.consumer.assignment))
 
 
 @cache

@@ -14,9 +14,9 @@ import pytest
 import kraft
 from kraft.client.cluster import Cluster
 from kraft.client.consuming.group_consumer import GroupConsumer
-from kraft.client.consuming.membership import GroupOptions
+from kraft.client.consuming.membership import GroupOptions, Joining, Member
 from kraft.local_cluster import LocalCluster, plan_cluster
-from tests.sdk.reading.steps import PATIENCE, Numbers, stored, take
+from tests.sdk.reading.steps import PATIENCE, Numbers, serve, share, stored, take
 
 SHORT_SESSIONS = {
     "group.initial.rebalance.delay.ms": "0",
@@ -55,6 +55,22 @@ async def test_ctrl_c_reaches_a_handler_without_await(numbers: Numbers, bootstra
     assert await stored(numbers) == 4
 
 
+@pytest.mark.cluster
+async def test_blocking_handler_gets_no_records_during_a_classic_join(numbers: Numbers) -> None:
+    await numbers.send_many(range(10), partition=1)
+    first, slow, new = (numbers.read(group=numbers.name, group_protocol="classic") for _ in range(3))
+    async with first:
+        membership = first._feed.consumer._membership
+        async with slow, new:
+            await share(first, slow)
+            await serve(first, slow, until=lambda: isinstance(membership.standing, Member))
+            assert await take(first, 3) == [0, 1, 2]
+            assert membership.was_blocked.wait(PATIENCE)  # blocks the event loop
+            await serve(new, first, until=lambda: isinstance(membership.standing, Joining))
+            assert await first.poll(0.05) == []
+        assert sorted(await take(first, 17)) == sorted([*range(3, 10), *range(10)])
+
+
 async def outlast_a_session(bootstrap: str) -> None:
     """Return when the coordinator has expired a member that joins after this call."""
     options = GroupOptions("witness", session_timeout=2.5, heartbeat_interval=0.1)
@@ -71,13 +87,19 @@ async def outlast_a_session(bootstrap: str) -> None:
 async def test_blocked_event_loop_keeps_its_sessions(tmp_path: Path) -> None:
     async with LocalCluster(plan_cluster(1, 1, tmp_path), SHORT_SESSIONS) as cluster:
         await cluster.start()
-        async with kraft.connect(
-            cluster.plan.bootstrap, session_timeout_ms=2000, heartbeat_interval_ms=100
-        ) as k:
+        async with kraft.connect(cluster.plan.bootstrap) as k:
             topic = k.topic("numbers", value=int)
             await topic.create(partitions=1)
             await topic.send_many(range(2))
-            readers: Any = [topic.read(group=each, group_protocol=each) for each in ("consumer", "classic")]
+            readers: Any = [
+                topic.read(group="consumer"),  # only the broker knows of the short session
+                topic.read(
+                    group="classic",
+                    group_protocol="classic",
+                    session_timeout_ms=2000,
+                    heartbeat_interval_ms=100,
+                ),
+            ]
             async with readers[0], readers[1]:
                 assert [await take(each, 1) for each in readers] == [[0], [0]]
                 with ThreadPoolExecutor() as pool:

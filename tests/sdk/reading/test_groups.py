@@ -62,6 +62,7 @@ async def test_member_reads_and_commits_while_a_rebalance_waits(numbers: Numbers
         membership = first._feed.consumer._membership
         await serve(first, slow, until=lambda: isinstance(membership.standing, Member))
         await serve(new, first, until=lambda: isinstance(membership.standing, Joining))
+        membership.was_blocked.clear()  # a busy machine may have delayed a heartbeat
         assert await take(first, 3) == [0, 1, 2]
         await first.commit()
         assert list((await first.committed()).values()) == [3]

@@ -115,6 +115,14 @@ def test_an_exception_of_a_callback_reaches_the_caller(numbers: Numbers, error: 
         next(records)
 
 
+def test_a_callback_may_close_its_reader(numbers: Numbers) -> None:
+    def close(_: object) -> None:
+        records.close()
+
+    with numbers.read(group=numbers.name, on_assigned=close, on_revoked=close) as records:
+        assert list(records) == []
+
+
 def test_another_thread_ends_the_iteration(k: kraft.sync.Client, numbers: Numbers) -> None:
     with ThreadPoolExecutor(2) as threads, numbers.read() as records, numbers.read() as others:
         reading, interrupted = threads.submit(list, records), threads.submit(list, others.batches())

@@ -127,7 +127,8 @@ class ConsumerMembership(Membership):
 
     def _accept(self, response: ConsumerGroupHeartbeatResponse) -> None:
         longest = min(self._options.heartbeat_interval, response.heartbeat_interval_ms / 1000)
-        self._interval = min(2 * self._interval, max(longest, _FIRST_INTERVAL))
+        self._longest_interval = max(longest, _FIRST_INTERVAL)
+        self._interval = min(2 * self._interval, self._longest_interval)
         if response.assignment is not None:
             topics = response.assignment.topic_partitions
             target = frozenset(
