@@ -36,7 +36,7 @@ from logstore.steps import LogSteps
 MOST_AT_ONCE = 1 << 20
 """Bytes that a read verifies and returns at most, but for a first batch that is larger."""
 MAX_VERIFIED_BATCHES = 256
-"""Batches that a read verifies and returns at most. A fetch reads up to 100 partitions in one step."""
+"""Batches that a read verifies and returns at most."""
 
 
 class Doubt(msgspec.Struct):

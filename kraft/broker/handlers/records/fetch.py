@@ -38,7 +38,7 @@ from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.dispatch import Request, continue_in_turns
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.response_slot import ResponseSlot
-from kraft.broker.network.turns import Steps, clear_in_steps, in_chunks
+from kraft.broker.network.turns import SLICE, Steps, clear_in_steps, in_chunks
 from replication.partition import LocalReplica
 
 MANY = 100
@@ -68,6 +68,7 @@ class FetchHandler:
         self._reads = ClientReads(context)
         self._max_bytes = max_bytes
         self.turns = context.turns
+        self.now = context.clock.monotonic
         self.waiting_partitions = 0
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
@@ -80,8 +81,9 @@ class FetchHandler:
         fetch = decode_fetch_request(request.version, request.body)
         if fetch.replica_id >= 0:
             raise KafkaError(ErrorCode.INVALID_REQUEST, _FROM_REPLICA)
+        began = self.now()
         try:
-            session = self._sessions.open(fetch, self._context.clock.monotonic())
+            session = self._sessions.open(fetch, began)
         except KafkaError as error:
             return self.encode(request.connection, _place(request), [], error.code, 0)
         if fetch.topic_ids and fetch.partitions:
@@ -92,7 +94,9 @@ class FetchHandler:
                 request.connection.defer(hold=True)
             )
             return None
-        fetched.read()
+        if not fetched.read(self.now, began + SLICE):
+            _Attempt(self, request, fetch, session, fetched).continue_in_steps()
+            return None
         if fetched.is_enough or fetch.max_wait_ms <= 0:
             results = session.answer(fetched.results)
             return self.encode(request.connection, _place(request), results, 0, session.session_id)
@@ -107,7 +111,7 @@ class FetchHandler:
         wanted: WantedPartitions = {}
         yield from in_chunks(lambda parts: wanted.update(by_partition(parts)), fetch.partitions)
         try:
-            session = self._sessions.open(fetch, self._context.clock.monotonic(), wanted)
+            session = self._sessions.open(fetch, self.now(), wanted)
         except KafkaError as error:
             return partial(reply.send, self.encode(request.connection, _place(request), [], error.code, 0))
         yield
@@ -227,6 +231,11 @@ class _Attempt:
         self._defer(reply)
         self._read(self._watch_in_steps())
 
+    def continue_in_steps(self) -> None:
+        """Read the remaining partitions of a slow request in turns with other long requests."""
+        self.wait()
+        self._read(self.fetched.read_in_steps())
+
     def _watch_in_steps(self) -> Steps[None]:
         for index, part in enumerate(self.fetched.wanted):
             self._watch(index, part)
@@ -245,9 +254,10 @@ class _Attempt:
         self._changed.clear()
         yield from self.fetched.read_in_steps()
 
-    def _read_changed(self, changed: Iterable[LocalReplica]) -> None:
+    def _read_changed(self, changed: Iterable[LocalReplica]) -> Steps[None]:
         for partition in changed:
             self.fetched.read_again(self._watched[partition])
+            yield
 
     def _read(self, steps: Steps[None]) -> None:
         """Take steps that read partitions. Notifications wait meanwhile."""
@@ -288,9 +298,17 @@ class _Attempt:
             return
         changed, self._changed = self._changed, {}
         if len(changed) > MANY:
-            self._read(in_chunks(self._read_changed, changed))
+            self._read(self._read_changed(changed))
             return
-        self._read_changed(changed)
+        now, rest = self._handler.now, iter(changed)
+        until = now() + SLICE if len(changed) > 1 else None
+        for partition in rest:
+            self.fetched.read_again(self._watched[partition])
+            if until is not None and now() > until:
+                if self._is_over or self.fetched.is_enough:
+                    break  # the next fetch finds the other changes
+                self._read(self._read_changed(rest))
+                return
         if self._is_over or self.fetched.is_enough:
             self._answer()
 

@@ -6,7 +6,7 @@ costs each waiting fetch one read of one partition.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from kafkawire.codec.primitives import TopicRef
@@ -68,22 +68,28 @@ class FetchResults:
         partition."""
         return self._found_in_all >= self._enough or self.failed or not self.wanted
 
-    def read(self) -> None:
-        """Read every partition within the request's and the broker's bounds."""
+    def read(self, now: Callable[[], float], until: float) -> bool:
+        """Read every partition within the request's and the broker's bounds.
+
+        Returns False if the time `until` has passed first; `read_in_steps` then reads the rest.
+        """
+        found = 0
         for part in self.wanted:
-            self._add(part)
+            if found and now() > until:  # only records make a read slow
+                return False
+            result, found = self._look(part)
+            self.results.append(result)
+            self._found.append(found)
+        return True
 
     def read_in_steps(self) -> Steps[None]:
-        """Read every partition, in steps."""
-        for number, part in enumerate(self.wanted):
-            self._add(part)
-            if number % PARTITIONS_A_STEP == 0:
+        """Read every partition that has no result yet, in steps."""
+        for number, part in enumerate(self.wanted[len(self.results) :]):
+            result, found = self._look(part)
+            self.results.append(result)
+            self._found.append(found)
+            if found or number % PARTITIONS_A_STEP == 0:
                 yield
-
-    def _add(self, part: FetchPartition) -> None:
-        result, found = self._look(part)
-        self.results.append(result)
-        self._found.append(found)
 
     def read_again(self, index: int) -> None:
         """Read the changed partition with this index again."""

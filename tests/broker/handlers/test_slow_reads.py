@@ -1,0 +1,69 @@
+"""A fetch of few partitions goes in steps when its reads are slow, as they are after a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from benchmarks.holds.long_requests import long_request
+from kafkawire.apis import ApiKey
+from kraft.broker.handlers.records.client_reads import ClientReads
+from kraft.local_cluster import plan_cluster
+from tests.broker.handlers.test_requests_in_steps import BATCHES, ask, batch
+from tests.own_nodes import OwnNodes, ShiftedClock
+
+COUNT = 24
+READ_TAKES = 0.002
+
+
+@contextlib.contextmanager
+def slow_reads(clock: ShiftedClock) -> Iterator[list[int]]:
+    """Advance the clock for each read that finds records. Yields their number in each pass of the loop."""
+    counts = [0]
+
+    def note(called: Any, event: str, result: Any) -> None:
+        if event == "call" and called.f_code.co_name == "_run_once":
+            counts.append(0)
+        elif event == "return" and called.f_code is ClientReads.read.__code__ and result.records.size:
+            clock.ahead += READ_TAKES
+            counts[-1] += 1
+
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        yield counts
+    finally:
+        sys.setprofile(before)
+
+
+@pytest.mark.parametrize("batches", [1, 2], ids=["at once", "after a wait"])
+async def test_slow_reads_are_spread_over_passes_of_the_loop(tmp_path: Path, batches: int) -> None:
+    records = batch(1, 1)
+    size = batches * len(records)
+    produce = long_request(ApiKey.PRODUCE, BATCHES, COUNT, 12, acks=1, records=records, transactional_id=None)
+    limits = {"min_bytes": COUNT * size, "max_bytes": 1 << 20, "partition_max_bytes": 1 << 20}
+    fetch = long_request(
+        ApiKey.FETCH, "topics.partitions", COUNT, 12, fetch_offset=0, max_wait_ms=60_000, **limits
+    )
+    async with contextlib.AsyncExitStack() as stack, asyncio.timeout(20):
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"num.partitions": str(COUNT)})
+        await nodes.start(nodes.plan.nodes)
+        (node,) = nodes.plan.nodes
+        await ask(node.kafka_port, long_request(ApiKey.METADATA, "topics", 1, 1))
+        await ask(node.kafka_port, produce)
+        with slow_reads(nodes.disks[node.node_id].clock) as counts:
+            response = asyncio.create_task(ask(node.kafka_port, fetch))
+            if batches == 2:
+                while not any(counts):  # noqa: ASYNC110 - it is the loop that has to go round
+                    await asyncio.sleep(0)
+                await ask(node.kafka_port, produce)
+            (topic,) = (await response).responses
+    assert [len(each.records) for each in topic.partitions] == [size] * COUNT
+    assert max(counts) * READ_TAKES < 0.02
+    assert sum(counts) <= batches * COUNT
