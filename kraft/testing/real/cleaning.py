@@ -55,7 +55,7 @@ async def _delete_groups(client: Cluster, broker: int) -> bool:
         return not listed.error_code
     request = DeleteGroupsRequest(groups_names=[group.group_id for group in listed.groups])
     deleted = await client.call(broker, ApiKey.DELETE_GROUPS, request)
-    return not any(each.error_code for each in deleted.results)
+    return not listed.error_code and not any(each.error_code for each in deleted.results)
 
 
 async def _remove_members(client: Cluster, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
@@ -72,9 +72,8 @@ async def _remove_members(client: Cluster, broker: int, group: ListGroupsRespons
 
 
 async def _delete_topics(observer: Observer, brokers: Sequence[int]) -> bool:
-    """Delete the topics that any broker lists; returns whether there was none."""
-    responses = await observer.metadata_of(brokers)
-    names = {topic.name for each in responses for topic in each.topics if not topic.internal}
+    """Delete the topics that any broker lists; returns whether all are gone."""
+    names = await _topic_names(observer, brokers)
     if not names:
         return True
     request = DeleteTopicsRequest(
@@ -84,4 +83,9 @@ async def _delete_topics(observer: Observer, brokers: Sequence[int]) -> bool:
     response = await observer.client.call_any(ApiKey.DELETE_TOPICS, request, observer.timeout)
     if any(each.error_code == ErrorCode.TOPIC_DELETION_DISABLED for each in response.responses):
         raise ClusterError("cannot delete the topics: delete.topic.enable is false. Start a new cluster.")
-    return False
+    return not await _topic_names(observer, brokers)
+
+
+async def _topic_names(observer: Observer, brokers: Sequence[int]) -> set[str | None]:
+    responses = await observer.metadata_of(brokers)
+    return {topic.name for each in responses for topic in each.topics if not topic.internal}

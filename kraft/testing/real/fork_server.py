@@ -31,6 +31,8 @@ def _load_node() -> None:
     from cli.node_import import import_node
 
     import_node()
+    with contextlib.suppress(ImportError):
+        import uvloop  # noqa: F401
 
 
 def _serve() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import resource
+import secrets
 import shutil
 import signal
 import tempfile
@@ -50,7 +51,9 @@ async def supervised(layout: ClusterLayout) -> AsyncIterator[ClusterSupervisor]:
         plan = behind_proxies(plan_cluster(layout.controllers, layout.brokers, directory), layout.host)
         forks = ForkServer(directory / "fork-server.log", TIMEOUT)
         stack.callback(forks.close)
-        nodes = LocalCluster(plan, dict(layout.settings), lambda _: ["kraft-node"], spawn=forks.spawn)
+        # Without an id, each node would derive the id from the secret by a slow password hash.
+        settings = {"cluster.id": secrets.token_urlsafe(16), **dict(layout.settings)}
+        nodes = LocalCluster(plan, settings, lambda _: ["kraft-node"], spawn=forks.spawn)
         await stack.enter_async_context(nodes)
         network = await stack.enter_async_context(Network(plan, directory / "proxy.log"))
         await nodes.start(TIMEOUT)
