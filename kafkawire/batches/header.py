@@ -29,6 +29,7 @@ NO_SEQUENCE = -1
 
 _HEADER = Struct(">qiibIhiqqqhii")
 _BASE_OFFSET = Struct(">q")
+_LENGTH = Struct(">8xI")
 _LEADER_EPOCH = Struct(">i")
 _LEADER_EPOCH_AT = 12
 _CRC_AT = 17
@@ -116,7 +117,9 @@ class BatchHeader(NamedTuple):
             return -1
         if self.max_timestamp >= self.base_timestamp or self.attributes & (DELETE_HORIZON | LOG_APPEND_TIME):
             return self.max_timestamp
-        return self.base_timestamp
+        # Compaction computes `max_timestamp`, and may have removed the first record.
+        is_compacted = self.record_count <= self.last_offset_delta
+        return self.max_timestamp if is_compacted else self.base_timestamp
 
     @property
     def has_producer(self) -> bool:
@@ -172,6 +175,17 @@ def headers(buffer: Buffer) -> Iterator[tuple[int, BatchHeader]]:
             return
         yield position, header
         position = end
+
+
+def size_of_batches(buffer: Buffer, count: int) -> int:
+    """Bytes of the first `count` batches by their length fields; all bytes if no whole header follows."""
+    position, size = 0, len(buffer)
+    while size - position >= BATCH_OVERHEAD:
+        if not count:
+            return position
+        count -= 1
+        position += LOG_OVERHEAD + _LENGTH.unpack_from(buffer, position)[0]
+    return size
 
 
 def check_crc(buffer: Buffer, position: int, header: BatchHeader) -> bool:

@@ -8,6 +8,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
+from kafkawire.batches.header import BATCH_OVERHEAD, size_of_batches
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
 from logstore.steps import LogSteps, run
@@ -29,6 +30,9 @@ MOST_CHANGES = 500
 """Partitions that one request adds or drops; each costs the leader up to 10 µs. The rest follow at once."""
 MOST_COMPARED = 8
 """Logs that are compared before one request. Each costs both brokers a disk read, while the request waits."""
+BATCHES_A_STEP = 500
+_FEW_BATCHES = BATCHES_A_STEP * BATCH_OVERHEAD
+"""Bytes that cannot hold more batches than one step appends."""
 
 
 class LeaderFetcher:
@@ -144,7 +148,7 @@ class LeaderFetcher:
         run(self.apply_steps(reply, payload, now))
 
     def apply_steps(self, reply: ReplicaFetchReply, payload: memoryview, now: float) -> LogSteps[None]:
-        """As `apply`, with a step for each truncation, which waits for the disk."""
+        """As `apply`, with a step for each truncation, and for each BATCHES_A_STEP batches."""
         if reply.error != ErrorCode.NONE:
             self.reset()
             return
@@ -157,9 +161,29 @@ class LeaderFetcher:
                 raise KafkaError(
                     ErrorCode.CORRUPT_MESSAGE, "a replica fetch reply is shorter than its declared size"
                 )
-            if fetched.end_offset >= 0:  # only a diverged or rejected partition has an end offset
+            # Only a diverged or rejected partition has an end offset. A truncation waits for the disk.
+            if fetched.end_offset >= 0 or position > _FEW_BATCHES:
                 yield None
-            self._apply_one(fetched, records, now)
+            if fetched.size > _FEW_BATCHES:
+                yield from self._apply_in_pieces(fetched, records, now)
+            else:
+                self._apply_one(fetched, records, now)
+
+    def _apply_in_pieces(self, fetched: FetchedPartition, records: memoryview, now: float) -> LogSteps[None]:
+        partition = self.partitions.get(fetched.key)
+        # A sync between two pieces would let the next request acknowledge the unsynced rest.
+        while partition is not None and not partition.settings.sync_before_acknowledging:
+            size = size_of_batches(records, BATCHES_A_STEP)
+            if size >= len(records):
+                break
+            end = partition.log.end_offset
+            self._apply_one(fetched, records[:size], now)
+            if partition.log.end_offset <= end or fetched.key not in self._asked:
+                return
+            self._asked[fetched.key] = self._asked[fetched.key]._replace(offset=partition.log.end_offset)
+            records = records[size:]
+            yield None
+        self._apply_one(fetched, records, now)
 
     def _apply_one(self, fetched: FetchedPartition, records: memoryview, now: float) -> None:
         key = fetched.key

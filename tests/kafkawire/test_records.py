@@ -343,3 +343,9 @@ def test_header_describes_itself() -> None:
     assert header.last_sequence == 1
     assert header.has_delete_horizon
     assert not header.has_producer
+
+
+def test_the_largest_timestamp_of_a_compacted_batch_belongs_to_a_kept_record() -> None:
+    header = read_header(build_batch([(900, b"a", b""), (500, b"a", b"")]))
+    assert header._replace(max_timestamp=-1).largest_timestamp == 900
+    assert header._replace(record_count=1, max_timestamp=500).largest_timestamp == 500

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom, ReplicaFetch
-from replication.fetches.fetcher import FIRST_RETRY_AFTER, LAST_RETRY_AFTER
+from replication.fetches.fetcher import BATCHES_A_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
 
 Refused = Callable[..., ErrorCode]
 
@@ -337,3 +337,22 @@ def test_a_follower_that_may_take_nothing_gets_the_first_batch_all_the_same(many
     many.fetch(2, 1, times=2)
     many.produce(1, b"value", index=1)
     assert answered(many.fetch(2, 1, max_bytes=0)) == [1]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: bool) -> None:
+    total = 2 * BATCHES_A_STEP + 7
+    for _ in range(total):
+        many.produce(1)
+    exchange, follower = many.ask(2, 1), many.partition(2, 0)
+    fetcher = many.brokers[2].replicas.fetchers[1]
+    ends = set()
+    for _ in fetcher.apply_steps(exchange.reply, memoryview(exchange.content), many.now):
+        ends.add(follower.log.end_offset)
+        if is_interrupted and follower.log.end_offset:
+            fetcher.unfollow(follower.key)
+            fetcher.follow(follower)
+    assert ends >= {0, BATCHES_A_STEP}
+    assert follower.log.end_offset == (BATCHES_A_STEP if is_interrupted else total)
+    many.fetch(2, 1, times=2)
+    assert follower.log.end_offset == many.partition(1, 0).high_watermark == total
