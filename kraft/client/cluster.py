@@ -295,7 +295,10 @@ class Cluster:
             task.exception()
 
     async def _refresh(self) -> None:
-        response = await self.metadata(sorted(self._wanted))
+        self.take_topics(await self.metadata(sorted(self._wanted)))
+
+    def take_topics(self, response: MetadataResponse) -> None:
+        """Update `topics` from a response."""
         self.refreshed_at = asyncio.get_running_loop().time()
         for topic in response.topics:
             if topic.name is None:
@@ -310,10 +313,14 @@ class Cluster:
         """Request metadata of `topics` (None: all topics) and update the list of brokers."""
         request = MetadataRequest(None if topics is None else tuple(topics))
         response: MetadataResponse = await self.call_any(ApiKey.METADATA, request)
+        self.take_brokers(response)
+        return response
+
+    def take_brokers(self, response: MetadataResponse) -> None:
+        """Replace `brokers` by the brokers of a response."""
         self.brokers = {b.node_id: Broker(b.node_id, b.host, b.port, b.rack) for b in response.brokers}
         self.controller_id = response.controller_id
         self.cluster_id = response.cluster_id
-        return response
 
     def known_leader(self, topic: str, partition: int) -> Leader | None:
         """The partition's leader according to the cached metadata."""

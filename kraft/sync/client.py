@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, Self, Unpack, overload
 
 from kraft.sdk.client import AsyncClient
 from kraft.sdk.client import connect as connect_async
+from kraft.sdk.errors import UsageError
 from kraft.sdk.serializers import BYTES, PLAIN_KEY, PlainKey, Serializer
 from kraft.sdk.settings import ClientSettings, SettingsSource
 from kraft.sdk.typed_topic import K, V
-from kraft.sync.loop_thread import LoopThread
+from kraft.sync.loop_thread import IN_CALLBACK, LoopThread
 from kraft.sync.reader import Reader, with_blocking_callbacks
 from kraft.sync.topic import Topic
 from kraft.sync.transactions import Transaction
@@ -115,6 +116,8 @@ class SyncClient:
         self._close(failing=False)
 
     def _close(self, *, failing: bool) -> None:
+        if IN_CALLBACK.get() is self._loop:
+            raise UsageError("A rebalance callback cannot close its client. Call the reader's close().")
         atexit.unregister(self._close)
         try:
             self._loop.clean_up(self._client.runtime.close, failing=failing)

@@ -84,12 +84,12 @@ class _Call(Generic[T]):
 
 _CALL: ContextVar[_Call[Any]] = ContextVar("kraft.sync.call")
 
-IN_CALLBACK = ContextVar("kraft.sync.in_callback", default=False)
-"""Whether the current thread runs a callback of `in_caller`."""
+IN_CALLBACK = ContextVar["LoopThread | None"]("kraft.sync.in_callback", default=None)
+"""The loop for which the current thread runs a callback of `in_caller`."""
 
 
-def _call_back(function: Callable[[T], object], argument: T) -> object:
-    token = IN_CALLBACK.set(True)
+def _call_back(loop: LoopThread, function: Callable[[T], object], argument: T) -> object:
+    token = IN_CALLBACK.set(loop)
     try:
         return function(argument)
     finally:
@@ -175,7 +175,7 @@ class LoopThread:
     def in_caller(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
         """Wrap a blocking callback, so that it runs on the thread whose call has caused the callback."""
         self.in_worker(function)  # checks the function
-        function = partial(_call_back, function)
+        function = partial(_call_back, self, function)
         in_worker = self.in_worker(function)
 
         async def run(argument: T) -> object:

@@ -52,7 +52,7 @@ class SyncReader(Generic[K, V]):
 
     def close(self) -> None:
         """Commit the handled records, leave the group, and end the iteration."""
-        self._loop.clean_up(self._start_closing if IN_CALLBACK.get() else self._twin.close)
+        self._loop.clean_up(self._start_closing if IN_CALLBACK.get() is self._loop else self._twin.close)
 
     async def _start_closing(self) -> None:
         """Close in the background, because closing waits for the running rebalance callback."""

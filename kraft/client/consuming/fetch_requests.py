@@ -63,3 +63,9 @@ def send_fetch(
         rack_id="",
     )
     return connection.send(ApiKey.FETCH, request, WITH_TOPIC_IDS if by_id else None)
+
+
+def mark_failed(led: LedPartitions) -> None:
+    """Note that the leader of these partitions has failed."""
+    for tracked, leader in led.values():
+        tracked.failed = leader

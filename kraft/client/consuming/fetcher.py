@@ -24,7 +24,8 @@ from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, Cluster, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode, split_batches
-from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, send_fetch
+from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, mark_failed, send_fetch
+from kraft.client.consuming.leader_check import LeaderCheck
 from kraft.client.consuming.offset_lookup import NO_EPOCH, UNRESOLVED, Found, OffsetLookup, TopicPartition
 from kraft.client.consuming.partition_buffer import PartitionBuffer
 from kraft.client.errors import TruncatedError
@@ -78,6 +79,7 @@ class Fetcher:
         self._options = options
         self._bell = bell
         self.lookup = OffsetLookup(cluster, options.stall, committed_only=options.committed_only)
+        self._leaders = LeaderCheck(cluster, bell)
         self._purpose = cluster.new_purpose("fetch")
         self._tracked: dict[TopicPartition, PartitionBuffer] = {}
         self._on_its_way: set[int] = set()
@@ -152,13 +154,14 @@ class Fetcher:
         await asyncio.gather(*self._stop(), return_exceptions=True)
 
     def _stop(self) -> list[asyncio.Task[None]]:
-        tasks = list(self._tasks)
+        tasks = [*self._tasks, *self._leaders.tasks]
         for task in tasks:
             task.cancel()
         return tasks
 
     def start(self) -> None:
         """Send a fetch to every leader that has fetchable partitions and no fetch in flight."""
+        self._leaders.look()
         wanted: dict[int, dict[TopicPartition, tuple[PartitionBuffer, Leader]]] = {}
         stale: set[str] = set()
         backlogged: set[int] = set()
@@ -247,7 +250,7 @@ class Fetcher:
         try:
             await self._cluster.connection(node_id, self._purpose)
         except CONNECTION_FAILURES:
-            _mark_failed(led)
+            mark_failed(led)
         finally:
             self._opening.discard(node_id)
 
@@ -264,7 +267,7 @@ class Fetcher:
         self._bell.ring()
         failure = reply.exception()
         if isinstance(failure, CONNECTION_FAILURES):
-            _mark_failed(led)
+            mark_failed(led)
             return
         if failure is not None:
             self._failure = failure
@@ -273,7 +276,7 @@ class Fetcher:
         if response.error_code:
             code = ErrorCode(response.error_code)
             if code.retriable:
-                _mark_failed(led)
+                mark_failed(led)
             else:
                 self._failure = KafkaError(code, "Fetch")
             return
@@ -294,10 +297,9 @@ class Fetcher:
         if code == ErrorCode.NONE:
             self._decode(partition, tracked, result)
             tracked.failed = None
-            if tracked.checked_epoch != leader.epoch:
-                tracked.checked_epoch = leader.epoch
+            tracked.checked_epoch = leader.epoch
         elif code == ErrorCode.OFFSET_OUT_OF_RANGE and self._options.reset is not None:
-            self._ask(tracked, partial(self._reset, partition))
+            self._ask(tracked, partial(self._out_of_range, partition, tracked.ahead, leader))
         elif ErrorCode(code).retriable:
             tracked.failed = leader
         else:
@@ -336,6 +338,10 @@ class Fetcher:
                 tracked.go_to(position)
         tracked.asking = None
 
+    async def _out_of_range(self, partition: TopicPartition, at: Found, leader: Leader) -> Found:
+        await self._leaders.ask_all()  # a replaced leader lacks its successor's offsets
+        return await self._reset(partition) if self._cluster.known_leader(*partition) == leader else at
+
     async def _reset(self, partition: TopicPartition) -> Found:
         if self._options.reset is None:
             where = f"{partition.topic}-{partition.partition}"
@@ -345,6 +351,8 @@ class Fetcher:
 
     async def _check_epoch(self, partition: TopicPartition, tracked: PartitionBuffer, epoch: int) -> Found:
         """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""
+        if epoch < tracked.ahead.epoch:  # a committed offset may be newer than the metadata
+            await self._leaders.ask_all()
         ends = await self.lookup.epoch_ends({partition: tracked.ahead.epoch})
         end = ends[partition]
         is_there = end.offset >= tracked.ahead.offset and end.epoch >= 0
@@ -387,8 +395,3 @@ class Fetcher:
         if not task.cancelled() and task.exception() is not None:
             self._failure = task.exception()
         self._bell.ring()
-
-
-def _mark_failed(led: LedPartitions) -> None:
-    for tracked, leader in led.values():
-        tracked.failed = leader

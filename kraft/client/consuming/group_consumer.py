@@ -144,8 +144,7 @@ class GroupConsumer:
         `max_wait` also holds during a rebalance. Fatal errors such as FENCED_INSTANCE_ID raise KafkaError.
         Exceptions of rebalance callbacks propagate. A callback continues if the poll is cancelled.
         """
-        loop = asyncio.get_running_loop()
-        fetcher = self.fetcher
+        loop, fetcher = asyncio.get_running_loop(), self.fetcher
         self._membership.polled_at = loop.time()
         until = loop.time() + max_wait
         await asyncio.sleep(0)  # lets the event loop run, even if the caller never yields
@@ -179,6 +178,7 @@ class GroupConsumer:
     async def _rebalance(self) -> bool:
         """Take the next step of a rebalance; False if there is none. A step may change the standing."""
         membership = self._membership
+        membership.check()
         membership.subscribe(self.topics.names)
         membership.look_at_topics()
         match membership.standing:

@@ -131,6 +131,7 @@ class Membership:
         self._last_generation = NO_GENERATION
         self._interval = self._longest_interval = options.heartbeat_interval
         self._pulse = Bell()
+        self._failure: KafkaError | None = None
         self._heartbeats: asyncio.Task[None] | None = None
 
     @property
@@ -175,6 +176,12 @@ class Membership:
         elif code in (ErrorCode.FENCED_INSTANCE_ID, ErrorCode.GROUP_AUTHORIZATION_FAILED):
             self.standing = Fenced(KafkaError(code, self._options.group_id))
         self._bell.ring()
+
+    def check(self) -> None:
+        """Raise the unexpected error of a heartbeat, once. The heartbeats continue."""
+        failure, self._failure = self._failure, None
+        if failure is not None:
+            raise failure
 
     def look_at_topics(self) -> None:
         """As the group's leader, trigger a rebalance if a topic's partition count has changed."""
@@ -286,6 +293,10 @@ class Membership:
             pause = min(self._interval, 0.1) if code.retriable else self._interval
             if code is not ErrorCode.NONE and generation == self._last_generation:
                 self.refused(code)
+                is_member = isinstance(self.standing, Member | Summoned)
+                error = KafkaError(code, f"a heartbeat of group {options.group_id!r} was refused")
+                if is_member and not _is_passing(error):
+                    self._failure = error
             if isinstance(self.standing, Outside | Fenced):
                 return
 

@@ -123,6 +123,12 @@ def test_a_callback_may_close_its_reader(numbers: Numbers) -> None:
         assert list(records) == []
 
 
+def test_a_callback_cannot_close_its_client(k: kraft.sync.Client, numbers: Numbers) -> None:
+    reader = numbers.read(group=numbers.name, on_assigned=lambda _: k.close())
+    with reader as records, pytest.raises(kraft.UsageError, match="cannot close its client"):
+        next(records)
+
+
 def test_another_thread_ends_the_iteration(k: kraft.sync.Client, numbers: Numbers) -> None:
     with ThreadPoolExecutor(2) as threads, numbers.read() as records, numbers.read() as others:
         reading, interrupted = threads.submit(list, records), threads.submit(list, others.batches())
