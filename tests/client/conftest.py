@@ -251,7 +251,7 @@ class FakeCluster:
             throttle_time_ms=0,
             error_code=0,
             session_id=0,
-            responses=[topic_class(topic=TOPIC, partitions=results)],
+            responses=[topic_class(topic=TOPIC, topic_id=self.topic_id, partitions=results)],
         )
 
     def _fetched(self, node_id: int, asked: Any) -> Any:

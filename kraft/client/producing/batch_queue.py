@@ -44,10 +44,11 @@ class BatchQueue:
             return 0
         return self.batch_size - self.waiting[-1].size
 
-    def identify(self, identity: Producer) -> None:
-        """Seal later batches as `identity`. Sequence numbers restart when the identity changes."""
-        if identity != self._identity:
+    def identify(self, identity: Producer) -> bool:
+        """Seal later batches as `identity`. Returns True for a new identity, whose sequence starts at 0."""
+        if is_new := identity != self._identity:
             self._identity, self._next_sequence = identity, 0
+        return is_new
 
     def seal(self) -> None:
         """Encode the oldest waiting batch."""

@@ -4,8 +4,8 @@ Up to `MAX_IN_FLIGHT` batches are in flight, because a leader remembers five bat
 are handled in order. After a retriable error the lane looks up the leader and resends all unacknowledged
 batches, with the same order and sequence numbers. The leader drops duplicates (KIP-98, KIP-360).
 
-A leader accepts any sequence number from a producer that it does not know. A lane that was idle therefore
-sends its first batch alone: otherwise the second batch could overtake a refused first batch.
+A leader accepts any sequence number from a producer that it does not know. So the first batch of an epoch,
+or after `_LONG_IDLE` seconds, goes alone: otherwise the second batch could overtake a refused first batch.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from kraft.client.producing.batches import Delivery, PendingBatch, Producer
 
 MAX_IN_FLIGHT = 5
 _MAX_EPOCH = 0x7FFF
+_LONG_IDLE = 60.0
 
 _TOO_LARGE = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 _BAD_RECORDS = (*_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP)
@@ -246,9 +247,10 @@ class Lane:
         identity = await self._context.identity()
         if self._epoch_bumps:
             identity = Producer(identity.producer_id, identity.epoch + self._epoch_bumps)
-        self.queue.identify(identity)
-        self._window = 1
-        self._last_progress = asyncio.get_running_loop().time()
+        now = asyncio.get_running_loop().time()
+        if self.queue.identify(identity) or now - self._last_progress > _LONG_IDLE:
+            self._window = 1
+        self._last_progress = now
         leader = cluster.known_leader(self.topic, self.partition)
         failed: Leader | None = None
         backoff = Backoff()
