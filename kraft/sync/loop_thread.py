@@ -50,9 +50,11 @@ class _UnlockingSelector(selectors.DefaultSelector):
 class _Call(Generic[T]):
     """A task on the loop, and the inbox of the thread that waits for the task."""
 
-    def __init__(self, function: Callable[[], Awaitable[T]]) -> None:
+    def __init__(self, function: Callable[[], Awaitable[T]], outer: _Call[Any] | None) -> None:
         self._function = function
-        self.inbox: SimpleQueue[BlockingJob | None] = SimpleQueue()
+        self.thread = threading.get_ident()
+        self.inbox: SimpleQueue[BlockingJob | None] = SimpleQueue() if outer is None else outer.inbox
+        """Shared with the call that a signal handler interrupts, so that its callbacks still run."""
         self.task: asyncio.Task[T] | None = None
         self.has_ended = False
 
@@ -128,7 +130,9 @@ class LoopThread:
             raise ClientClosedError(FORKED)
         if threading.current_thread() is self._thread:
             raise UsageError("A serializer or token function cannot call its own client. Use another client.")
-        call = _Call(partial(function, *args, **kwargs))
+        thread = threading.get_ident()
+        outer = next((each for each in self._calls.copy() if each.thread == thread), None)
+        call = _Call(partial(function, *args, **kwargs), outer)
         self._calls.add(call)
         try:
             if self._post(call.start):
@@ -140,6 +144,7 @@ class LoopThread:
         finally:
             call.has_ended = True
             self._calls.discard(call)
+            call.inbox.put(None)  # this call may have taken the outer call's wake-up
         if call.task is None or not call.task.done() or call.task.cancelled():
             raise ClientClosedError(CLOSED)
         return call.task.result()

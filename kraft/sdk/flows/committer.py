@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -22,6 +23,7 @@ import msgspec
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.bell import Bell
 from kraft.client.cluster import describe_topics
+from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
@@ -35,6 +37,14 @@ _OUTPUT_INTERVAL = 0.1
 _RETRY_PAUSE = 0.1
 _OVERDUE = 1.0
 """Seconds after which the application waits for a commit. The application may be blocking the event loop."""
+
+_AFTER_DELETION = (
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode.INVALID_PRODUCER_EPOCH,
+    ErrorCode.PRODUCER_FENCED,
+    ErrorCode.REQUEST_TIMED_OUT,
+)
+"""Errors of a commit for a deleted topic. A transaction retries its offsets until a timeout."""
 
 
 class _Progress(msgspec.Struct):
@@ -160,15 +170,27 @@ class ProgressCommitter:
                     raise explain_failure(error, preface) from None
                 may_be_committed |= isinstance(error, OutcomeUnknownError)
                 deadline = min(deadline, self._now() + self._patience)
+                if error.code in _AFTER_DELETION:
+                    await self._notice_deletions()
             self._attempted.set()
             await asyncio.sleep(_RETRY_PAUSE)
+
+    async def _notice_deletions(self) -> None:
+        """Refresh until each input topic is known or counts as missing. No poll does that during `flush`."""
+        topics, cluster = self._consumer.topics, self._consumer.cluster
+        with suppress(KafkaError, *CONNECTION_FAILURES):
+            await topics.refresh()
+            while set(topics.names).difference(cluster.topics, topics.missing):
+                await asyncio.sleep(cluster.options.metadata_timeout)
+                await topics.refresh()
 
     async def _attempt(self, progress: _Progress, *, may_be_committed: bool) -> None:
         if self._writer is not None:
             await self._writer.prepare()
         ids = {each.topic: self._consumer.fetcher.topic_id(each) for each in progress.offsets}
         known = self._consumer.cluster.topics
-        deleted = self._consumer.topics.missing
+        topics = self._consumer.topics
+        deleted = topics.missing + [name for name in ids if name not in topics.names]
         deleted += [name for name in ids if name in known and ids[name] not in (None, known[name].topic_id)]
         offsets = {each: offset for each, offset in progress.offsets.items() if each.topic not in deleted}
         if self._writer is None:

@@ -42,6 +42,7 @@ class RecordFlow(Generic[K, V]):
         self._writer: TransactionWriter | None = None
         self._finished: dict[TopicPartition, int] = {}
         self._ends: dict[TopicPartition, int] | None = None
+        self._end_ids: dict[str, bytes] = {}
         self._closing = asyncio.Lock()
         self._is_open = True
         self._is_stopping = False
@@ -76,15 +77,28 @@ class RecordFlow(Generic[K, V]):
 
     async def stop_at_end(self) -> None:
         """Limit the flow to the records that the topics have at this moment."""
+        self._ends = await self._find_ends(self._feed.consumer.topics.names)
+
+    async def _find_ends(self, names: Sequence[str]) -> dict[TopicPartition, int]:
         partitions = [
             TopicPartition(name, index)
-            for name in self._feed.consumer.topics.names
+            for name in names
             for index in range(await self._runtime.partition_count(name))
         ]
+        ids = self._feed.consumer.topics.ids(partitions)
         with explained():
             async with asyncio.timeout(self._runtime.cluster.options.request_timeout):
                 found = await self._feed.consumer.fetcher.lookup.by_time(partitions, LATEST)
-        self._ends = {partition: each.offset for partition, each in found.items()}
+        self._end_ids |= ids
+        return {partition: each.offset for partition, each in found.items()}
+
+    async def _renew_ends(self, ends: dict[TopicPartition, int]) -> None:
+        """Drop the ends of deleted topics, which are never reached. A recreated topic gets new ends."""
+        topics = self._feed.consumer.topics
+        recreated = [name for name, now in topics.ids(ends).items() if now not in (b"", self._end_ids[name])]
+        renewed = await self._find_ends(recreated) if recreated else {}
+        kept = set(topics.names).difference(topics.missing, recreated)
+        self._ends = {each: end for each, end in ends.items() if each.topic in kept} | renewed
 
     async def fill(self, busy: Container[TopicPartition] = ()) -> bool:
         """Serve the group, and wait briefly for records. Returns False once the flow has ended.
@@ -95,6 +109,8 @@ class RecordFlow(Generic[K, V]):
         self.check()
         if self._committer is not None and self._committer.is_behind:
             await self._committer.flush()
+        if self._ends:
+            await self._renew_ends(self._ends)
         feed.consumer.fetcher.hold(self._unwanted())
         is_open = await feed.fill(_CHECK_INTERVAL, feed.settings["max_poll_records"])
         self.check()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 
 import pytest
 
@@ -210,3 +211,21 @@ async def test_a_generator_is_no_handler() -> None:
             async with orders.read(group="g") as records:
                 with pytest.raises(kraft.HandlerError, match="yield"):
                     await records.handle(lambda record, hidden=handler: hidden(record), until_end=True)
+
+
+@pytest.mark.parametrize("options", [{}, {"dead_letter": "failed"}])
+@pytest.mark.parametrize("fate", ["deleted", "recreated"])
+@healthy
+async def test_until_end_does_not_wait_for_the_records_of_a_deleted_topic(fate: str, options: dict) -> None:
+    async def handler(record) -> None:
+        if (record.topic, record.value) == ("in-b", 2):
+            async with kraft.connect("localhost:9092") as other:
+                await other.topic("in-b").delete()
+                if fate == "recreated":
+                    await filled(other, "in-b", 1)
+
+    async with kraft.connect("localhost:9092") as k, asyncio.timeout(30):
+        await filled(k, "in-a", 3)
+        await filled(k, "in-b", 3)
+        async with k.read(re.compile("in-.*"), value=int, group="g", **options) as records:
+            await records.handle(handler, until_end=True)

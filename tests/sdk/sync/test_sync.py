@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import signal
 import sqlite3
 import threading
 from collections.abc import Iterator
@@ -225,3 +226,24 @@ def test_a_generator_is_no_handler(numbers: Numbers) -> None:
         records.handle(lambda record: generator(record.value), until_end=True)
     with numbers.read() as records, pytest.raises(kraft.UsageError, match="yield"):
         records.handle(generator, until_end=True)
+
+
+def test_a_signal_handler_closes_a_handling_reader_with_a_callback(numbers: Numbers, name: str) -> None:
+    def interrupt(record: kraft.Record) -> None:
+        while not interrupted.wait(0.01):  # Python can miss a signal that comes just before a wait
+            signal.pthread_kill(reading, signal.SIGUSR1)
+
+    def close(*_: object) -> None:
+        if once.acquire(blocking=False):
+            interrupted.set()
+            records.close()
+
+    reading, revoking = threading.get_ident(), []
+    once, interrupted = threading.Lock(), threading.Event()
+    before = signal.signal(signal.SIGUSR1, close)
+    try:
+        with numbers.read(group=name, on_revoked=lambda _: revoking.append(threading.get_ident())) as records:
+            records.handle(interrupt)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert revoking == [reading]
