@@ -18,6 +18,7 @@ from kafkawire.frequent.metadata_client import (
     PartitionMetadata,
     TopicMetadata,
 )
+from kraft.client.broker_order import BrokerOrder
 from kraft.client.connections import (
     CONNECTION_FAILURES,
     Connection,
@@ -135,7 +136,7 @@ class Cluster:
         self._connections: dict[tuple[str, int, str], Connection] = {}
         self._opening: dict[tuple[str, int, str], asyncio.Task[Connection]] = {}
         self._refreshing: asyncio.Task[None] | None = None
-        self._unreachable: set[tuple[str, int]] = set()
+        self._order = BrokerOrder(self.call)
         self._purposes = 0
         self._refusal: Callable[[], KafkaError] | None = None
         self.refreshed_at = -math.inf
@@ -156,6 +157,7 @@ class Cluster:
         """Close all connections and cancel pending work. Calls then raise `refusal()`, or else reconnect."""
         self._refusal = refusal
         tasks = [*self._opening.values(), *([self._refreshing] if self._refreshing else [])]
+        tasks += self._order.checks.values()
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -207,7 +209,8 @@ class Cluster:
         usual = self.options.metadata_timeout if timeout is None else timeout
         slow = self.options.slow_metadata_timeout if timeout is None else None
         failure: BaseException = DisconnectedError("no broker is known")
-        attempts = [(address, usual) for address in self._addresses(first)]
+        addresses = self._order.addresses(self.brokers.values(), self._seeds, first)
+        attempts = [(address, usual) for address in addresses]
         while attempts:
             (host, port), patience = attempts.pop(0)
             connection = None
@@ -215,22 +218,16 @@ class Cluster:
                 connection = await self._connect(host, port, "" if key in _LOOKUPS else "admin")
                 response = await connection.call(key, request, patience)
             except CONNECTION_FAILURES as error:
-                self._unreachable.add((host, port))
+                self._order.unreachable.add((host, port))
                 failure = error
                 if connection is not None and isinstance(error, TimeoutError) and slow and slow > patience:
                     attempts.append(((host, port), slow))
             else:
-                self._unreachable.discard((host, port))
+                self._order.answered((host, port), self.brokers.values() if connection.is_open else ())
                 return response
         self._refuse_if_closed()
         seeds = ", ".join(f"{host}:{port}" for host, port in self._seeds)
         raise DisconnectedError(f"no broker answers at {seeds}: {failure_reason(failure)}") from failure
-
-    def _addresses(self, first: int) -> list[tuple[str, int]]:
-        """All known addresses. Unless a broker comes `first`, recently unreachable addresses come last."""
-        brokers = sorted(self.brokers.values(), key=lambda broker: broker.node_id != first)
-        known = dict.fromkeys([*((b.host, b.port) for b in brokers), *self._seeds])
-        return sorted(known, key=lambda address: address in self._unreachable and first < 0)
 
     async def connection(self, node_id: int, purpose: str = "") -> Connection:
         """Connect to a broker, or reuse the open connection. Each `purpose` has its own connection."""

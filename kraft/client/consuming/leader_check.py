@@ -67,6 +67,8 @@ class LeaderCheck:
                 cluster.take_brokers(response)
                 cluster.take_topics(response)
                 self._bell.ring()
+            elif routine and response.brokers:  # an omitted coordinator may still accept heartbeats
+                cluster.take_brokers(response)
 
     async def _metadata(self, node_id: int, topics: tuple[str, ...]) -> MetadataResponse:
         response: MetadataResponse = await self._cluster.call(

@@ -1,4 +1,4 @@
-"""Readers whose broker answers, but is cut from its cluster or refuses heartbeats."""
+"""Clients whose broker answers, but is cut from its cluster or refuses heartbeats."""
 
 from __future__ import annotations
 
@@ -9,10 +9,29 @@ import pytest
 
 import kraft
 from kraft.client.consuming.offset_lookup import Found
+from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.testing import simulated
 from tests.sdk.reading.steps import Numbers, take
 
 pytestmark = pytest.mark.cluster
+
+
+async def cut_off(sim: Any, node_id: int) -> None:
+    """Cut a broker from the other nodes, and wait until the broker is fenced."""
+    for other in sim._machines.keys() - {node_id}:
+        sim._streams.cut(node_id, other)
+        sim._streams.cut(other, node_id)
+    await sim.elapse(12)
+
+
+async def key_at_first_broker(k: kraft.Client, kind: CoordinatorType) -> tuple[str, int]:
+    """Find a key whose coordinator is the broker that `k` asks for metadata. Returns that broker too."""
+    for key in "abcdefghijkl":
+        coordinator = Coordinator(k.runtime.cluster, kind, key)
+        await coordinator.connection()
+        if coordinator._node_id == (first := next(iter(k.runtime.cluster.brokers))):
+            return key, first
+    raise AssertionError("the first broker coordinates no key")
 
 
 async def cut_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
@@ -22,10 +41,7 @@ async def cut_first_broker(sim: Any, k: kraft.Client) -> tuple[Numbers, int]:
     for index in range(3):
         await topic.send(0, partition=index)
     first = next(iter(cluster.brokers))
-    for other in sim._machines.keys() - {first}:
-        sim._streams.cut(first, other)
-        sim._streams.cut(other, first)
-    await sim.elapse(12)
+    await cut_off(sim, first)
     return topic, next(each.index for each in cluster.topics["t"].partitions if each.leader == first)
 
 
@@ -45,6 +61,50 @@ async def test_reader_leaves_a_deposed_leader(sim: Any, position: str) -> None:
                 found = Found(2, epoch if position == "epoch beyond" else -1)
                 records._fetcher.add({kraft.TopicPartition("t", index): found})
             assert await take(records, 1) == [2]
+
+
+@simulated(histories=1, faults=(), duration=100, timeout=200)
+async def test_producer_leaves_a_deposed_leader(sim: Any) -> None:
+    async with kraft.connect("localhost:9092") as k:
+        topic, index = await cut_first_broker(sim, k)
+        async with asyncio.timeout(8):
+            await topic.send(1, partition=index)
+
+
+@simulated(histories=1, faults=(), duration=100, timeout=200)
+async def test_producer_finds_a_topic_that_its_broker_has_missed(sim: Any) -> None:
+    async with kraft.connect("localhost:9092", allow_auto_create_topics=False) as k:
+        await cut_first_broker(sim, k)
+        healthy = list(k.runtime.cluster.brokers.values())[-1]
+        async with kraft.connect(f"{healthy.host}:{healthy.port}") as other:
+            await other.topic("new").create(partitions=1, replicas=2)
+        await k.topic("new", value=int).send(1)
+
+
+@simulated(histories=1, faults=(), duration=100, timeout=200)
+async def test_transaction_leaves_a_deposed_coordinator(sim: Any) -> None:
+    async with kraft.connect("localhost:9092") as k:
+        key, _ = await key_at_first_broker(k, CoordinatorType.TRANSACTION)
+    async with kraft.connect("localhost:9092", transactional_id=key) as k:
+        topic, index = await cut_first_broker(sim, k)
+        async with asyncio.timeout(8), k.transaction() as tx:
+            await tx.send(topic, 1, partition=index)
+
+
+@simulated(histories=1, faults=(), duration=100, timeout=200)
+async def test_idle_member_leaves_a_deposed_coordinator(sim: Any) -> None:
+    async with kraft.connect("localhost:9092") as k:
+        group, first = await key_at_first_broker(k, CoordinatorType.GROUP)
+        for name in "abcdefghijkl":
+            async with kraft.connect("localhost:9092") as other:
+                await other.topic(name).create(partitions=1, replicas=1)
+                if (await other.runtime.cluster.leader(name, 0)).node_id != first:
+                    break
+        async with k.topic(name).read(group=group, enable_auto_commit=False) as records:
+            await records.assigned()
+            await asyncio.gather(cut_off(sim, first), records.poll(30))
+            consumer: Any = records._feed.consumer
+            assert consumer._membership.coordinator._node_id not in (first, None)
 
 
 class GarblingLine:
