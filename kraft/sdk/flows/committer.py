@@ -46,11 +46,19 @@ _AFTER_DELETION = (
 )
 """Errors of a commit for a deleted topic. A transaction retries its offsets until a timeout."""
 
+_UNDECIDED = (
+    "A commit got no answer, and its input topic was deleted with the offsets that tell the outcome. "
+    "Check whether the output of the last records is stored."
+)
+
 
 class _Progress(msgspec.Struct):
     offsets: dict[TopicPartition, int] = msgspec.field(default_factory=dict)
     output: list[EncodedRecord] = msgspec.field(default_factory=list)
     size: int = 0
+    sources: set[TopicPartition] = msgspec.field(default_factory=set)
+    """The partitions whose records have output. The offset of another partition may not have moved."""
+    may_be_committed: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -96,8 +104,10 @@ class ProgressCommitter:
         if not collected.offsets or (output and not collected.output):
             self._due.ring()
         collected.offsets[partition] = offset
-        collected.output += output
-        collected.size += sum(map(encoded_size, output))
+        if output:
+            collected.sources.add(partition)
+            collected.output += output
+            collected.size += sum(map(encoded_size, output))
 
     def check(self) -> None:
         """Raise the error with which committing has failed for good."""
@@ -159,21 +169,22 @@ class ProgressCommitter:
         return self._began + min(self._interval, _OUTPUT_INTERVAL if self._collected.output else math.inf)
 
     async def _commit(self, progress: _Progress) -> None:
-        may_be_committed, deadline = False, math.inf
+        deadline, preface = math.inf, f"Group {self._consumer.options.group_id!r} cannot commit. "
         while True:
             try:
                 if not self.is_expelled:
-                    return await self._attempt(progress, may_be_committed=may_be_committed)
+                    is_certain = await self._attempt(progress)
+                    break
             except KafkaError as error:
                 if not is_passing(error) or self._now() > deadline:
-                    preface = f"Group {self._consumer.options.group_id!r} cannot commit. "
                     raise explain_failure(error, preface) from None
-                may_be_committed |= isinstance(error, OutcomeUnknownError)
                 deadline = min(deadline, self._now() + self._patience)
                 if error.code in _AFTER_DELETION:
                     await self._notice_deletions()
             self._attempted.set()
             await asyncio.sleep(_RETRY_PAUSE)
+        if not is_certain:
+            raise OutcomeUnknownError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, preface + _UNDECIDED)
 
     async def _notice_deletions(self) -> None:
         """Refresh until each input topic is known or counts as missing. No poll does that during `flush`."""
@@ -184,7 +195,8 @@ class ProgressCommitter:
                 await asyncio.sleep(cluster.options.metadata_timeout)
                 await topics.refresh()
 
-    async def _attempt(self, progress: _Progress, *, may_be_committed: bool) -> None:
+    async def _attempt(self, progress: _Progress) -> bool:
+        """Commit, unless an earlier attempt has. Returns False if no offset is left to tell that."""
         if self._writer is not None:
             await self._writer.prepare()
         ids = {each.topic: self._consumer.fetcher.topic_id(each) for each in progress.offsets}
@@ -195,14 +207,19 @@ class ProgressCommitter:
         offsets = {each: offset for each, offset in progress.offsets.items() if each.topic not in deleted}
         if self._writer is None:
             await self._consumer.commit(offsets)
-            return
-        if may_be_committed:
+            return True
+        if progress.may_be_committed:
             stored = await self._consumer.committed(offsets)
             if {each: found.offset for each, found in stored.items()} == offsets:
-                return
+                return not progress.output or not progress.sources.isdisjoint(offsets)
         check = partial(self._check_topics, {each.topic: ids[each.topic] for each in offsets})
         with self._writer.side_topics.restoring(each.topic for each in progress.output):
-            await self._writer.write(progress.output, (offsets, self._consumer.group_metadata), check)
+            try:
+                await self._writer.write(progress.output, (offsets, self._consumer.group_metadata), check)
+            except OutcomeUnknownError:
+                progress.may_be_committed = True
+                raise
+        return True
 
     async def _check_topics(self, ids: Mapping[str, bytes | None]) -> None:
         """Fail the transaction if an input topic was recreated, since the group would skip its first records.

@@ -139,3 +139,33 @@ async def test_a_client_that_was_cut_off_does_not_fence_its_successor(sim: Simul
         await write(new, 3)
         await sim.elapse(0.5)
         assert [each for each in await sim.values(await created(new, "ledger")) if each] == [1, 2, 3]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lost", [ApiKey.END_TXN, ApiKey.INIT_PRODUCER_ID])
+@healthy
+async def test_a_deleted_input_does_not_count_as_committed(sim: Simulation, lost: ApiKey) -> None:
+    async def delete_input() -> None:
+        await sim.elapse(59)  # the producer gives up after 60 s
+        await orders.delete()
+        await created(k, "orders")
+        losses.clear()
+
+    async def bill() -> None:
+        async with orders.process(group="g") as processor, running(delete_input()):
+            tx = await anext(processor)
+            await tx.send(invoices, 1)
+            losses[lost] = "request"
+            await tx.commit()
+
+    losses = {}
+    async with lossy_client(losses) as k:
+        orders, invoices = await created(k, "orders"), await created(k, "invoices")
+        await orders.send(1)
+        if lost is ApiKey.END_TXN:
+            with pytest.raises(kraft.OutcomeUnknownError, match="input topic was deleted"):
+                await bill()
+        else:
+            await bill()
+            await sim.elapse(0.5)
+            assert await sim.values(invoices) == [1]
