@@ -42,6 +42,7 @@ from kraft.client.consuming.groups.requests import (
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY, assign_sticky
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
+from kraft.client.errors import SecurityError
 
 _Joined = JoinGroupResponse.JoinGroupResponseMember
 
@@ -296,7 +297,7 @@ class Membership:
                 is_member = isinstance(self.standing, Member | Summoned)
                 error = KafkaError(code, f"a heartbeat of group {options.group_id!r} was refused")
                 if is_member and not _is_passing(error):
-                    self._failure = error
+                    self._failure = self._failure or error
             if isinstance(self.standing, Outside | Fenced):
                 return
 
@@ -315,6 +316,8 @@ class Membership:
             coordinator.forget()
             return ErrorCode.NETWORK_EXCEPTION
         except KafkaError as error:
+            if isinstance(error, SecurityError):
+                self._failure = error
             return error.code
         if (code := top_error(reply)) in MOVED:
             coordinator.forget()
