@@ -102,7 +102,9 @@ Clients are never authenticated. Keys that ask for TLS, SASL or ACLs are refused
 
 `listeners` and `listener.security.protocol.map` of one broker add and remove up to 16 listeners. As in Kafka,
 the advertised listeners are fixed at start: the file's listeners must stay, and Metadata responses on an
-added listener do not list this broker. A port in use fails the request. If the port is in use at a later
+added listener do not list this broker. Unlike in Kafka, DescribeCluster there lists the brokers with their
+addresses on this broker's first advertised listener, so `kraft cluster` works.
+A port in use fails the request. If the port is in use at a later
 start, the broker logs `listener.failed`, serves its other listeners and retries.
 
 `max.connections`, `max.connection.creation.rate` and, without overrides, `max.connections.per.ip` cannot be
