@@ -27,3 +27,5 @@ class GroupConfig(msgspec.Struct, frozen=True):
     """Memory of all classic members of a broker, with metadata and assignments (no limit in Kafka)."""
     consumer: ConsumerGroupConfig = msgspec.field(default_factory=ConsumerGroupConfig)
     """Settings of KIP-848 groups."""
+    takeover_grace: float = 0.0
+    """Seconds for which an isolated predecessor may confirm heartbeats. Loaded sessions start that late."""

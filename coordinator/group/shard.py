@@ -129,8 +129,9 @@ class GroupShard:
         for group_id in tuple(self.classic.groups):
             if self.consumer.has(group_id):
                 self.classic.forget(group_id)
-        self.classic.loaded(now, now_ms)
-        self.consumer.loaded(now)
+        sessions_start = now + self.config.takeover_grace
+        self.classic.loaded(sessions_start, now_ms)
+        self.consumer.loaded(sessions_start)
         self._housekeeping.loaded(now)
 
     def next_deadline(self) -> float:

@@ -31,6 +31,7 @@ from kraft.broker.network.listener import Listeners
 from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
+from kraft.broker.peers.isolation import Isolation
 from kraft.broker.peers.isr_updates import IsrUpdates
 from kraft.broker.peers.lifecycle import BrokerLifecycle, HeartbeatSettings, heartbeat_settings
 from kraft.broker.peers.metadata_cache import MetadataCache
@@ -164,6 +165,8 @@ class BrokerServer:
             self._on_failure,
         )
         self._fetch_server = FetchServer(self.replicas, clock, clock.wall_ms(), self._on_failure)
+        isolation = Isolation(configuration, self.controller, self._fetch_server)
+        self.groups.runtime.is_isolated = isolation.is_isolated
         self._copy_server = CopyServer(self.replicas, self._on_failure)
         self._changes = ReplicaChanges(self.replicas, clock, self._show, self._roles_changed)
 

@@ -12,6 +12,7 @@ from coordinator.group.consumer.config import ConsumerGroupConfig, MigrationPoli
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.coordination.groups import GroupCoordinator
 from kraft.broker.coordination.runtime import RuntimeWorld
+from kraft.broker.peers.isolation import isolation_timeout
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.clock import Clock
 from metadata.image import CONSUMER_OFFSETS
@@ -87,6 +88,7 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
             assignors=assignors,
             migration_policy=policy,
         ),
+        takeover_grace=isolation_timeout(configuration),
     )
 
 

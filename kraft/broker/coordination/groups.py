@@ -78,15 +78,19 @@ class GroupCoordinator:
 
     def heartbeat(self, command: Heartbeat) -> ErrorCode | asyncio.Future[ErrorCode]:
         """See `GroupShard.heartbeat`, and `CoordinatorRuntime.glance`."""
-        return self.runtime.glance(self.partition_of(command.group_id), GroupShard.heartbeat, command)
+        index = self.partition_of(command.group_id)
+        self.runtime.check_contact(index)
+        return self.runtime.glance(index, GroupShard.heartbeat, command)
 
     def consumer_heartbeat(self, command: ConsumerHeartbeat) -> asyncio.Future[ConsumerHeartbeatReply]:
         """Handle a KIP-848 heartbeat.
 
         The member stays alive even while `__consumer_offsets` lacks in-sync replicas.
         """
+        index = self.partition_of(command.group_id)
+        self.runtime.check_contact(index)
         return self.runtime.submit(
-            self.partition_of(command.group_id),
+            index,
             lambda shard, *now: shard.consumer_heartbeat(command, *now),
             lambda shard, *now: shard.consumer_heartbeat_unwritten(command, *now),
         )

@@ -137,6 +137,7 @@ class CoordinatorRuntime(Generic[S]):
         following: Following[S] | None = None,
     ) -> None:
         self.topic = topic
+        self.is_isolated: Callable[[float], bool] = lambda _now: False
         self._make_shard = make_shard
         self._world = world
         self._following: Following[S] = following or Nobody()
@@ -208,6 +209,13 @@ class CoordinatorRuntime(Generic[S]):
         future = host.complete(marker)
         self._look_at(host)
         return future
+
+    def check_contact(self, index: int) -> None:
+        """Raise NOT_COORDINATOR if this broker is isolated, and another replica may have taken over."""
+        if self.is_isolated(self._world.clock.monotonic()) and (place := self._places.get(index)):
+            role = place.partition.role
+            if isinstance(role, LeaderRole) and len(role.maximal) > 1:
+                raise KafkaError(ErrorCode.NOT_COORDINATOR, "the broker is cut off from its cluster")
 
     def indices(self) -> list[int]:
         """The partitions that this broker coordinates or is about to."""

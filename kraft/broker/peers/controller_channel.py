@@ -48,6 +48,7 @@ class ControllerChannel:
     ) -> None:
         self.peers = peers
         self.broker_epoch = -1
+        self.replied_at = monotonic()
         self.leader_id: int | None = None
         self._silent: int | None = None
         """Controllers whose last call timed out. They may be paused with their links open."""
@@ -126,7 +127,7 @@ class ControllerChannel:
                     self.heard_of_leader(leader_named_by(error))
                     continue
                 self._answered(peer)
-                self.leader_id = peer.peer_id
+                self.leader_id, self.replied_at = peer.peer_id, self._monotonic()
                 self.on_active(peer.peer_id)
                 return response.value
             if self._monotonic() + RETRY_PAUSE >= deadline:

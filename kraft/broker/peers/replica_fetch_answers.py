@@ -31,6 +31,7 @@ class FetchServer:
     ) -> None:
         self._replicas = replicas
         self._clock = clock
+        self.fetched_at = clock.monotonic()
         self._sessions = ReplicaSessions(first_session_id)
         self._on_storage_failure = on_storage_failure
         self._waits: dict[int, _Wait] = {}
@@ -45,7 +46,8 @@ class FetchServer:
         request = ReplicaFetch.from_wire(value)
         if request.replica_id != link.peer_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a replica fetch in another node's name")
-        session = self._sessions.receive(request, self._replicas.up_to_date, self._clock.monotonic())
+        self.fetched_at = self._clock.monotonic()
+        session = self._sessions.receive(request, self._replicas.up_to_date, self.fetched_at)
         may_wait = self._nudged.pop(link.peer_id, None) != request.session_epoch and request.wait_ms > 0
         collected = self.collect(session, request.max_bytes, patient=may_wait)
         if collected is not None:
