@@ -8,7 +8,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from kafkawire.aliases import TopicIdPartition
-from kafkawire.batches.header import BATCH_OVERHEAD, size_of_batches
+from kafkawire.batches.header import BATCH_OVERHEAD, read_header, size_of_batches
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import EpochEnd, OffsetsOutOfOrder
 from logstore.steps import LogSteps, run
@@ -180,6 +180,9 @@ class LeaderFetcher:
             self._apply_one(fetched, records[:size], now)
             if partition.log.end_offset <= end or fetched.key not in self._asked:
                 return
+            last = read_header(records, size_of_batches(records, BATCHES_A_STEP - 1))
+            if partition.log.end_offset != last.next_offset:
+                return  # a batch of a later leader epoch ended the append; the next piece would leave a gap
             self._asked[fetched.key] = self._asked[fetched.key]._replace(offset=partition.log.end_offset)
             records = records[size:]
             yield None

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kafkawire.batches.header import size_of_batches, stamp
 from kafkawire.errors import ErrorCode, KafkaError
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom, ReplicaFetch
 from replication.fetches.fetcher import BATCHES_A_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
@@ -356,3 +357,16 @@ def test_many_small_batches_are_appended_in_steps(many: Any, is_interrupted: boo
     assert follower.log.end_offset == (BATCHES_A_STEP if is_interrupted else total)
     many.fetch(2, 1, times=2)
     assert follower.log.end_offset == many.partition(1, 0).high_watermark == total
+
+
+@pytest.mark.parametrize("offset", [0, 7, BATCHES_A_STEP - 1, BATCHES_A_STEP])
+def test_no_step_appends_behind_a_batch_of_a_later_epoch(many: Any, offset: int) -> None:
+    """A deposed leader may send a mix of its old and new log. Skipping batches would leave a gap."""
+    total = BATCHES_A_STEP + 7
+    for _ in range(total):
+        many.produce(1)
+    exchange, follower = many.ask(2, 1), many.partition(2, 0)
+    content = bytearray(exchange.content)
+    stamp(content, size_of_batches(content, offset), offset, follower.leader_epoch + 1)
+    many.brokers[2].replicas.fetchers[1].apply(exchange.reply, memoryview(content), many.now)
+    assert follower.log.end_offset == offset
