@@ -71,9 +71,9 @@ test-apache: $(TOOLS) bytecode
 test-apache-oldest:
 	$(MAKE) test-apache SERVERS=--oldest
 
-# Without the long seeded simulations, which use no library that other tests do not use.
+# Without the long tests and the seeded simulations, which need no runtime library that other tests do not use.
 test-lowest:
-	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SELECTED="--ignore-glob='*_simulation.py'"
+	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SELECTED="-m 'not long' --ignore-glob='*_simulation.py'"
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)

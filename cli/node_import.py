@@ -1,13 +1,14 @@
-"""Imports the node's code without loading the system's CA certificates.
+"""Imports the node's code without loading the system's CA certificates, or the package `cryptography`.
 
-aiohttp loads them on import, which costs a tenth of a second and two megabytes. Nodes trust only the
-cluster's secret.
+aiohttp loads the certificates on import, which costs a tenth of a second and two megabytes. Nodes trust only
+the cluster's secret. pysyncobj loads `cryptography`, seven megabytes, for a transport that nodes do not use.
 """
 
 from __future__ import annotations
 
 import gc
 import os
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -33,11 +34,22 @@ def no_authorities() -> Iterator[None]:
                 os.environ[name] = value
 
 
+@contextmanager
+def _hidden(package: str) -> Iterator[None]:
+    """Make the import of a package fail within this context, unless the package is loaded."""
+    is_hidden = sys.modules.setdefault(package, None) is None  # type: ignore[arg-type]
+    try:
+        yield
+    finally:
+        if is_hidden:
+            del sys.modules[package]
+
+
 def import_node() -> Callable[[NodeConfig], int]:
     """Import `kraft.node.main`. Only for a process that runs nothing but a node."""
     # Imports create many objects and hardly any garbage. Collecting them would take a tenth of the start.
     gc.disable()
-    with no_authorities():
+    with no_authorities(), _hidden("cryptography"):
         from kraft.node import main
     gc.freeze()
     gc.enable()

@@ -19,7 +19,7 @@ class Attention(Generic[P]):
 
     __slots__ = ("_awake", "quiet_looks")
 
-    def __init__(self, awake: dict[P, None]) -> None:
+    def __init__(self, awake: dict[P, bool | None]) -> None:
         self._awake = awake
         self.quiet_looks = QUIET
         """Idle checks since the last append."""
@@ -40,3 +40,5 @@ class Attention(Generic[P]):
         if self.quiet_looks > QUIET:
             self.quiet_looks = QUIET
             self._awake.pop(partition, None)
+        elif partition in self._awake:
+            self._awake[partition] = True

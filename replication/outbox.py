@@ -22,7 +22,8 @@ class PendingWork(Generic[P]):
     def __init__(self, wake: Callable[[], None], was_cut: Callable[[P], None] = _nobody) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
-        self.awake: dict[P, None] = {}
+        self.awake: dict[P, bool | None] = {}
+        """True marks a partition without an event since its last idle check."""
         self._wake = wake
         self.was_cut = was_cut
 

@@ -328,8 +328,12 @@ class Replicas:
     def tick_steps(self, now: float) -> LogSteps[None]:
         """Check deadlines in steps. Idle partitions are skipped."""
         self._now = now
-        for partition in tuple(self.outbox.awake):
-            partition.tick(now)
+        awake = self.outbox.awake
+        for partition in tuple(awake):
+            if awake.get(partition):
+                partition.attention.nothing_to_do(partition)
+            else:
+                partition.tick(now)
             yield None
 
     def synced(self, ends: Mapping[LocalReplica, int], now: float) -> list[LeaderFetcher]:

@@ -22,6 +22,8 @@ from chaos.cluster.metadata_truth import MetadataTruth
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import LOOK_EVERY, History
 from chaos.simulation.scenario import Scenario
+from kraft.broker.configuration import BrokerConfiguration
+from kraft.broker.peers.isolation import isolation_timeout
 from kraft.client.cluster import Cluster
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.sdk.typed_topic import TypedTopic
@@ -184,7 +186,8 @@ class ApplicationHistory(History):
         self._faults.begin()
         traffic = self._traffic
         healed = idle = self.world.now
-        while self.world.now < max(healed + traffic.longest_session, idle, traffic.last_work) + quiet:
+        grace = isolation_timeout(BrokerConfiguration(0, self._settings()))
+        while self.world.now < max(healed + grace + traffic.longest_session, idle, traffic.last_work) + quiet:
             await asyncio.sleep(LOOK_EVERY)
             if any(self._unsettled()):
                 healed = self.world.now

@@ -16,6 +16,7 @@ import cli.run
 assert "aiohttp" not in sys.modules, "too early: the configuration is read without it"
 from cli.node_import import import_node
 assert callable(import_node())
+assert "cryptography" not in sys.modules
 from aiohttp import connector
 print(json.dumps([
     connector._SSL_CONTEXT_VERIFIED.cert_store_stats()["x509_ca"],
