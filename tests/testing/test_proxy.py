@@ -147,8 +147,8 @@ async def test_a_port_without_a_listener_resets(tmp_path: Path) -> None:
     async with Network(ClusterPlan((node,), tmp_path), tmp_path / "proxy.log"):
         for port in (node.public_node_port, node.public_kafka_port):
             assert port is not None
-            async with connected(port) as (reader, _):
-                with pytest.raises(ConnectionResetError):
+            with pytest.raises(ConnectionResetError):  # the reset may arrive while the client still connects
+                async with connected(port) as (reader, _):
                     await reader.readexactly(1)
 
 
