@@ -95,6 +95,11 @@ def _pydantic_functions(kind: Any) -> _Functions:
         try:
             data = adapter.dump_json(value, by_alias=by_alias, round_trip=True, warnings="error")
         except ValueError:
+            for name in getattr(kind, "model_fields", ()):  # older versions of pydantic name no field
+                try:
+                    adapter.dump_python(value, include={name}, warnings="error")
+                except ValueError as error:
+                    raise ValueError(f"{error} - at `$.{name}`") from None
             adapter.dump_python(value, warnings="error")  # names the field of an object without a JSON form
             raise
         decode(data)
