@@ -12,11 +12,11 @@ LOWEST_VENV := .venv-lowest
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
-SELECTED := -m 'not long'
+SELECTED := -m 'not long and not tools'
 APACHE_TESTS := tests/sdk tests/docs
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-long test-apache test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
+.PHONY: demo test test-long test-tools test-apache test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -64,6 +64,10 @@ pytest: $(TOOLS) bytecode
 test-long:
 	$(MAKE) pytest SELECTED="-m long"
 
+# The console in a browser, the metrics in Prometheus, and `kraft top` in a terminal.
+test-tools:
+	$(MAKE) pytest SELECTED="-m tools"
+
 # The SDK against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
 test-apache: $(TOOLS) bytecode
 	$(BIN)/python -m tests.sdk.servers $(SERVERS) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
@@ -73,7 +77,7 @@ test-apache-oldest:
 
 # Without the long tests and the seeded simulations, which need no runtime library that other tests do not use.
 test-lowest:
-	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SELECTED="-m 'not long' --ignore-glob='*_simulation.py'"
+	$(MAKE) pytest VENV=$(LOWEST_VENV) LOCK=$(LOWEST_LOCK) SELECTED="$(SELECTED) --ignore-glob='*_simulation.py'"
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
