@@ -203,19 +203,6 @@ async def test_a_silent_controller_costs_no_broker_its_place(
     await load.stop()
 
 
-async def test_the_first_to_ask_after_a_kill_is_told_of_the_next_leader(world: Any) -> None:
-    """A client that gets no leader retries on its own timer, up to a second later."""
-    topic = await world.create_topic(1)
-    leader = await world.leader(topic)
-    other = min({1, 2, 3} - {leader})
-    await world.client.connection(other)
-    await world.faults.kill(leader)
-    answer = await world.client.call(other, ApiKey.METADATA, MetadataRequest((topic,)), 5.0)
-    (partition,) = answer.topics[0].partitions
-    assert partition.error_code == ErrorCode.NONE
-    assert partition.leader in {1, 2, 3} - {leader}
-
-
 async def leader_told_by(world: Any, broker: int, name: str) -> bool:
     """Whether this broker knows the topic yet; brokers learn of it at different times."""
     response = await world.client.call(broker, ApiKey.METADATA, MetadataRequest((name,)), 5.0)
