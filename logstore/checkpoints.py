@@ -17,6 +17,7 @@ import msgspec
 from kafkawire.aliases import PartitionName
 from logstore.disk.storage import Storage
 from logstore.epochs import EpochStart
+from logstore.steps import LogSteps, run
 
 META_PROPERTIES = "meta.properties"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
@@ -25,6 +26,8 @@ HIGH_WATERMARKS = "replication-offset-checkpoint"
 LOG_STARTS = "log-start-offset-checkpoint"
 CLEANED_OFFSETS = "cleaner-offset-checkpoint"
 LEADER_EPOCHS = "leader-epoch-checkpoint"
+
+OFFSETS_PER_STEP = 500
 
 _VERSION = "0"
 
@@ -77,10 +80,14 @@ def read_offsets(storage: Storage, log_directory: str, name: str) -> dict[Partit
         return None
 
 
-def encode_offsets(offsets: Mapping[PartitionName, int]) -> str:
-    """The text of an offset checkpoint."""
-    # Sorting the items would make a tuple for each partition, and set off the garbage collector.
-    return _text([f"{key[0]} {key[1]} {offsets[key]}" for key in sorted(offsets)])
+def encode_offsets(offsets: Mapping[PartitionName, int]) -> LogSteps[str]:
+    """The text of an offset checkpoint, in the order of `offsets`. Readers accept any order."""
+    lines = []
+    for (topic, partition), offset in offsets.items():
+        lines.append(f"{topic} {partition} {offset}")
+        if len(lines) % OFFSETS_PER_STEP == 0:
+            yield None
+    return _text(lines)
 
 
 def write_offsets(
@@ -92,7 +99,8 @@ def write_offsets(
     durable: bool = True,
 ) -> None:
     """Replace an offset checkpoint; raises StorageError."""
-    storage.write_text_atomically(f"{log_directory}/{name}", encode_offsets(offsets), durable=durable)
+    text = run(encode_offsets({key: offsets[key] for key in sorted(offsets)}))
+    storage.write_text_atomically(f"{log_directory}/{name}", text, durable=durable)
 
 
 def read_epochs(storage: Storage, directory: str) -> list[EpochStart] | None:

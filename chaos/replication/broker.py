@@ -24,6 +24,7 @@ from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity, registration
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
+from logstore.steps import run
 from metadata.controller.commands.all_commands import (
     BrokerDisconnected,
     BrokerHeartbeat,
@@ -338,7 +339,7 @@ class BrokerProcess:
         self.replicas.tick(self.now)
         self._ticks += 1
         if self._ticks % CHECKPOINT_EVERY == 0:
-            self.directories.checkpoint_high_watermarks(self.replicas)
+            run(self.directories.high_watermark_steps(self.replicas))
             self.directories.checkpoint_recovery_points(self.replicas)
             for partition in self.replicas:
                 partition.log.expire_producers(EPOCH_MS)

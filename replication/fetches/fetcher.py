@@ -93,7 +93,8 @@ class LeaderFetcher:
         """Build the next request. Each fetch offset acknowledges all records below it."""
         for key in [key for key, at in self._retry_at.items() if at <= now]:
             del self._retry_at[key]
-            self._changed[key] = None
+            if key not in self._unsynced:
+                self._changed[key] = None
         changed: list[FetchFrom] = []
         self.uncompared.clear()
         for key in _taken(self._changed):
@@ -171,8 +172,7 @@ class LeaderFetcher:
 
     def _apply_in_pieces(self, fetched: FetchedPartition, records: memoryview, now: float) -> LogSteps[None]:
         partition = self.partitions.get(fetched.key)
-        # A sync between two pieces would let the next request acknowledge the unsynced rest.
-        while partition is not None and not partition.settings.sync_before_acknowledging:
+        while partition is not None:
             size = size_of_batches(records, BATCHES_A_STEP)
             if size >= len(records):
                 break
@@ -236,6 +236,7 @@ class LeaderFetcher:
         # The next request acknowledges these records, so it waits for a required sync.
         if partition.held_end() < partition.log.end_offset:
             self._unsynced[partition.key] = None
+            self._changed.pop(partition.key, None)  # an earlier piece of the reply may have been synced
         else:
             self._changed[partition.key] = None
 

@@ -7,7 +7,7 @@ brings them to the disk.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 import msgspec
@@ -114,15 +114,13 @@ class Durability:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
 
-    async def _every(self, interval: float, work: Callable[[], object]) -> None:
+    async def _every(self, interval: float, work: Callable[[], Awaitable[None]]) -> None:
         while True:
             await asyncio.sleep(interval)
-            outcome = work()
-            if asyncio.iscoroutine(outcome):
-                await outcome
+            await work()
 
-    def _checkpoint_watermarks(self) -> None:
-        self._directories.checkpoint_high_watermarks(self._replicas)
+    async def _checkpoint_watermarks(self) -> None:
+        await spread(self._directories.high_watermark_steps(self._replicas), self._clock)
 
     async def _flush_closed_segments(self) -> None:
         """Sync closed segments, so that a restart need not recover them."""

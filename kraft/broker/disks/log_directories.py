@@ -14,6 +14,7 @@ import math
 import os
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import chain
 from uuid import UUID
 
 from kafkawire.errors import KafkaError
@@ -292,9 +293,9 @@ class LogDirectories:
 
     # -- checkpoints ------------------------------------------------------------------------------
 
-    def checkpoint_high_watermarks(self, partitions: Iterable[LocalReplica]) -> None:
+    def high_watermark_steps(self, partitions: Iterable[LocalReplica]) -> LogSteps[None]:
         """Checkpoint the high watermarks, without waiting for the disk."""
-        run(self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark))
+        return self._checkpoint(HIGH_WATERMARKS, partitions, lambda each: each.high_watermark)
 
     def checkpoint_recovery_points(self, partitions: Iterable[LocalReplica]) -> None:
         """Do all of `recovery_point_steps` at once."""
@@ -337,18 +338,17 @@ class LogDirectories:
         """
         for path in self.paths:
             written = self._checkpoints.offsets(path, name) if self._found else {}
-            offsets = {key: offset for key, offset in written.items() if f"{key[0]}-{key[1]}" in self._found}
-            for each in partitions:
-                if each.log.directory.rpartition("/")[0] == path and (offset := offset_of(each)) is not None:
-                    offsets[each.topic, each.index] = offset
-            yield from self._checkpoints.replace(path, name, offsets)
+            unopened = (each for each in written.items() if "{}-{}".format(*each[0]) in self._found)
+            here = (each for each in partitions if each.log.directory.rpartition("/")[0] == path)
+            opened = (((each.topic, each.index), offset_of(each)) for each in here)
+            yield from self._checkpoints.replace(path, name, chain(unopened, opened))
 
     def close(self, replicas: Iterable[LocalReplica], broker_epoch: int) -> None:
         """Close all logs, which must be synced, and write the clean shutdown marker with `broker_epoch`.
 
         An unregistered broker passes -1 and keeps the previous process's epoch.
         """
-        self.checkpoint_high_watermarks(replicas)
+        run(self.high_watermark_steps(replicas))
         for partition in replicas:
             partition.log.close(clean=True)
         self.checkpoint_recovery_points(replicas)

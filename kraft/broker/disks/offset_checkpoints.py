@@ -6,7 +6,7 @@ checkpoint that is too high would vouch for the wrong records, so offsets are lo
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,6 +15,7 @@ from logstore.checkpoints import (
     CLEANED_OFFSETS,
     HIGH_WATERMARKS,
     LOG_STARTS,
+    OFFSETS_PER_STEP,
     RECOVERY_POINTS,
     encode_offsets,
     read_offsets,
@@ -26,6 +27,9 @@ from logstore.log import Log
 from logstore.steps import LogSteps, in_thread
 
 CHECKPOINTS: Final = (RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANED_OFFSETS)
+
+OffsetEntry = tuple[PartitionName, int | None]
+"""A partition and its offset. None leaves the partition out of the file."""
 
 
 class OffsetCheckpoints:
@@ -39,6 +43,8 @@ class OffsetCheckpoints:
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
         self._unsettled: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
+        self._log_changes = 0
+        """Counts the events that void offsets which were collected before."""
         self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
         """Offsets that the previous process left in all directories, by file name."""
         for (_, name), offsets in self._written.items():
@@ -48,17 +54,36 @@ class OffsetCheckpoints:
         """The offsets in a file."""
         return self._written[path, name]
 
-    def replace(self, path: str, name: str, offsets: dict[PartitionName, int]) -> LogSteps[None]:
-        """Replace a file, unless `lower` or `forget` rewrites it meanwhile. Syncs run in a thread."""
-        file, old = (path, name), self._written[path, name]
-        if offsets == old and file not in self._unsettled:
+    def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
+        """Replace a file. If a log is opened or truncated meanwhile, the next call may have to do so."""
+        file, old, changes = (path, name), self._written[path, name], self._log_changes
+        offsets: dict[PartitionName, int] = {}
+        highest, differs = dict(old), file in self._unsettled
+        for count, (key, offset) in enumerate(entries, 1):
+            if offset is not None:
+                offsets[key] = offset
+                if offset != (before := old.get(key)):
+                    highest[key], differs = max(offset, before or 0), True
+            if count % OFFSETS_PER_STEP == 0:
+                yield None
+        if not differs and len(offsets) == len(old):
+            return
+        text = yield from encode_offsets(offsets)
+        if changes != self._log_changes:
             return
         if name == HIGH_WATERMARKS:  # not synced: a replica can learn its high watermark from the others
-            self._write(path, name, offsets, durable=False)
-            return
-        self._written[file] = old | {key: max(offset, old.get(key, 0)) for key, offset in offsets.items()}
+            self._storage.write_text_atomically(f"{path}/{name}", text, durable=False)
+            self._written[file] = offsets
+        else:
+            self._written[file] = highest
+            yield from self._replace_durably(path, name, text.encode(), offsets)
+
+    def _replace_durably(
+        self, path: str, name: str, data: bytes, offsets: dict[PartitionName, int]
+    ) -> LogSteps[None]:
+        """Write and sync in a thread, unless `lower` or `forget` rewrites the file meanwhile."""
+        file, staged = (path, name), f"{path}/{name}.next"
         self._unsettled.add(file)
-        staged, data = f"{path}/{name}.next", encode_offsets(offsets).encode()
         try:
             yield from in_thread(partial(write_whole, self._storage, staged, data, durable=True))
         except FileNotFoundError as error:
@@ -73,6 +98,7 @@ class OffsetCheckpoints:
 
     def lower(self, path: str, key: PartitionName, log: Log) -> None:
         """Lower every offset of a partition that is above the log's own."""
+        self._log_changes += 1
         for name, offset in (
             (RECOVERY_POINTS, log.recovery_point),
             (LOG_STARTS, log.start_offset),
@@ -84,6 +110,7 @@ class OffsetCheckpoints:
 
     def forget(self, key: PartitionName, is_here: Callable[[PartitionName], bool]) -> None:
         """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic."""
+        self._log_changes += 1
         if not any(key in offsets for offsets in self._written.values()):
             return
         for (path, name), offsets in tuple(self._written.items()):
@@ -91,9 +118,7 @@ class OffsetCheckpoints:
             if len(kept) < len(offsets):
                 self._write(path, name, kept)
 
-    def _write(
-        self, path: str, name: str, offsets: dict[PartitionName, int], *, durable: bool = True
-    ) -> None:
-        write_offsets(self._storage, path, name, offsets, durable=durable)
+    def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> None:
+        write_offsets(self._storage, path, name, offsets, durable=True)
         self._written[path, name] = offsets
         self._unsettled.discard((path, name))

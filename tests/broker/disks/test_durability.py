@@ -316,6 +316,24 @@ async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int
     assert read_offsets(place.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
 
 
+@pytest.mark.parametrize("change", ["truncated", "recreated"])
+async def test_a_checkpoint_that_is_collected_in_steps_vouches_for_no_later_records(change: str) -> None:
+    place = Place()
+    partition = place.host("here", 1)
+    await place.durability.sync([partition])
+    steps = place.directories.recovery_point_steps([partition] * 3000)
+    assert next(steps) is None
+    if change == "truncated":
+        partition.log.truncate_to(4)
+        place.directories.log_was_cut(partition)
+    else:
+        place.hosted.leave(partition)
+        partition = place.host("here", 2)
+    run(steps)
+    written = read_offsets(place.storage, ROOT, RECOVERY_POINTS) or {}
+    assert written.get(("here", 0), 0) <= partition.log.recovery_point < 9
+
+
 async def test_a_deleted_topic_does_not_wait_for_the_next_look_at_retention() -> None:
     place = Place(removal=0.001, retention=NEVER)
     place.hosted.leave(place.host("gone", 1))

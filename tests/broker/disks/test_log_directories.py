@@ -309,7 +309,7 @@ def hosted(log: Log, topic_id: UUID = TOPIC_ID) -> LocalReplica:
 
 
 def checkpoint_all(place: LogDirectories, partition: LocalReplica) -> None:
-    place.checkpoint_high_watermarks([partition])
+    run(place.high_watermark_steps([partition]))
     place.checkpoint_recovery_points([partition])
     run(place.cleaned_offset_steps([partition]))
 
@@ -389,7 +389,7 @@ def test_checkpoints_keep_what_they_say_of_logs_that_are_not_open_yet() -> None:
     old_topic(directories(storage))
     storage.kill()
     waiting = directories(storage)
-    waiting.checkpoint_high_watermarks([])
+    run(waiting.high_watermark_steps([]))
     waiting.checkpoint_recovery_points([])
     run(waiting.cleaned_offset_steps([]))
     storage.kill()
