@@ -16,7 +16,7 @@ SELECTED := -m 'not long and not tools'
 APACHE_TESTS := tests/sdk tests/docs
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-long test-tools test-apache test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
+.PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -68,12 +68,24 @@ test-long:
 test-tools:
 	$(MAKE) pytest SELECTED="-m tools"
 
-# The SDK against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
-test-apache: $(TOOLS) bytecode
-	$(BIN)/python -m tests.sdk.servers $(SERVERS) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
+# Tests against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.
+KAFKA := 4
+BESIDE_APACHE = $(BIN)/python -m tests.sdk.servers --release $(KAFKA)
+
+test-apache:
+	$(MAKE) test-apache-sdk
+	$(MAKE) test-apache-admin
+	$(MAKE) test-apache-admin KAFKA=3
+
+test-apache-sdk: $(TOOLS) bytecode
+	$(BESIDE_APACHE) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
+
+# One test at a time, because some tests change the whole cluster.
+test-apache-admin: $(TOOLS) bytecode
+	$(BESIDE_APACHE) --cluster -- $(BIN)/python -m pytest -m apache $(or $(ARGS),tests/admin)
 
 test-apache-oldest:
-	$(MAKE) test-apache SERVERS=--oldest
+	$(MAKE) test-apache-sdk KAFKA=2
 
 # Without the long tests and the seeded simulations, which need no runtime library that other tests do not use.
 test-lowest:

@@ -17,12 +17,17 @@ from pathlib import Path
 import msgspec
 
 from tests.sdk.servers.apache import running_kafka
+from tests.sdk.servers.apache_cluster import running_cluster
 from tests.sdk.servers.entering import SERVERS_VARIABLE
 from tests.sdk.servers.registry import running_registry
 
 
-async def run(command: Sequence[str], directory: Path, *, oldest: bool) -> int:
-    servers = {"kafka": running_kafka(directory, oldest=oldest), "registry": running_registry(directory)}
+async def run(command: Sequence[str], directory: Path, release: int, *, cluster: bool) -> int:
+    servers = {"registry": running_registry(directory)}
+    if cluster:
+        servers["cluster"] = running_cluster(directory, release)
+    else:
+        servers["kafka"] = running_kafka(directory, release)
     async with contextlib.AsyncExitStack() as stack:
         async with asyncio.TaskGroup() as group:
             starts = {
@@ -38,8 +43,13 @@ async def run(command: Sequence[str], directory: Path, *, oldest: bool) -> int:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="python -m tests.sdk.servers", description=__doc__)
-    parser.add_argument("--oldest", action="store_true", help="run Apache Kafka 2.8 instead of 4")
+    parser.add_argument("--release", type=int, choices=(2, 3, 4), default=4, help="of Apache Kafka")
+    parser.add_argument(
+        "--cluster", action="store_true", help="three brokers for tests/admin, instead of one"
+    )
     parser.add_argument("command", nargs="+")
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="java-test-servers-") as folder:
-        sys.exit(asyncio.run(run(arguments.command, Path(folder), oldest=arguments.oldest)))
+        sys.exit(
+            asyncio.run(run(arguments.command, Path(folder), arguments.release, cluster=arguments.cluster))
+        )

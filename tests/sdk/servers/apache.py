@@ -51,6 +51,7 @@ PROTOCOLS = {
 }
 """Security protocols by listener. MUTUAL asks for client certificates."""
 
+KRAFT_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 LOGIN_PACKAGE = "org.apache.kafka.common.security"
 LOGINS = {
     "PLAIN": f'plain.PlainLoginModule required user_{USER}="{PASSWORD}"',
@@ -69,34 +70,48 @@ class ApacheKafka(msgspec.Struct, frozen=True):
 
 
 @contextlib.asynccontextmanager
-async def running_kafka(directory: Path, *, oldest: bool = False) -> AsyncIterator[ApacheKafka]:
-    """Run Apache Kafka 4 or, with `oldest`, Apache Kafka 2.8 with ZooKeeper."""
-    if oldest:
-        jars = await fetched("oldest-kafka")
-    else:
-        jars = await asyncio.to_thread(apache_kafka.download, CACHE)
-    addresses = {name: f"127.0.0.1:{reserve_port()}" for name in PROTOCOLS}
-    listeners = ",".join(f"{name}://{address}" for name, address in addresses.items())
-    settings = {
+async def running_kafka(directory: Path, release: int = 4) -> AsyncIterator[ApacheKafka]:
+    """Run Apache Kafka 4 or 3, or Apache Kafka 2 with ZooKeeper."""
+    jars, addresses = await jars_of(release), reserve_addresses()
+    listeners, settings = listeners_at(addresses), common_settings(directory / "certificates")
+    async with contextlib.AsyncExitStack() as stack:
+        if release == 2:
+            keeper = await stack.enter_async_context(zookeeper(jars, directory))
+            settings |= {"zookeeper.connect": keeper, "broker.id": "1", "listeners": listeners}
+            settings["authorizer.class.name"] = "kafka.security.authorizer.AclAuthorizer"
+        else:
+            settings |= apache_kafka.quorum_settings(listeners)
+            settings["authorizer.class.name"] = KRAFT_AUTHORIZER
+        await stack.enter_async_context(apache_kafka.broker(jars, directory, settings, SHORT_LIVED))
+        await prepare(addresses["PLAINTEXT"])
+        yield ApacheKafka(apache_kafka.version(jars), addresses, str(directory / "certificates"))
+
+
+def reserve_addresses() -> dict[str, str]:
+    return {name: f"127.0.0.1:{reserve_port()}" for name in PROTOCOLS}
+
+
+def listeners_at(addresses: dict[str, str]) -> str:
+    return ",".join(f"{name}://{address}" for name, address in addresses.items())
+
+
+def common_settings(certificates: Path) -> dict[str, str]:
+    return {
         **BROKER_SETTINGS,
-        **security_settings(directory / "certificates"),
+        **security_settings(certificates),
         "allow.everyone.if.no.acl.found": "true",
         "super.users": "User:ANONYMOUS",
         "num.network.threads": "1",
         "log.cleaner.dedupe.buffer.size": "4000000",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
     }
-    async with contextlib.AsyncExitStack() as stack:
-        if oldest:
-            keeper = await stack.enter_async_context(zookeeper(jars, directory))
-            settings |= {"zookeeper.connect": keeper, "broker.id": "1", "listeners": listeners}
-            settings["authorizer.class.name"] = "kafka.security.authorizer.AclAuthorizer"
-        else:
-            settings |= apache_kafka.quorum_settings(listeners)
-            settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-        await stack.enter_async_context(apache_kafka.broker(jars, directory, settings, SHORT_LIVED))
-        await prepare(addresses["PLAINTEXT"])
-        yield ApacheKafka(apache_kafka.version(jars), addresses, str(directory / "certificates"))
+
+
+async def jars_of(release: int) -> Path:
+    """The folder with the jars of a major release."""
+    if release == 4:
+        return await asyncio.to_thread(apache_kafka.download, CACHE)
+    return await fetched({2: "oldest-kafka", 3: "kafka-3"}[release])
 
 
 async def fetched(name: str, goal: str = "copy-dependencies") -> Path:

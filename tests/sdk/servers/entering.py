@@ -26,8 +26,9 @@ def shared(
     folders: pytest.TempPathFactory,
 ) -> Iterator[T]:
     """Yield the description of a server that already runs, or start the server for this session."""
-    if directory := os.environ.get(SERVERS_VARIABLE):
-        yield msgspec.json.decode(Path(directory, f"{name}.json").read_bytes(), type=kind)
+    directory = os.environ.get(SERVERS_VARIABLE)
+    if directory and (description := Path(directory, f"{name}.json")).exists():
+        yield msgspec.json.decode(description.read_bytes(), type=kind)
     else:
         with entered(start(folders.mktemp(name))) as server:
             yield server

@@ -1,0 +1,112 @@
+"""Clusters of three brokers that all tests share, so each test needs its own topics and groups."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import uuid
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+from kraft.operations.target import Target
+
+from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan
+from kraft.processes import reserve_port
+from tests.admin.support import APACHE, KRAFT, PATIENCE, CommandRunner, until
+from tests.sdk.servers.apache import BROKER_SETTINGS, ApacheKafka
+from tests.sdk.servers.apache_cluster import BROKER_IDS, STEADY_SETTINGS, running_cluster
+from tests.sdk.servers.entering import entered, shared
+
+
+@contextlib.asynccontextmanager
+async def three_brokers(directory: Path) -> AsyncIterator[ClusterPlan]:
+    nodes = tuple(
+        NodePlan(node_id, "controller,broker" if node_id == 1 else "broker", reserve_port(), reserve_port())
+        for node_id in BROKER_IDS
+    )
+    async with LocalCluster(ClusterPlan(nodes, directory), BROKER_SETTINGS | STEADY_SETTINGS) as cluster:
+        await cluster.start(PATIENCE)
+        for address in cluster.plan.bootstrap.split(","):
+            await settled(address)
+        yield cluster.plan
+
+
+async def settled(address: str) -> None:
+    """Wait until a broker knows the other brokers and the internal topics."""
+
+    async def knows_all_brokers() -> bool:
+        return len((await client.metadata([])).brokers) == len(BROKER_IDS)
+
+    async with (
+        asyncio.timeout(PATIENCE),
+        Cluster(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
+    ):
+        await until(knows_all_brokers)
+        for coordinator_type in CoordinatorType:
+            await Coordinator(client, coordinator_type, "first").connection()
+
+
+@pytest.fixture(scope="session")
+def kraft_plan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterPlan]:
+    with entered(three_brokers(tmp_path_factory.mktemp("cluster"))) as plan:
+        yield plan
+
+
+@pytest.fixture(scope="session")
+def kraft_bootstrap(kraft_plan: ClusterPlan) -> str:
+    return kraft_plan.bootstrap
+
+
+@pytest.fixture(scope="session")
+def apache_kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheKafka]:
+    yield from shared("cluster", ApacheKafka, running_cluster, tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def apache_bootstrap(apache_kafka: ApacheKafka) -> str:
+    return apache_kafka.addresses["PLAINTEXT"]
+
+
+@pytest.fixture(params=[KRAFT, APACHE])
+def kind(request: pytest.FixtureRequest) -> str:
+    """The kind of cluster: "kraft" and, under the marker `apache`, "apache"."""
+    return request.param
+
+
+@pytest.fixture
+def bootstrap(request: pytest.FixtureRequest, kind: str) -> str:
+    return request.getfixturevalue(f"{kind}_bootstrap")
+
+
+@pytest.fixture
+async def target(bootstrap: str) -> AsyncIterator[Target]:
+    async with Target(bootstrap, timeout=PATIENCE) as opened:
+        yield opened
+
+
+@pytest.fixture
+def name() -> str:
+    """A name for a topic or a group, which no other test uses."""
+    return f"t{uuid.uuid4().hex[:12]}"
+
+
+@pytest.fixture
+def offline_cli(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> CommandRunner:
+    """Runs commands without the developer's contexts and terminal settings."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / ".config"))
+    monkeypatch.setenv("COLUMNS", "120")
+    for variable in ("FORCE_COLOR", "NO_COLOR", "TTY_COMPATIBLE"):
+        monkeypatch.delenv(variable, raising=False)
+    return CommandRunner()
+
+
+@pytest.fixture
+def cli(bootstrap: str, offline_cli: CommandRunner, monkeypatch: pytest.MonkeyPatch) -> CommandRunner:
+    """Runs commands against `bootstrap`."""
+    monkeypatch.setenv("KRAFT_BOOTSTRAP", bootstrap)
+    monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
+    return offline_cli

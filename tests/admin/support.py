@@ -1,0 +1,78 @@
+"""Runs commands inside the test's process, and waits for conditions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shlex
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple, TypeVar
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.app import app
+
+T = TypeVar("T")
+
+PATIENCE = 60.0
+"""Seconds after which a condition counts as never met."""
+_POLL_INTERVAL = 0.02
+
+KRAFT = pytest.param("kraft", marks=pytest.mark.cluster)
+APACHE = pytest.param("apache", marks=pytest.mark.apache)
+only_kraft = pytest.mark.parametrize("kind", [KRAFT], indirect=True)
+only_apache = pytest.mark.parametrize("kind", [APACHE], indirect=True)
+
+
+class CommandOutput(NamedTuple):
+    status: int
+    stdout: str
+    stderr: str
+
+
+class CommandRunner:
+    """Runs `kraft`. The first argument is split as a shell would split it; further arguments stay whole."""
+
+    def __call__(
+        self,
+        line: str,
+        *arguments: object,
+        input: str | bytes | None = None,  # noqa: A002 - as in subprocess.run
+        status: int | None = 0,
+    ) -> CommandOutput:
+        """Run a command, and assert its exit status unless `status` is None."""
+        words = [*shlex.split(line), *map(str, arguments)]
+        result = CliRunner().invoke(app, words, input=input, catch_exceptions=False, prog_name="kraft")
+        assert status in (None, result.exit_code), f"status {result.exit_code} of {words}:\n{result.output}"
+        return CommandOutput(result.exit_code, result.stdout, result.stderr)
+
+    def json(self, *arguments: object, **options: Any) -> Any:
+        """Run a command with `--output json`, and parse the output."""
+        return json.loads(self(*arguments, "--output", "json", **options).stdout)
+
+    async def run(self, *arguments: object, **options: Any) -> CommandOutput:
+        """Run a command in a thread, while the test's event loop goes on."""
+        return await asyncio.to_thread(self, *arguments, **options)
+
+    async def run_json(self, *arguments: object, **options: Any) -> Any:
+        return await asyncio.to_thread(self.json, *arguments, **options)
+
+
+def eventually(condition: Callable[[], T]) -> T:
+    """Call `condition` until its result is true, and return the result."""
+    deadline = time.monotonic() + PATIENCE
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "the condition was never met"
+        time.sleep(_POLL_INTERVAL)
+    return result
+
+
+async def until(condition: Callable[[], Awaitable[T]]) -> T:
+    """Await `condition` until its result is true, and return the result."""
+    async with asyncio.timeout(PATIENCE):
+        while True:
+            if result := await condition():
+                return result
+            await asyncio.sleep(_POLL_INTERVAL)
