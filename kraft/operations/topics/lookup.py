@@ -1,0 +1,54 @@
+"""Looks up topics in the metadata."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from kafkawire.errors import ErrorCode
+from kafkawire.frequent.metadata_client import MetadataResponse
+from kraft.client.cluster import Topic, describe_topics
+from kraft.operations.errors import FailureKind, OperationError, check, suggestion, translated
+from kraft.operations.target import Target
+
+PartitionKey = tuple[str, int]
+"""A topic's name and a partition's index."""
+
+
+async def fetch_topics(target: Target, names: Iterable[str] | None = None) -> list[Topic]:
+    """All topics, or those of `names` that exist, sorted by name. Also renews the list of brokers."""
+    return describe_topics(await _metadata(target, None if names is None else sorted(set(names))))
+
+
+async def require_topics(target: Target, names: Iterable[str]) -> list[Topic]:
+    """The named topics, sorted by name. The error for an unknown topic suggests the nearest name."""
+    response = await _metadata(target, sorted(set(names)))
+    for topic in response.topics:
+        if topic.error_code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
+            code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            near = suggestion(topic.name or "", (each.name for each in await fetch_topics(target)))
+            reason = f"topic {topic.name!r} does not exist ({code.name})"
+            raise OperationError(FailureKind.NOT_FOUND, reason, near or "See `kraft topics list`.", code)
+        check(topic.error_code, f"the broker does not describe topic {topic.name!r}")
+    return describe_topics(response)
+
+
+async def require_topic(target: Target, name: str) -> Topic:
+    """One topic, as in `require_topics`."""
+    (topic,) = await require_topics(target, [name])
+    return topic
+
+
+def select_partitions(topic: Topic, indexes: Iterable[int] | None = None) -> list[PartitionKey]:
+    """The chosen partitions, or all if none is chosen. Raises OperationError for an unknown index."""
+    existing = range(len(topic.partitions))
+    chosen = sorted(set(indexes or ())) or existing
+    for index in chosen:
+        if index not in existing:
+            reason = f"topic {topic.name!r} has no partition {index}"
+            raise OperationError(FailureKind.NOT_FOUND, reason, f"Choose from 0 to {len(existing) - 1}.")
+    return [(topic.name, index) for index in chosen]
+
+
+async def _metadata(target: Target, names: Sequence[str] | None) -> MetadataResponse:
+    with translated():
+        return await target.cluster.metadata(names)
