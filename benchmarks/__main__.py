@@ -21,7 +21,7 @@ from benchmarks.bench import Bench
 from benchmarks.figures import Figure, markdown_table, text_table
 from benchmarks.profiles import Profiles
 
-NAMES = (
+MEASURED = (
     "throughput",
     "small_requests",
     "replicated",
@@ -37,7 +37,9 @@ NAMES = (
     "loop_holds",
     "clients",
 )
-"""Modules of this package with a coroutine function `measure`, in the order they run."""
+ADMIN = ("large_cluster",)
+NAMES = MEASURED + ADMIN
+"""Modules of `measured` and `admin` with a coroutine function `measure`, in the order they run."""
 
 
 def arguments() -> argparse.Namespace:
@@ -63,7 +65,7 @@ def arguments() -> argparse.Namespace:
 async def run(bench: Bench, names: list[str], figures: list[Figure]) -> None:
     """Run the benchmarks in turn. `figures` keeps the earlier results if a benchmark fails."""
     for name in names:
-        module = importlib.import_module(f"benchmarks.measured.{name}")
+        module = importlib.import_module(f"benchmarks.{'admin' if name in ADMIN else 'measured'}.{name}")
         print(f"{name}: {(inspect.getdoc(module) or '').splitlines()[0]}", flush=True)
         figures += await module.measure(bench)
 
