@@ -14,6 +14,7 @@ import msgspec
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 from logstore.log import LogSlice
+from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import (
     NEW_SESSION,
     FetchedPartition,
@@ -30,6 +31,8 @@ MOST_PARTITIONS = 200
 """Partitions read for one response. The follower appends to all of them in one turn of its event loop."""
 MOST_MISFITS = 8
 """A response counts as full after this many partitions whose next batch did not fit."""
+MOST_VERIFIED = 8 * MAX_VERIFIED_BATCHES
+"""A response counts as full after this many batches whose checksums the leader may have had to verify."""
 
 
 class _Fetching(msgspec.Struct):
@@ -186,9 +189,9 @@ class ReplicaSession:
         slices: list[LogSlice] = []
         room = max(max_bytes, 1)
         keys = self._next_keys()
-        misfits = 0
+        misfits = verified = 0
         for key in keys:
-            if room <= 0 or misfits == MOST_MISFITS:
+            if room <= 0 or misfits == MOST_MISFITS or verified >= MOST_VERIFIED:
                 break
             fetching = self._fetching.get(key)
             if fetching is None or fetching.unanswered:
@@ -206,6 +209,8 @@ class ReplicaSession:
             if records.size:
                 slices.append(records)
                 room -= records.size
+                if fetching.partition.log.integrity.doubts:
+                    verified += min(records.next_offset - fetching.asked.offset, MAX_VERIFIED_BATCHES)
         is_due = entries or slices or len(keys) == MOST_PARTITIONS  # records may be queued behind these keys
         if not is_due and (patient or not any(self._is_news(*each) for each in told)):
             return None

@@ -11,8 +11,10 @@ from msgspec.structs import replace
 
 from kafkawire.batches.header import size_of_batches, stamp
 from kafkawire.errors import ErrorCode, KafkaError
+from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom, ReplicaFetch
 from replication.fetches.fetcher import BATCHES_A_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
+from replication.fetches.sessions import MOST_VERIFIED
 
 Refused = Callable[..., ErrorCode]
 
@@ -370,3 +372,14 @@ def test_no_step_appends_behind_a_batch_of_a_later_epoch(many: Any, offset: int)
     stamp(content, size_of_batches(content, offset), offset, follower.leader_epoch + 1)
     many.brokers[2].replicas.fetchers[1].apply(exchange.reply, memoryview(content), many.now)
     assert follower.log.end_offset == offset
+
+
+def test_a_response_verifies_a_bounded_number_of_batches(many: Any) -> None:
+    for index in range(10):
+        for _ in range(MAX_VERIFIED_BATCHES):
+            many.produce(1, index=index)
+        many.partition(1, index).log.integrity.doubt_all()
+    first = answered(many.fetch(2, 1))
+    assert len(first) == MOST_VERIFIED // MAX_VERIFIED_BATCHES < 10
+    many.fetch(2, 1, times=3)
+    assert {many.partition(2, index).log.end_offset for index in range(10)} == {MAX_VERIFIED_BATCHES}
