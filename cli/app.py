@@ -12,11 +12,15 @@ from typing import Annotated
 
 import typer
 
+from cli.frame.help import HelpedCommand
+from cli.frame.root import RootGroup
 from cli.options import BootstrapServer, ConfigFile, ConfigOverrides, OfTopic, TopicName
 
 app = typer.Typer(
     name="kraft-node",
-    no_args_is_help=True,
+    cls=RootGroup,
+    epilog="kraft topics list\nkraft topics create --help",
+    context_settings={"help_option_names": ["--help", "-h"]},
     pretty_exceptions_enable=False,
 )
 topics_app = typer.Typer(help="Create, list, describe and delete topics.", no_args_is_help=True)
@@ -42,7 +46,7 @@ def about(
         typer.Option("--version", is_eager=True, callback=_show_version, help="Show the version and exit."),
     ] = False,
 ) -> None:
-    """A Kafka-compatible cluster in Python."""
+    """A Kafka-compatible cluster in Python, and the tools to administer any Kafka cluster."""
 
 
 class LogStyle(StrEnum):
@@ -52,7 +56,7 @@ class LogStyle(StrEnum):
     JSON = "json"
 
 
-@app.command()
+@app.command(cls=HelpedCommand, epilog="kraft run --node-id 1 --log-dirs data  # needs ports 9092 and 9093")
 def run(
     role: Annotated[
         str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")
@@ -108,7 +112,7 @@ def run(
     raise typer.Exit(run_node(options))
 
 
-@app.command()
+@app.command(cls=HelpedCommand, epilog="kraft dev --brokers 3  # needs ports 9092 to 9094")
 def dev(
     controllers: Annotated[int, typer.Option(help="Number of controllers")] = 1,
     brokers: Annotated[int, typer.Option(help="Number of brokers")] = 1,

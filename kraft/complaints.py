@@ -12,11 +12,16 @@ MISUSE = 2
 _PREFIX = "error: "
 
 
-def complain(message: str, status: int = FAILURE, *, advice: str = "") -> int:
-    """Print `message` (what failed: why), then `advice` (a sentence); returns `status`."""
+def complaint(message: str, advice: str = "") -> str:
+    """The line for `message` (what failed: why) and `advice` (a sentence)."""
     if advice and not message.endswith((".", "?")):
         message += "."
-    print(_PREFIX + " ".join(f"{message} {advice}".split()), file=sys.stderr)
+    return _PREFIX + " ".join(f"{message} {advice}".split())
+
+
+def complain(message: str, status: int = FAILURE, *, advice: str = "") -> int:
+    """Print a `complaint`; returns `status`."""
+    print(complaint(message, advice), file=sys.stderr)
     return status
 
 

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import typer
 
-from kraft.complaints import MISUSE, complain
+from kraft.complaints import MISUSE, complaint
 
 
-def invoke(app: typer.Typer, program: str, arguments: Sequence[str]) -> int:
+def _print_error(line: str) -> None:
+    typer.echo(line, err=True)
+
+
+def invoke(
+    app: typer.Typer, program: str, arguments: Sequence[str], report: Callable[[str], None] = _print_error
+) -> int:
     """Run the command that `arguments` name; returns the exit status."""
     try:
         return int(app(arguments, prog_name=program, standalone_mode=False) or 0)
@@ -19,4 +25,5 @@ def invoke(app: typer.Typer, program: str, arguments: Sequence[str]) -> int:
             return MISUSE
         context = getattr(error, "ctx", None)
         command = program if context is None else context.command_path
-        return complain(f"wrong command line: {reason}", MISUSE, advice=f"See `{command} --help`.")
+        report(complaint(f"wrong command line: {reason}", f"See `{command} --help`."))
+        return MISUSE

@@ -14,7 +14,7 @@ VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSourc
 _OF_IMAGE: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
 """Clients and scripts use `KAFKA_…` variables too, so these count only beside a variable of this set."""
 _NOT_CONFIGURATION: Final = re.compile(
-    r"KRAFT_BOOTSTRAP"  # read by our client commands
+    r"KRAFT_(BOOTSTRAP|CONTEXT|TIMEOUT)"  # read by our client commands
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
     r"|\w+_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP)(_\w+)?)?)"  # set by Kubernetes for services
 )

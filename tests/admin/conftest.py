@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
-from kraft.operations.target import Target
 
 from kraft.client.cluster import Cluster, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan
+from kraft.operations.target import Target
 from kraft.processes import reserve_port
 from tests.admin.support import APACHE, KRAFT, PATIENCE, CommandRunner, until
 from tests.sdk.servers.apache import BROKER_SETTINGS, ApacheKafka

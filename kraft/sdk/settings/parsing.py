@@ -28,7 +28,7 @@ _DEFAULT_PORT = 9092
 def parse_settings(source: SettingsSource | None, keywords: Mapping[str, object]) -> ClientSettings:
     """Return the given settings under their keywords; `keywords` override `source`. Raises SettingsError."""
     if isinstance(source, os.PathLike):
-        source = _read_properties(source)
+        source = read_properties(source)
     given = source if isinstance(source, Mapping) else {"bootstrap_servers": source}
     settings = cast(ClientSettings, _checked(given) | _checked(keywords))
     settings["bootstrap_servers"] = _servers(settings)
@@ -44,7 +44,8 @@ def with_overrides(settings: ClientSettings, keywords: Mapping[str, object]) -> 
     return cast(ClientSettings, {**settings, **overrides})
 
 
-def _read_properties(path: os.PathLike[str]) -> dict[str, object]:
+def read_properties(path: os.PathLike[str]) -> dict[str, object]:
+    """The keys and values of a Java properties file. Raises SettingsError."""
     properties: dict[str, object] = {}
     for number, key, value in escaped_properties(decode_text(read_setting_file(path))):
         try:

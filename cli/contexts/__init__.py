@@ -1,0 +1,1 @@
+"""Contexts: named clusters with their settings."""

@@ -1,0 +1,44 @@
+"""Recognizes a protected cluster, however a command has reached the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from cli.contexts.store import ClusterContext, editing_contexts, load_contexts
+from kraft.client.cluster import parse_bootstrap
+from kraft.operations.target import Target
+
+_LOOPBACK: Final = {"127.0.0.1": "localhost", "::1": "localhost"}
+
+
+def protecting_context(target: Target) -> ClusterContext | None:
+    """The protected context that has the target's cluster id, or the address of any of its brokers."""
+    advertised = ((broker.host, broker.port) for broker in target.cluster.brokers.values())
+    reached = _comparable([*parse_bootstrap(target.address), *advertised])
+    for context in load_contexts().contexts:
+        if not context.protected:
+            continue
+        has_same_id = context.cluster_id is not None and context.cluster_id == target.cluster.cluster_id
+        if has_same_id or reached & _comparable(parse_bootstrap(Target(context.address).address)):
+            return context
+    return None
+
+
+def remember_cluster_id(context: ClusterContext, target: Target) -> None:
+    """Store the cluster id that a protected context's own address has led to."""
+    if (
+        context.protected
+        and context.address == target.address
+        and context.cluster_id != target.cluster.cluster_id
+    ):
+        with suppress(OSError), editing_contexts() as stored:  # a read-only file still protects by address
+            if context in stored.contexts:
+                stored.put(replace(context, cluster_id=target.cluster.cluster_id))
+
+
+def _comparable(addresses: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
+    return {(_LOOPBACK.get(host, host.lower().rstrip(".")), port) for host, port in addresses}

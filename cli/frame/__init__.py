@@ -1,0 +1,1 @@
+"""The parts that all commands share: declaration, options, connection, help and completion."""

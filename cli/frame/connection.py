@@ -1,0 +1,99 @@
+"""Chooses a command's cluster and settings.
+
+The cluster comes from the first of: flags, KRAFT_CONTEXT, KRAFT_BOOTSTRAP, the current context, localhost.
+A context's credentials go to another address only if the command names both the context and the address.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from cli.contexts.client_settings import ADDRESS, canonical, of_connections, read_client_file
+from cli.contexts.store import ClusterContext, load_contexts
+from kraft.client.cluster import parse_bootstrap
+from kraft.operations.errors import invalid
+from kraft.operations.target import DEFAULT_TIMEOUT, Target
+
+_DEFAULT_ADDRESS: Final = "localhost:9092"
+_LONGEST_TIMEOUT: Final = 86_400
+
+
+class ConnectionOptions(msgspec.Struct, frozen=True):
+    """The values of the connection flags; None for a flag that is not given."""
+
+    bootstrap_server: str | None = None
+    context: str | None = None
+    command_config: Path | None = None
+    client_settings: Sequence[str] | None = None
+    timeout: float | None = None
+
+    def over(self, defaults: ConnectionOptions | None) -> ConnectionOptions:
+        """Fill the missing options from `defaults`, unless these options name a cluster."""
+        if defaults is None or self.bootstrap_server or self.context or ADDRESS in self.given_settings():
+            return self
+        return msgspec.structs.replace(
+            defaults,
+            command_config=self.command_config or defaults.command_config,
+            client_settings=[*(defaults.client_settings or ()), *(self.client_settings or ())],
+            timeout=self.timeout or defaults.timeout,
+        )
+
+    def given_settings(self) -> dict[str, str]:
+        """The settings of --command-config, overridden by -X and then by --bootstrap-server."""
+        settings = of_connections(read_client_file(self.command_config)) if self.command_config else {}
+        if not all("=" in each[1:] for each in self.client_settings or ()):  # the text may be a secret
+            raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")
+        settings |= canonical(assignments(self.client_settings, "-X"))
+        if self.bootstrap_server is not None:
+            settings[ADDRESS] = _checked_address(self.bootstrap_server, "--bootstrap-server")
+        return settings
+
+
+def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
+    """The keys and values of a repeated `KEY=VALUE` option. Raises OperationError."""
+    values = {}
+    for text in texts or ():
+        key, equals, value = text.partition("=")
+        if not equals or not key.strip():
+            raise invalid(f"{flag} {text}: not of the form key=value")
+        values[key.strip()] = value.strip()
+    return values
+
+
+def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | None]:
+    """The unopened target, and the context that it comes from. Raises OperationError."""
+    timeout = DEFAULT_TIMEOUT if options.timeout is None else options.timeout
+    if not 0 < timeout <= _LONGEST_TIMEOUT:
+        raise invalid(
+            f"--timeout: {timeout:g} is out of range", f"Give seconds above 0, up to {_LONGEST_TIMEOUT}."
+        )
+    given, name = options.given_settings(), options.context
+    if name is None and ADDRESS not in given:
+        if os.environ.get("KRAFT_CONTEXT"):
+            name = os.environ["KRAFT_CONTEXT"]
+        elif os.environ.get("KRAFT_BOOTSTRAP"):
+            given[ADDRESS] = _checked_address(os.environ["KRAFT_BOOTSTRAP"], "KRAFT_BOOTSTRAP")
+        else:
+            name = load_contexts().current
+    context = None if name is None else load_contexts().named(name)
+    stored = (
+        {**canonical(context.settings), ADDRESS: context.address} if context else {ADDRESS: _DEFAULT_ADDRESS}
+    )
+    return Target(stored | given, timeout=timeout), context
+
+
+def _checked_address(text: str, origin: str) -> str:
+    if "@" in text:
+        raise invalid(
+            f"{origin}: the address holds credentials", "Set sasl.username and sasl.password instead."
+        )
+    try:
+        parse_bootstrap(text)
+    except ValueError as error:
+        raise invalid(f"{origin}: {error}", "Write it like localhost:9092.") from None
+    return text

@@ -1,0 +1,76 @@
+"""Runs a command, and turns each way in which it can end into an exit status and at most one line."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
+
+from cli.frame.invocation import Invocation
+from cli.output import discard_output
+from kraft.complaints import FAILURE, MISUSE, complaint
+from kraft.operations.errors import FAILURES, FailureKind, explain_failure
+
+DEGRADED: Final = 3
+UNAVAILABLE: Final = 4
+INTERRUPTED: Final = 130
+_STATUSES: Final = {
+    FailureKind.INVALID: MISUSE,
+    FailureKind.DENIED: 5,
+    FailureKind.UNSUPPORTED: 6,
+    FailureKind.DECLINED: 7,
+}
+
+
+def execute(
+    session: Invocation, task: str, work: Callable[[], Awaitable[int | None]], *, changes: bool = False
+) -> int:
+    """Run `work` and return the exit status. `task` completes "cannot …" in an error."""
+    terminal = session.terminal
+    try:
+        return asyncio.run(_interruptible(session, work)) or 0
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        is_open_ended = changes and session.is_connected
+        outlook = "A request that was under way may still take effect." if is_open_ended else ""
+        said = f"{_finished(session)} {outlook}".strip() or "Nothing was changed."
+        terminal.note(f"interrupted: {task}. {said}")
+        return INTERRUPTED
+    except BrokenPipeError:  # as in `kraft topics list | head -1`
+        if session.finished:
+            terminal.note(complaint("the output was closed", _finished(session)))
+        return FAILURE
+    except FAILURES as failure:
+        error = explain_failure(failure)
+        message = (
+            error.reason if error.reason.startswith(("-", "cannot ")) else f"cannot {task}: {error.reason}"
+        )
+        terminal.note(complaint(message, f"{error.next_step} {_finished(session)}".strip()))
+        return _STATUSES.get(error.kind, FAILURE)
+    finally:
+        _drop_unwritable_output()
+
+
+async def _interruptible(session: Invocation, work: Callable[[], Awaitable[int | None]]) -> int | None:
+    task = asyncio.current_task()
+    assert task is not None
+    status = None
+    with session.terminal.on_interrupt(lambda: task.get_loop().call_soon_threadsafe(task.cancel)):
+        async with session.resources:
+            status = await work()
+    session.terminal.out.flush()
+    return status
+
+
+def _finished(session: Invocation) -> str:
+    return f"Done so far: {'; '.join(session.finished.values())}." if session.finished else ""
+
+
+def _drop_unwritable_output() -> None:
+    """Keep Python from reporting the failed output again when it exits."""
+    try:
+        sys.stdout.flush()
+    except OSError:
+        with suppress(OSError):
+            discard_output()

@@ -1,0 +1,148 @@
+"""Writes `--help`. Typer's own help loads most of Rich, imports every noun, and folds the examples."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+import typer
+from typer._click import Command, Context, Parameter
+from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
+
+from cli.terminal.streams import current_terminal
+from cli.terminal.tables import Block, Heading, Styled
+from kraft.complaints import MISUSE
+
+CONNECTION_SECTION: Final = "Connection"
+HelpSections = dict[str, dict[str, str]]
+"""Terms with their explanations, by the title of their section."""
+
+_WIDEST_PAGE: Final = 110
+_WIDEST_TERM: Final = 32
+_PLACEHOLDERS: Final = {"int": "N", "float": "NUMBER", "Path": "PATH"}
+
+
+class HelpPage(Command):
+    """A command that writes its help on the current terminal. `epilog` holds the examples, one a line."""
+
+    def get_help_option(self, ctx: Context) -> TyperOption | None:
+        """Called by Typer."""
+        option = super().get_help_option(ctx)
+        if option is not None:
+            option.callback = self._help_asked
+        return option
+
+    def _help_asked(self, ctx: Context, _: Parameter, asked: bool) -> None:
+        if asked and not ctx.resilient_parsing:
+            self.show_help(ctx)
+            raise typer.Exit
+
+    @property
+    def examples(self) -> list[str]:
+        """Command lines that work."""
+        return (self.epilog or "").splitlines()
+
+    @property
+    def paragraphs(self) -> list[str]:
+        """The description, with each paragraph on one line."""
+        return [" ".join(each.split()) for each in (self.help or "").split("\n\n")]
+
+    def usage(self) -> str:
+        """The words that follow the command's name."""
+        return " ".join(
+            [*(_term(each) for each in self.params if isinstance(each, TyperArgument)), "[OPTIONS]"]
+        )
+
+    def sections(self) -> HelpSections:
+        """The arguments and options."""
+        sections: HelpSections = {}
+        for each in self.params:
+            if isinstance(each, TyperArgument | TyperOption) and not each.hidden:
+                title = each.rich_help_panel or ("Options" if isinstance(each, TyperOption) else "Arguments")
+                sections.setdefault(title, {})[_term(each)] = _explanation(each)
+        return sections
+
+    def show_help(self, ctx: Context) -> None:
+        """Write the page."""
+        terminal = current_terminal()
+        width = max(60, min(terminal.width, _WIDEST_PAGE))
+        blocks: list[Block] = [[Styled("Usage: ", "bold cyan"), f"{ctx.command_path} {self.usage()}"]]
+        for paragraph in self.paragraphs:
+            blocks += ["", *_folded(paragraph, width)]
+        for title, terms in self.sections().items():
+            blocks += [Heading(f"{title}:"), *_definitions(terms, width)]
+        if self.examples:
+            blocks += [Heading("Examples:"), *(f"  {example}" for example in self.examples)]
+        terminal.show(blocks)
+
+
+class HelpedCommand(HelpPage, TyperCommand):
+    """A command with a HelpPage."""
+
+
+class HelpedGroup(HelpPage, TyperGroup):
+    """A noun with its verbs."""
+
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Called by Typer. A noun without a verb shows the help."""
+        if not args and not ctx.resilient_parsing:
+            self.show_help(ctx)
+            raise typer.Exit(MISUSE)
+        return super().parse_args(ctx, args)
+
+    @property
+    def examples(self) -> list[str]:
+        """The group's own examples, or else the first example of each verb."""
+        return super().examples or [(verb.epilog or "").partition("\n")[0] for verb in self.commands.values()]
+
+    def usage(self) -> str:
+        """The words that follow the noun."""
+        return "COMMAND [OPTIONS]"
+
+    def verb_sections(self) -> HelpSections:
+        """The verbs with their summaries."""
+        return {"Commands": {name: summary_of(verb) for name, verb in self.commands.items()}}
+
+    def sections(self) -> HelpSections:
+        """The verbs, then the options."""
+        return self.verb_sections() | super().sections()
+
+
+def summary_of(command: Command) -> str:
+    """The first line of a command's description."""
+    return (command.help or "").partition("\n")[0]
+
+
+def _term(parameter: TyperArgument | TyperOption) -> str:
+    if isinstance(parameter, TyperArgument):
+        name = (parameter.metavar or parameter.name.upper()).strip("[].…") + "..." * (parameter.nargs == -1)
+        return name if parameter.required else f"[{name}]"
+    flags = ", ".join([*sorted(parameter.opts, key=len), *parameter.secondary_opts])
+    if parameter.is_flag:
+        return flags
+    choices = "|".join(map(str, parameter.type_descriptor.choices or ()))
+    kind = parameter.bare_type().removeprefix("list[").removesuffix("]")
+    return f"{flags} {parameter.metavar or choices or _PLACEHOLDERS.get(kind, 'TEXT')}"
+
+
+def _explanation(parameter: TyperArgument | TyperOption) -> str:
+    text, default = parameter.help or "", parameter.default
+    if parameter.required and isinstance(parameter, TyperOption):
+        return f"{text} (required)"
+    if default is None or default is False or default in ("", (), []) or not parameter.show_default:
+        return text
+    return f"{text} (default: {'on' if default is True else default})"
+
+
+def _folded(text: str, width: int) -> list[str]:
+    return textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
+
+
+def _definitions(terms: Mapping[str, str], width: int) -> Iterator[Block]:
+    column = max(12, *(len(term) if len(term) <= _WIDEST_TERM else 0 for term in terms)) + 4
+    for term, explanation in terms.items():
+        lines = _folded(explanation, width - column)
+        beside = " " * (column - len(term) - 2) + lines.pop(0) if lines and len(term) <= _WIDEST_TERM else ""
+        yield ["  ", Styled(term, "bold"), beside]
+        yield from (" " * column + line for line in lines)

@@ -1,0 +1,83 @@
+"""Arguments and options that several commands share."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cli.frame.completion import complete_contexts, complete_groups, complete_topics
+from cli.frame.connection import assignments as assignments  # noqa: PLC0414
+from cli.frame.help import CONNECTION_SECTION
+from cli.terminal.documents import OutputFormat
+
+TopicName = Annotated[
+    str, typer.Argument(metavar="TOPIC", help="The topic's name", autocompletion=complete_topics)
+]
+GroupName = Annotated[
+    str, typer.Argument(metavar="GROUP", help="The group's id", autocompletion=complete_groups)
+]
+Execute = Annotated[bool, typer.Option("--execute", help="Make the change instead of showing a preview")]
+
+Output = Annotated[
+    OutputFormat | None, typer.Option("--output", "-o", metavar="FORMAT", help="table, json, yaml, or name")
+]
+Confirm = Annotated[
+    str | None,
+    typer.Option(
+        "--confirm", metavar="CONTEXT", help="The name of a protected context, instead of the question"
+    ),
+]
+
+CONNECTION_OPTIONS: Final[dict[str, object]] = {
+    "bootstrap_server": Annotated[
+        str | None,
+        typer.Option(
+            "--bootstrap-server",
+            "-b",
+            metavar="HOST:PORT",
+            help="Any brokers (default: KRAFT_BOOTSTRAP, the current context, localhost:9092)",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+    "context": Annotated[
+        str | None,
+        typer.Option(
+            "--context",
+            metavar="NAME",
+            help="A cluster from `kraft context list` (default: KRAFT_CONTEXT)",
+            autocompletion=complete_contexts,
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+    "command_config": Annotated[
+        Path | None,
+        typer.Option(
+            "--command-config",
+            metavar="FILE",
+            help="Properties of a Java client or of kcat, for TLS and SASL",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+    "client_settings": Annotated[
+        list[str] | None,
+        typer.Option(
+            "-X",
+            metavar="KEY=VALUE",
+            help="A client setting; can be repeated",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+    "timeout": Annotated[
+        float | None,
+        typer.Option(
+            "--timeout",
+            metavar="SECONDS",
+            envvar="KRAFT_TIMEOUT",
+            help="Limit of a request with its retries (default: KRAFT_TIMEOUT, 15)",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+}
+"""The flag for each field of ConnectionOptions."""

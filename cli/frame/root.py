@@ -1,0 +1,92 @@
+"""The top of the command line, which builds only the command that is used."""
+
+from __future__ import annotations
+
+from collections import UserDict
+from collections.abc import Callable, Mapping
+from functools import partial
+from importlib import import_module
+from typing import Any, Final
+
+import typer
+from typer._click import Command, Context
+from typer._click.shell_completion import CompletionItem
+from typer.main import get_command
+
+from cli.commands import NOUNS, SECTIONS
+from cli.frame.help import HelpedGroup, HelpSections, summary_of
+
+_LEADING_FLAGS: Final = frozenset(
+    {"-b", "--bootstrap-server", "--context", "--command-config", "-X", "--timeout"}
+)
+
+
+class _LazyCommands(UserDict[str, Any]):
+    """Commands by name. A function in place of a command builds the command on first use."""
+
+    def __getitem__(self, name: str) -> Any:
+        if not isinstance(self.data[name], Command):
+            self.data[name] = self.data[name]()
+        return self.data[name]
+
+
+class RootGroup(HelpedGroup):
+    """The app's own commands and all NOUNS."""
+
+    def __init__(self, **attributes: Any) -> None:
+        super().__init__(**attributes)
+        self.commands = _LazyCommands({**self.commands, **{name: partial(_noun, name) for name in NOUNS}})
+
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Called by Typer. Moves the flag of `kraft --context prod topics list` behind the verb."""
+        words = _rejoined(args) if ctx.resilient_parsing else args
+        start = 0
+        while start < len(words) and words[start].partition("=")[0] in _LEADING_FLAGS:
+            start += 1 if "=" in words[start] else 2
+        flags, rest = words[:start], words[start:]
+        if flags and rest:
+            depth = 2 if isinstance(self.commands.get(rest[0]), HelpedGroup) else 1
+            if len(rest) >= depth and not rest[depth - 1].startswith("-"):
+                rest[depth:depth] = flags
+        return super().parse_args(ctx, rest)
+
+    def verb_sections(self) -> HelpSections:
+        """The nouns by subject, without importing any noun."""
+        nouns = {
+            title: {name: entry.summary for name, entry in section.items()}
+            for title, section in SECTIONS.items()
+            if section
+        }
+        return nouns | {
+            "Nodes": {name: summary_of(self.commands[name]) for name in self.commands if name not in NOUNS}
+        }
+
+    def shell_complete(self, ctx: Context, incomplete: str) -> list[CompletionItem]:
+        """Called by Typer."""
+        named = (each for section in self.verb_sections().values() for each in section.items())
+        nouns = [CompletionItem(name, help=summary) for name, summary in named if name.startswith(incomplete)]
+        return nouns + Command.shell_complete(self, ctx, incomplete)
+
+
+def _rejoined(words: list[str]) -> list[str]:
+    """Undo bash's splitting of `host:9092` and `key=value` into three words each, for completion."""
+    joined: list[str] = []
+    for before, word in zip(["", *words], words, strict=False):
+        if joined and {before, word} & {":", "="}:
+            joined[-1] += word
+        else:
+            joined.append(word)
+    return joined
+
+
+def _noun(name: str) -> Command:
+    verbs: Mapping[str | None, Callable[[], typer.Typer]] = import_module(NOUNS[name].module).noun.verbs
+
+    def build(verb: str | None) -> Command:
+        return get_command(verbs[verb]())
+
+    if None in verbs:
+        return build(None)
+    group = HelpedGroup(name=name, help=NOUNS[name].summary)
+    group.commands = _LazyCommands({verb: partial(build, verb) for verb in filter(None, verbs)})
+    return group

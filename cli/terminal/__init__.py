@@ -1,0 +1,1 @@
+"""A command's input and output: streams, tables, documents and progress bars."""

@@ -1,0 +1,37 @@
+"""Writes the results of operations for programs."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+import msgspec
+
+from kraft.operations.safe_text import printable_json
+
+
+class OutputFormat(StrEnum):
+    """The values of `--output`."""
+
+    TABLE = "table"
+    JSON = "json"
+    YAML = "yaml"
+    NAME = "name"
+
+
+def as_json(value: object) -> str:
+    """An indented document that is safe to show in a terminal."""
+    return printable_json(msgspec.json.format(msgspec.json.encode(value)).decode()) + "\n"
+
+
+def as_yaml(value: object) -> str:
+    """The same data as `as_json`."""
+    import yaml
+
+    document = msgspec.json.encode(value).decode()
+    return yaml.dump(
+        msgspec.json.decode(document),
+        Dumper=yaml.CSafeDumper if yaml.__with_libyaml__ else yaml.SafeDumper,
+        sort_keys=False,
+        allow_unicode=document.isprintable(),
+        width=2**31 - 1,
+    )

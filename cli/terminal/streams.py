@@ -1,0 +1,126 @@
+"""The streams and the keyboard of a command. `kraft top` substitutes a terminal of its own."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, TextIO
+
+from cli.terminal.tables import Block, Styled, render
+
+if TYPE_CHECKING:
+    from cli.frame.connection import ConnectionOptions
+
+_ERASE_LINE: Final = "\r\x1b[K"
+
+
+class Terminal:
+    """All input and output of one command. `defaults` choose the cluster unless the command does."""
+
+    def __init__(
+        self, out: TextIO, err: TextIO, stdin: TextIO, defaults: ConnectionOptions | None = None
+    ) -> None:
+        self.out = out
+        self.err = err
+        self.stdin = stdin
+        self.defaults = defaults
+        self.is_screen = out.isatty()
+        """Whether a person reads `out`."""
+        self.is_styled = _has_colours(out)
+        self.is_interactive = stdin.isatty()
+        """Whether a person can answer `ask`."""
+        self.width = shutil.get_terminal_size().columns
+        self.has_progress_bar = False
+        self._is_interrupted = False
+        self._on_interrupt: Callable[[], object] | None = None
+
+    def write(self, text: str) -> None:
+        """Write text on `out` at once. The caller has escaped the text."""
+        self.out.write(_ERASE_LINE + text if self.has_progress_bar and self.is_screen else text)
+        self.out.flush()
+
+    def show(self, blocks: Iterable[Block]) -> None:
+        """Write lines and tables on `out`."""
+        self.write(render(blocks, styled=self.is_styled))
+
+    def note(self, line: str | Styled) -> None:
+        """Write a line on `err`. A closed `err` does not stop the command."""
+        with suppress(OSError):
+            self.err.write(
+                _ERASE_LINE * self.has_progress_bar + render([line], styled=_has_colours(self.err))
+            )
+            self.err.flush()
+
+    def ask(self, prompt: str) -> str:
+        """Block until the person has typed a line. Ctrl-C gives an empty answer."""
+        try:
+            with _raising_interrupts():
+                self.err.write(prompt)
+                self.err.flush()
+                answer = self.stdin.readline()
+        except KeyboardInterrupt:
+            answer = ""
+        if not answer.endswith("\n"):
+            self.err.write("\n")
+        return answer.strip()
+
+    def interrupt(self) -> None:
+        """Act like Ctrl-C. Any thread may call this method, even before the command has begun."""
+        self._is_interrupted = True
+        if (action := self._on_interrupt) is not None:
+            with suppress(RuntimeError):  # the command's event loop has just closed
+                action()
+
+    @contextmanager
+    def on_interrupt(self, action: Callable[[], object]) -> Iterator[None]:
+        """Make `interrupt` call `action` within this context."""
+        self._on_interrupt = action
+        try:
+            if self._is_interrupted:
+                action()
+            yield
+        finally:
+            self._on_interrupt = None
+
+
+_CURRENT: Final[ContextVar[Terminal | None]] = ContextVar("terminal", default=None)
+
+
+def current_terminal() -> Terminal:
+    """The substituted terminal, or else the standard streams."""
+    return _CURRENT.get() or Terminal(sys.stdout, sys.stderr, sys.stdin)
+
+
+@contextmanager
+def using(terminal: Terminal) -> Iterator[None]:
+    """Substitute the terminal of this thread or task."""
+    token = _CURRENT.set(terminal)
+    try:
+        yield
+    finally:
+        _CURRENT.reset(token)
+
+
+def _has_colours(stream: TextIO) -> bool:
+    if os.environ.get("NO_COLOR"):
+        return False
+    return bool(os.environ.get("FORCE_COLOR")) or (stream.isatty() and os.environ.get("TERM") != "dumb")
+
+
+@contextmanager
+def _raising_interrupts() -> Iterator[None]:
+    """Let Ctrl-C end a blocking read. The handler of asyncio would wait for the next `await`."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
