@@ -16,7 +16,7 @@ import msgspec
 
 
 class ApiKey(IntEnum):
-    """Kafka's numbers (`org.apache.kafka.common.protocol.ApiKeys`) of the requests that are answered here."""
+    """Kafka's numbers (`org.apache.kafka.common.protocol.ApiKeys`) of the requests that are declared here."""
 
     PRODUCE = 0
     FETCH = 1
@@ -73,6 +73,10 @@ class ApiKey(IntEnum):
     CONSUMER_GROUP_DESCRIBE = 69
     LIST_CONFIG_RESOURCES = 74
     DESCRIBE_TOPIC_PARTITIONS = 75
+    SHARE_GROUP_DESCRIBE = 77
+    DESCRIBE_SHARE_GROUP_OFFSETS = 90
+    ALTER_SHARE_GROUP_OFFSETS = 91
+    DELETE_SHARE_GROUP_OFFSETS = 92
 
 
 class Api(msgspec.Struct, frozen=True):
@@ -182,3 +186,13 @@ _TABLE = (
 
 APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _TABLE})
 """Every API that is answered, by its key."""
+
+_ONLY_SENT = (
+    _api(ApiKey.SHARE_GROUP_DESCRIBE, "share_groups", _versions(1, 1), 0),
+    _api(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, "share_groups", _versions(0, 1), 0),
+    _api(ApiKey.ALTER_SHARE_GROUP_OFFSETS, "share_groups", _versions(0, 0), 0),
+    _api(ApiKey.DELETE_SHARE_GROUP_OFFSETS, "share_groups", _versions(0, 0), 0),
+)
+
+DECLARED_APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in (*_TABLE, *_ONLY_SENT)})
+"""APIS, and the APIs that this broker does not answer but clients send to Apache Kafka."""

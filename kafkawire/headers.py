@@ -10,7 +10,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import NamedTuple
 
-from kafkawire.apis import APIS
+from kafkawire.apis import DECLARED_APIS
 from kafkawire.codec.primitives import invalid, plain_nullable, skip_tags
 
 _FIXED = Struct(">hhih")
@@ -20,9 +20,9 @@ _NO_CLIENT_ID = -1
 # The first flexible version by API key. APIs without flexible versions get a value above int16.
 _NEVER = 32_768
 _FLEXIBLE_FROM = {
-    key: _NEVER if api.flexible_from is None else api.flexible_from for key, api in APIS.items()
+    key: _NEVER if api.flexible_from is None else api.flexible_from for key, api in DECLARED_APIS.items()
 }
-_MAX_VERSION = {key: api.max_version for key, api in APIS.items()}
+_MAX_VERSION = {key: api.max_version for key, api in DECLARED_APIS.items()}
 
 
 class RequestHeader(NamedTuple):

@@ -13,7 +13,7 @@ from struct import Struct
 from typing import Any
 
 from kafkawire.aliases import Buffer
-from kafkawire.apis import APIS, ApiKey
+from kafkawire.apis import APIS, DECLARED_APIS, ApiKey
 from kafkawire.codec.declarations import Message
 from kafkawire.codec.decoders import decode, decode_in_steps
 from kafkawire.codec.encoders import encode, encode_in_steps
@@ -128,7 +128,7 @@ def decode_response(key: int, version: int, payload: Buffer) -> Any:
 
 def _has_header_tags(key: int, version: int) -> bool:
     """Whether a response header has tagged fields. The header of ApiVersions never has any (KIP-511)."""
-    return APIS[key].is_flexible(version) and key != ApiKey.API_VERSIONS
+    return DECLARED_APIS[key].is_flexible(version) and key != ApiKey.API_VERSIONS
 
 
 def _response_head(key: int, version: int, correlation_id: int, body_size: int) -> bytes:
@@ -145,11 +145,11 @@ def _served_layout(key: int, version: int) -> Layout:
 
 @cache
 def _layout(key: int, kind: str, version: int) -> Layout:
-    return layout_of(_message_class(key, kind), version, APIS[key].is_flexible(version))
+    return layout_of(_message_class(key, kind), version, DECLARED_APIS[key].is_flexible(version))
 
 
 @cache
 def _message_class(key: int, kind: str) -> Any:
-    api = APIS[key]
+    api = DECLARED_APIS[key]
     module = import_module(f"kafkawire.protocol.{api.subject}.{api.key.name.lower()}")
     return getattr(module, api.name + kind)

@@ -1,0 +1,1 @@
+"""Transactions as their coordinators and the partitions see them (KIP-664)."""
