@@ -13,6 +13,7 @@ from kafkawire.headers import parse_request_header
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
 from kraft.broker.coordination.transaction_verification import TransactionVerification
 from kraft.broker.handlers.records.produce import ProduceHandler
+from kraft.broker.monitoring.traffic import BrokerTraffic
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.metadata_cache import MetadataCache
@@ -20,7 +21,7 @@ from kraft.clock import SystemClock
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
-from metadata.image import PartitionImage
+from metadata.image import PartitionImage, TopicsImage
 from replication.outbox import PendingWork
 from replication.partition import LocalReplica
 from replication.settings import ReplicationSettings
@@ -76,6 +77,7 @@ class OwnHandler:
             transactions=SimpleNamespace(verification=verification),
             stalls=SimpleNamespace(measured=lambda *_: None),
             metadata=MetadataCache(),
+            traffic=BrokerTraffic(TopicsImage),
         )
         self._handler = ProduceHandler(cast(Any, context))
 

@@ -135,6 +135,10 @@ class Offsets:
             for partition, committed in partitions.items():
                 yield OffsetKey(group_id, topic, partition), committed
 
+    def by_topic(self, group_id: str) -> Mapping[str, Mapping[int, CommittedOffset]]:
+        """A live view of a group's offsets, by topic and partition."""
+        return self._groups.get(group_id, {})
+
     def keys_of(self, group_id: str) -> Iterator[OffsetKey]:
         """The committed and pending offsets of a group, each once."""
         pending = self._unstable.get(group_id, {})

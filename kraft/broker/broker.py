@@ -23,12 +23,13 @@ from kraft.broker.disks.stalls import StallDetector
 from kraft.broker.handlers import frame_handlers, message_handlers
 from kraft.broker.handlers.records.fetch import FetchHandler
 from kraft.broker.handlers.records.fetch_sessions import ClientSessions
-from kraft.broker.network.connection_limits import ConnectionLimits
+from kraft.broker.monitoring.high_watermarks import HIGH_WATERMARKS, HighWatermarks
+from kraft.broker.monitoring.traffic import BrokerTraffic
+from kraft.broker.network.connection_limits import connection_limits
 from kraft.broker.network.connection_quota import ConfiguredQuotas
 from kraft.broker.network.dispatch import Dispatcher
 from kraft.broker.network.dynamic_listeners import serve_added_listeners
 from kraft.broker.network.listener import Listeners
-from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.isolation import Isolation
@@ -216,9 +217,10 @@ class BrokerServer:
             self._identity.node_id, self._configuration, self.metadata, self.controller
         )
         quotas = ConfiguredQuotas(self._configuration, lambda: self.metadata.image)
-        self.listeners = Listeners(
-            self._dispatcher(), self._connection_limits(), quotas, now=self._clock.monotonic
-        )
+        self.dispatcher, limits = self._dispatcher(), connection_limits(self._configuration)
+        self.listeners = Listeners(self.dispatcher, limits, quotas, now=self._clock.monotonic)
+        self.high_watermarks = HighWatermarks(self.replicas, self._neighbours.peer)
+        self.on_shown: list[Callable[[MetadataDelta], None]] = [self.context.traffic.forget_deleted]
 
     def _heartbeats(self) -> HeartbeatSettings:
         seconds = self._configuration.seconds
@@ -226,17 +228,8 @@ class BrokerServer:
             seconds("broker.heartbeat.interval.ms"), seconds("broker.session.timeout.ms")
         )
 
-    def _connection_limits(self) -> ConnectionLimits:
-        configuration = self._configuration
-        request_memory = configuration.number("queued.max.request.bytes")
-        return ConnectionLimits(
-            max_frame=configuration.number("socket.request.max.bytes"),
-            max_request_memory=request_memory if request_memory > 0 else REQUEST_MEMORY,
-            max_idle=configuration.seconds("connections.max.idle.ms"),
-        )
-
     def _dispatcher(self) -> Dispatcher:
-        context = BrokerContext(
+        context = self.context = BrokerContext(
             node_id=self._identity.node_id,
             cluster_id=self._identity.cluster_id,
             clock=self._clock,
@@ -251,6 +244,7 @@ class BrokerServer:
             groups=self.groups,
             transactions=self.transactions,
             turns=self._turns,
+            traffic=BrokerTraffic(lambda: self.replicas.topics),
             on_storage_failure=self._on_failure,
         )
         sessions = ClientSessions(
@@ -270,6 +264,7 @@ class BrokerServer:
         own.handle(FETCH, self._fetch_server.fetch)
         own.handle(CHECKSUMS, self._fetch_server.checksums)
         own.handle(COPY, self._copy_server.copy)
+        own.handle(HIGH_WATERMARKS, self.high_watermarks.answer)
         own.handle(PING, lambda _link, _value: CallResult(None))
         self.transactions.register(own)
         for method, handler in own.calls.items():
@@ -364,6 +359,8 @@ class BrokerServer:
         self.metadata.publish(image)
         self.groups.metadata_changed(delta)
         self._growth.metadata_changed(image)
+        for observer in self.on_shown:
+            observer(delta)
         if first:
             self._lifecycle.unknown_leader_epoch = unknown_leader_epoch(self.replicas, image)
             self._lifecycle.nudge()

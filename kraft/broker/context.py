@@ -12,6 +12,7 @@ from kraft.broker.coordination.internal_topics import InternalTopics
 from kraft.broker.coordination.transaction_wiring import Transactions
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.disks.stalls import StallDetector
+from kraft.broker.monitoring.traffic import BrokerTraffic
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.broker.peers.metadata_cache import MetadataCache
@@ -37,4 +38,5 @@ class BrokerContext(msgspec.Struct, frozen=True):
     groups: GroupCoordinator
     transactions: Transactions
     turns: Turns
+    traffic: BrokerTraffic
     on_storage_failure: Callable[[BaseException], None]

@@ -44,6 +44,15 @@ class _Proposal(msgspec.Struct, eq=False):
 
     decided: list[EncodedStep]
     size: int
+    proposed_at: float = 0.0
+
+
+class CommitTimes(msgspec.Struct):
+    """The number of committed proposals, and their seconds until the commit by the clock `now`."""
+
+    now: Callable[[], float]
+    count: int = 0
+    seconds: float = 0.0
 
 
 Settled = Callable[[Outcome, Sequence[EncodedStep]], None]
@@ -52,7 +61,10 @@ Settled = Callable[[Outcome, Sequence[EncodedStep]], None]
 class Pipeline:
     """Proposes in `term`, starting at `next_offset`. Calls `settled` with each outcome."""
 
-    def __init__(self, log: MetadataLog, term: int, next_offset: int, settled: Settled) -> None:
+    def __init__(
+        self, log: MetadataLog, term: int, next_offset: int, settled: Settled, times: CommitTimes
+    ) -> None:
+        self._times = times
         self._log = log
         self._term = term
         self._offset = next_offset
@@ -108,7 +120,7 @@ class Pipeline:
     def _propose_share(self, share: list[EncodedStep], size: int) -> None:
         records = [record for decided in share for record in decided.records]
         if records:
-            proposal = self._last = _Proposal(share, size)
+            proposal = self._last = _Proposal(share, size, self._times.now())
             self._in_log += 1
             self._bytes_in_log += size
             offset, self._offset = self._offset, self._offset + len(records)
@@ -123,6 +135,9 @@ class Pipeline:
     def _done(self, proposal: _Proposal, outcome: Outcome) -> None:
         if self._last is proposal:
             self._last = None
+        if outcome is Outcome.COMMITTED:
+            self._times.count += 1
+            self._times.seconds += self._times.now() - proposal.proposed_at
         self._in_log -= 1
         self._bytes_in_log -= proposal.size
         self._forget(proposal.decided)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Literal
 
 from kraft.quorum.links import RaftMessage
 from kraft.transport.client.client import Peer
@@ -16,6 +16,8 @@ from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
 
 RAFT = "raft.message"
+
+Direction = Literal["sent", "received"]
 
 
 def is_another_process(one: Link, other: Link) -> bool:
@@ -41,6 +43,8 @@ class TransportLinks:
         self.on_connected: Callable[[int], None] = _ignore_peer
         self.on_disconnected: Callable[[int], None] = _ignore_peer
         self.on_message: Callable[[int, RaftMessage], None] = _ignore_message
+        self.on_traffic: Callable[[Direction, RaftMessage], None] | None = None
+        """Sees each message, for metrics."""
         self.peers: dict[int, Peer] = {}
         self._incoming: dict[int, Link] = {}
         self._left: set[Link] = set()
@@ -60,7 +64,10 @@ class TransportLinks:
 
     def send(self, peer_id: int, message: RaftMessage) -> bool:
         """See `QuorumLinks`."""
-        return self.peers[peer_id].notify(RAFT, message)
+        sent = self.peers[peer_id].notify(RAFT, message)
+        if self.on_traffic is not None and sent:
+            self.on_traffic("sent", message)
+        return sent
 
     def connected(self) -> set[int]:
         """See `QuorumLinks`."""
@@ -89,4 +96,6 @@ class TransportLinks:
                 known.on_close(partial(self._left.discard, known))
                 known.close()
             self._incoming[link.peer_id] = link
+        if self.on_traffic is not None:
+            self.on_traffic("received", value)
         self.on_message(link.peer_id, value)

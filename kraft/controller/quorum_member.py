@@ -56,13 +56,13 @@ class QuorumMember:
     ) -> None:
         self._place = place
         self._clock = clock
-        self._links = TransportLinks()
+        self.links = TransportLinks()
         self._store = QuorumStore.open(
             storage, place.directory, max_entry_bytes=place.quorum.max_entry_bytes, now_ms=clock.wall_ms()
         )
         self.service = ControllerService(controller, clock, rng)
         self.driver = QuorumDriver(
-            place.quorum, self._store, self.service, self._links, place.disk, clock.monotonic, rng
+            place.quorum, self._store, self.service, self.links, place.disk, clock.monotonic, rng
         )
         self.driver.on_failure = on_failure
         self.driver.on_reschedule = self._reschedule
@@ -75,16 +75,16 @@ class QuorumMember:
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
         for peer_id in place.quorum.peers:
-            self._links.peers[peer_id] = make_peer(
+            self.links.peers[peer_id] = make_peer(
                 peer_id,
                 place.voters[peer_id],
-                lambda peer_id=peer_id: self._links.opened(peer_id),  # type: ignore[misc]
-                lambda peer_id=peer_id: self._links.closed(peer_id),  # type: ignore[misc]
+                lambda peer_id=peer_id: self.links.opened(peer_id),  # type: ignore[misc]
+                lambda peer_id=peer_id: self.links.closed(peer_id),  # type: ignore[misc]
             )
 
     def register(self, handlers: Handlers) -> None:
         """Register this controller's handlers."""
-        self._links.register(handlers)
+        self.links.register(handlers)
         self.endpoints.register(handlers)
         voters = [[node_id, *address] for node_id, address in self._place.voters.items()]
         handlers.handle(QUORUM_VOTERS, lambda _link, _value: CallResult(voters))
@@ -93,7 +93,7 @@ class QuorumMember:
         """Vote, and lead when elected, until cancelled."""
         try:
             self.driver.start()
-            for peer in self._links.peers.values():
+            for peer in self.links.peers.values():
                 peer.start()
             await self.service.run()
         finally:
@@ -102,7 +102,7 @@ class QuorumMember:
 
     async def close(self) -> None:
         """Close the links and the journal. Call it after `run` has been cancelled."""
-        for peer in self._links.peers.values():
+        for peer in self.links.peers.values():
             await peer.close()
         await asyncio.to_thread(self._place.disk.close)
         self._store.close()
@@ -127,7 +127,7 @@ class QuorumMember:
         self.loop_watch.note(self._loop.time() - due)
         self._cancel_timer()
         now = self._clock.monotonic()
-        self._watch.look(self.driver.leadership.leader_id, self._links.connected(), now)
+        self._watch.look(self.driver.leadership.leader_id, self.links.connected(), now)
         if self.driver.next_deadline <= now:
             self.driver.tick()
         else:

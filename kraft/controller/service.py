@@ -20,7 +20,7 @@ import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.clock import Clock
-from kraft.controller.pipeline import DecidedCommand, EncodedStep, Pipeline
+from kraft.controller.pipeline import CommitTimes, DecidedCommand, EncodedStep, Pipeline
 from kraft.controller.step_queue import StepQueue
 from kraft.events import Events
 from kraft.transport.mistakes import MistakeLog
@@ -79,6 +79,7 @@ class ControllerService:
         self.leadership = Leadership(0, None)
         self.coding = StepQueue(clock.monotonic)
         """Steps that decode long commands and encode their replies."""
+        self.commit_times = CommitTimes(clock.monotonic)
         self._config = config
         self._clock = clock
         self._rng = rng
@@ -195,7 +196,11 @@ class ControllerService:
         controller = Controller(self._config, self.image, term, now, self._rng)
         assert self._log is not None
         pipeline = Pipeline(
-            self._log, term, self.image.next_offset, lambda *settled: self._settled(state, *settled)
+            self._log,
+            term,
+            self.image.next_offset,
+            lambda *settled: self._settled(state, *settled),
+            self.commit_times,
         )
         self._state = state = _Active(
             term, controller, self.image, pipeline, StepQueue(self._clock.monotonic)

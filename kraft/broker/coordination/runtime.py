@@ -221,6 +221,11 @@ class CoordinatorRuntime(Generic[S]):
         """The partitions that this broker coordinates or is about to."""
         return sorted(self._places)
 
+    def shard(self, index: int) -> S | None:
+        """A loaded shard, for reading only. Its latest changes may not be committed yet."""
+        host = self._host(index)
+        return host.shard if isinstance(host, Host) else None
+
     def room(self, index: int) -> int:
         """Maximum bytes of records in one decision of a shard; see `size_of`."""
         return room_in(self._places[index].partition)

@@ -222,6 +222,10 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._holds += 1
         return reply
 
+    def last_deferred(self) -> ResponseSlot | None:
+        """The place of the newest response that is not written yet."""
+        return self._waiting[-1] if self._waiting else None
+
     def keep_frame(self) -> None:
         """Keep the request's bytes valid after the handler has returned."""
         self._frames.keep()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.network.request_memory import LIMIT as REQUEST_MEMORY
 
 
@@ -15,3 +16,13 @@ class ConnectionLimits(msgspec.Struct, frozen=True):
     """Of all connections together."""
     max_unanswered: int = 128
     max_idle: float = 600.0
+
+
+def connection_limits(configuration: BrokerConfiguration) -> ConnectionLimits:
+    """Read the limits from the node's configuration."""
+    request_memory = configuration.number("queued.max.request.bytes")
+    return ConnectionLimits(
+        max_frame=configuration.number("socket.request.max.bytes"),
+        max_request_memory=request_memory if request_memory > 0 else REQUEST_MEMORY,
+        max_idle=configuration.seconds("connections.max.idle.ms"),
+    )

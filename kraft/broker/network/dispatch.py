@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 import msgspec
@@ -75,7 +76,12 @@ class Dispatcher:
     ) -> None:
         missing = set(APIS) - set(frame_handlers) - set(message_handlers)
         assert not missing, f"advertised without a handler: {missing}"
-        self._frame_handlers = frame_handlers
+        self._routes: dict[tuple[int, int], FrameHandler] = {}
+        """The handler of each API key and version."""
+        for key, api in APIS.items():
+            handler = frame_handlers.get(api.key) or partial(self._handle_message, api)
+            for version in range(api.min_version, api.max_version + 1):
+                self._routes[key, version] = handler
         self._message_handlers = message_handlers
         self._turns = turns
         self._on_storage_failure = on_storage_failure
@@ -86,22 +92,18 @@ class Dispatcher:
         """Handle one frame (see `Dispatch`). A malformed frame closes its connection, as in Kafka."""
         try:
             header = parse_request_header(frame)
-            api = APIS.get(header.api_key)
-            if api is None or not api.min_version <= header.api_version <= api.max_version:
-                return self._refuse_version(connection, api, header)
-            request = Request(connection, header, frame[header.body :])
-            frame_handler = self._frame_handlers.get(api.key)
-            if frame_handler is not None:
-                return frame_handler(request)
-            if len(request.body) >= LONG_REQUEST:
-                connection.keep_frame()
-                self._answer_later(api, request, None)
-                return None
-            message = decode_request(api.key, header.api_version, request.body)
-            return self._handle_message(api, request, message)
+            handler = self._routes.get(header[:2])
+            if handler is None:
+                return self._refuse_version(connection, APIS.get(header.api_key), header)
+            return handler(Request(connection, header, frame[header.body :]))
         except Exception as error:  # noqa: BLE001 - the root of every request; `_failed` tells whose failure it is
             self._failed(connection, error)
         return None
+
+    def wrap_handlers(self, wrap: Callable[[Api, int, FrameHandler], FrameHandler]) -> None:
+        """Replace the handler of each API and version by `wrap(api, version, handler)`."""
+        for (key, version), handler in self._routes.items():
+            self._routes[key, version] = wrap(APIS[key], version, handler)
 
     def _failed(self, connection: ClientConnection, error: BaseException) -> None:
         """Close the connection of a failed request.
@@ -126,7 +128,12 @@ class Dispatcher:
         )
         return None
 
-    def _handle_message(self, api: Api, request: Request, message: Message) -> Sequence[ResponsePart] | None:
+    def _handle_message(self, api: Api, request: Request) -> Sequence[ResponsePart] | None:
+        if len(request.body) >= LONG_REQUEST:
+            request.connection.keep_frame()
+            self._answer_later(api, request, None)
+            return None
+        message = decode_request(api.key, request.header.api_version, request.body)
         result = self._message_handlers[api.key](request, message)
         if isinstance(result, Generator):
             result = self._turns.begin(result, request.connection)

@@ -19,7 +19,7 @@ class ResponseOrder(Protocol):
 class ResponseSlot:
     """The place of a deferred response in the connection's response order."""
 
-    __slots__ = ("_connection", "_segments", "holds", "when_lost")
+    __slots__ = ("_connection", "_segments", "holds", "when_lost", "when_sent")
 
     def __init__(self, connection: ResponseOrder, *, holds: bool) -> None:
         self._connection = connection
@@ -27,6 +27,7 @@ class ResponseSlot:
         self.holds = holds
         self.when_lost: Callable[[], object] | None = None
         """Called if the connection closes before the response, so that the handler can stop."""
+        self.when_sent: Callable[[], object] | None = None
 
     @property
     def segments(self) -> Sequence[ResponsePart] | None:
@@ -42,4 +43,6 @@ class ResponseSlot:
         """Set the response. It is written after all earlier responses."""
         assert self._segments is None, "a request is answered once"
         self._segments = segments
+        if self.when_sent is not None:
+            self.when_sent()
         self._connection.reply_ready(self)

@@ -65,6 +65,7 @@ class BatchAppender:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         self._replicas = context.replicas
+        self._traffic = context.traffic
         self._records = RecordWork(context.turns)
         self._refused = RefusedBatches()
 
@@ -82,7 +83,9 @@ class BatchAppender:
         `now` is monotonic seconds. Raises LongPreparation: continue with `append_prepared`.
         """
         topic, index, records = part
-        flags = records[FLAGS_AT] if records and len(records) >= BATCH_OVERHEAD else 0
+        records = records or b""
+        size = len(records)
+        flags = records[FLAGS_AT] if size >= BATCH_OVERHEAD else 0
         codec = flags & COMPRESSION_MASK
         accepted = request.connection.accepted_batches
         count = accepted[codec]
@@ -97,15 +100,20 @@ class BatchAppender:
             if self._refused.by_partition:
                 self._refused.check(part, partition.log.producers, now)
             now_ms = self._context.clock.wall_ms()
-            appended = partition.append(records or b"", produce.acks, now, now_ms, origin)
+            appended = partition.append(records, produce.acks, now, now_ms, origin)
         except KafkaError as error:
             return self._refuse(request, produce, part, error)
         except StorageError as error:
             self._context.on_storage_failure(error)
             return self.failed(topic, index, ErrorCode.KAFKA_STORAGE_ERROR, None)
         first_offset, last_offset = appended.first_offset, appended.last_offset
+        traffic = self._traffic[topic]
+        traffic.produces += 1
         if not appended.duplicate:
-            enough = 0 <= count < FIRST_BATCHES and last_offset - first_offset + 1 >= ENOUGH_RECORDS
+            added = last_offset - first_offset + 1
+            traffic.records_in += added
+            traffic.bytes_in += size
+            enough = added >= ENOUGH_RECORDS and 0 <= count < FIRST_BATCHES
             accepted[codec] = FIRST_BATCHES if enough else count + 1
         if produce.acks == -1 and partition.high_watermark <= last_offset:
             uncommitted.append((partition, last_offset + 1, partition.role))
@@ -156,6 +164,7 @@ class BatchAppender:
     def _refuse(
         self, request: Request, produce: ProduceRequest, part: ProducePartition, error: KafkaError
     ) -> ProduceResult:
+        self._traffic[part.topic].refused(error.code, len(part.records or b""))
         self._refused.note(part, error.code, self._context.clock.monotonic())
         result = self.failed(part.topic, part.partition, error.code, error.message)
         if not isinstance(error, InvalidRecordsError):

@@ -67,6 +67,7 @@ class FetchHandler:
         self._sessions = sessions
         self._reads = ClientReads(context)
         self._max_bytes = max_bytes
+        self._count = context.traffic.fetched
         self.turns = context.turns
         self.now = context.clock.monotonic
         self.waiting_partitions = 0
@@ -139,6 +140,7 @@ class FetchHandler:
         error: int,
         session_id: int,
     ) -> list[ResponsePart]:
+        self._count(results)
         hints = [result.leader for result in results if result.leader is not None]
         image, listener = self._context.metadata.image, connection.listener
         return cast(
@@ -156,6 +158,7 @@ class FetchHandler:
         self, connection: ClientConnection, place: _Place, results: Sequence[FetchResult], session_id: int
     ) -> Steps[list[ResponsePart]]:
         """Encode like `encode`, for many results."""
+        yield from in_chunks(self._count, results)
         hints = yield from hints_in_steps(results)
         endpoints = endpoints_of_hints(self._context.metadata.image, connection.listener, hints)
         steps = encode_fetch_response_in_steps(*place, results, session_id=session_id, endpoints=endpoints)
