@@ -14,7 +14,17 @@ class NounEntry(NamedTuple):
 
 SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
     "Topics and records": {},
-    "Clients and access": {},
+    "Clients and access": {
+        "groups": NounEntry(
+            "cli.commands.clients.groups", "Show the lag and members of groups; reset offsets."
+        ),
+        "transactions": NounEntry(
+            "cli.commands.clients.transactions", "Find and abort open or hanging transactions."
+        ),
+        "quotas": NounEntry("cli.commands.access.quotas", "Limit the rates of users and clients."),
+        "users": NounEntry("cli.commands.access.users", "Create and delete SCRAM users; set passwords."),
+        "acls": NounEntry("cli.commands.access.acls", "List, grant and revoke permissions."),
+    },
     "Cluster": {},
     "Views and contexts": {},
 }

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from cli.frame.connection import ConnectionOptions
 
 _ERASE_LINE: Final = "\r\x1b[K"
+_LOCAL_MODES: Final = 3
+"""The index of `lflag` in a terminal's attributes."""
 
 
 class Terminal:
@@ -59,6 +61,9 @@ class Terminal:
 
     def ask(self, prompt: str) -> str:
         """Block until the person has typed a line. Ctrl-C gives an empty answer."""
+        return self._read_line(prompt).strip()
+
+    def _read_line(self, prompt: str) -> str:
         try:
             with _raising_interrupts():
                 self.err.write(prompt)
@@ -68,7 +73,19 @@ class Terminal:
             answer = ""
         if not answer.endswith("\n"):
             self.err.write("\n")
-        return answer.strip()
+        return answer.removesuffix("\n")
+
+    def ask_hidden(self, prompt: str) -> str:
+        """Like `ask`, but the typed line is neither shown nor stripped. `stdin` must be a terminal."""
+        import termios
+
+        before, silent = termios.tcgetattr(self.stdin), termios.tcgetattr(self.stdin)
+        silent[_LOCAL_MODES] = silent[_LOCAL_MODES] & ~termios.ECHO | termios.ECHONL
+        termios.tcsetattr(self.stdin, termios.TCSANOW, silent)
+        try:
+            return self._read_line(prompt)
+        finally:
+            termios.tcsetattr(self.stdin, termios.TCSANOW, before)
 
     def interrupt(self) -> None:
         """Act like Ctrl-C. Any thread may call this method, even before the command has begun."""

@@ -1,0 +1,184 @@
+"""`kraft acls`: the permissions of principals."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from cli.frame.completion import complete_groups, complete_topics
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute
+from cli.terminal.tables import Styled, Table
+from kraft.operations.access import acls
+from kraft.operations.access.acl_selection import CLUSTER_NAME, Acl, AclSelection
+
+noun = Noun()
+
+_Names = list[str] | None
+_Principals = Annotated[
+    _Names, typer.Option("--principal", metavar="NAME", help="Like alice, User:alice or '*'; can be repeated")
+]
+_Topics = Annotated[
+    _Names,
+    typer.Option(
+        "--topic",
+        metavar="NAME",
+        help="A topic, a prefix like 'orders.*', or '*'; can be repeated",
+        autocompletion=complete_topics,
+    ),
+]
+_Groups = Annotated[
+    _Names,
+    typer.Option(
+        "--group", metavar="NAME", help="A group, written like --topic", autocompletion=complete_groups
+    ),
+]
+_TransactionalIds = Annotated[
+    _Names,
+    typer.Option("--transactional-id", metavar="NAME", help="A transactional id, written like --topic"),
+]
+_OnCluster = Annotated[bool, typer.Option("--cluster", help="The cluster itself as the resource")]
+_Operations = Annotated[
+    _Names,
+    typer.Option(
+        "--operation",
+        metavar="NAME,…",
+        help="read, write, create, delete, alter, describe, all, …, or a role: producer, consumer",
+    ),
+]
+_Hosts = Annotated[
+    _Names, typer.Option("--host", metavar="IP", help="A client's address (default: any); can be repeated")
+]
+
+
+@noun.command(
+    "list", task="list the ACLs", examples=["kraft acls list --topic orders  # needs an authorizer"]
+)
+async def list_acls(
+    session: Invocation,
+    *,
+    principals: _Principals = None,
+    topics: _Topics = None,
+    groups: _Groups = None,
+    transactional_ids: _TransactionalIds = None,
+    cluster: _OnCluster = False,
+) -> None:
+    """List all ACLs, or those that apply to a principal or a resource.
+
+    An ACL also applies by a wildcard or a prefix.
+    """
+    selection = AclSelection(principals or (), _resources(topics, groups, transactional_ids, cluster))
+    _show(session, await acls.list_acls(session.target, selection))
+
+
+@noun.command(
+    "create",
+    task="create the ACLs",
+    changes=True,
+    examples=[
+        "kraft acls create --principal shop --operation producer --topic 'orders*'  # needs an authorizer",
+        "kraft acls create --principal bob --operation read --topic orders --deny  # needs an authorizer",
+    ],
+)
+async def create(
+    session: Invocation,
+    *,
+    principals: _Principals = None,
+    operations: _Operations = None,
+    topics: _Topics = None,
+    groups: _Groups = None,
+    transactional_ids: _TransactionalIds = None,
+    cluster: _OnCluster = False,
+    hosts: _Hosts = None,
+    deny: Annotated[
+        bool, typer.Option("--deny", help="Deny the operations instead of allowing them")
+    ] = False,
+) -> None:
+    """Allow or deny operations on resources.
+
+    With allow.everyone.if.no.acl.found, the first ACL of a resource locks out all other principals.
+    """
+    resources = _resources(topics, groups, transactional_ids, cluster)
+    wanted = AclSelection(
+        principals or (), resources, _words(operations), hosts or (), _permission(deny)
+    ).expand()
+    session.confirm("create ACLs")
+    await acls.create_acls(session.target, wanted)
+    session.done("created the ACLs")
+    _show(session, wanted, "", "Created these ACLs.")
+
+
+@noun.command(
+    "delete",
+    task="delete the ACLs",
+    changes=True,
+    examples=["kraft acls delete --principal bob --topic orders --execute  # needs an authorizer"],
+)
+async def delete(
+    session: Invocation,
+    *,
+    principals: _Principals = None,
+    operations: _Operations = None,
+    topics: _Topics = None,
+    groups: _Groups = None,
+    transactional_ids: _TransactionalIds = None,
+    cluster: _OnCluster = False,
+    hosts: _Hosts = None,
+    deny: Annotated[
+        bool | None, typer.Option("--deny/--allow", help="Only ACLs with this permission")
+    ] = None,
+    execute: Execute = False,
+) -> None:
+    """Delete the ACLs that match exactly. Shows a preview unless --execute is given."""
+    resources = _resources(topics, groups, transactional_ids, cluster)
+    selection = AclSelection(principals or (), resources, _words(operations), hosts or (), _permission(deny))
+    plan = await acls.plan_acl_deletion(session.target, selection)
+    if not execute:
+        _show(session, plan)
+        session.note("This is a preview. Add --execute to delete these ACLs.")
+        return
+    session.confirm("delete ACLs")
+    await acls.apply_acl_deletion(session.target, plan)
+    session.done("deleted the ACLs")
+    _show(session, plan, "", "Deleted these ACLs.")
+
+
+def _resources(
+    topics: _Names, groups: _Names, transactional_ids: _Names, cluster: bool
+) -> list[tuple[str, str]]:
+    named = {
+        "topic": topics,
+        "group": groups,
+        "transactional-id": transactional_ids,
+        "cluster": [CLUSTER_NAME] if cluster else None,
+    }
+    return [(resource_type, name) for resource_type, names in named.items() for name in names or ()]
+
+
+def _words(operations: _Names) -> list[str]:
+    return [word.strip().lower().replace("_", "-") for text in operations or () for word in text.split(",")]
+
+
+def _permission(deny: bool | None) -> str | None:
+    return {None: None, True: "deny", False: "allow"}[deny]
+
+
+def _show(session: Invocation, shown: Sequence[Acl], *closing_lines: str) -> None:
+    header = ("PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
+    rows = (
+        (
+            acl.principal,
+            Styled(acl.permission, "red" if acl.permission == "deny" else "green"),
+            acl.operation,
+            acl.resource_type,
+            acl.resource_name + ("*" if acl.pattern == "prefixed" else ""),
+            acl.pattern,
+            acl.host,
+        )
+        for acl in shown
+    )
+    principals = dict.fromkeys(acl.principal for acl in shown)
+    session.show({"acls": shown}, lambda: [Table(header, rows, "No ACLs."), *closing_lines], principals)

@@ -1,0 +1,110 @@
+"""`kraft quotas`: the rate limits of users, clients and addresses."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import assignments
+from cli.terminal.tables import Table
+from kraft.operations.access import quotas
+from kraft.operations.access.enforcement import is_kraft_node
+from kraft.operations.access.quotas import BYTE_RATES, DEFAULT_NAME, QuotaHolder
+from kraft.operations.units import format_size
+
+noun = Noun()
+
+_User = Annotated[str | None, typer.Option("--user", metavar="NAME", help=f"A user, or '{DEFAULT_NAME}'")]
+_ClientId = Annotated[
+    str | None, typer.Option("--client-id", metavar="NAME", help=f"A client.id, or '{DEFAULT_NAME}'")
+]
+_Address = Annotated[
+    str | None, typer.Option("--ip", metavar="ADDRESS", help=f"A client's address, or '{DEFAULT_NAME}'")
+]
+
+
+@noun.command("list", task="list the quotas", examples=["kraft quotas list", "kraft quotas list --user shop"])
+async def list_quotas(
+    session: Invocation, user: _User = None, client_id: _ClientId = None, ip: _Address = None
+) -> None:
+    """List all quotas, or those of a user, a client or an address."""
+    found = await quotas.list_quotas(session.target, QuotaHolder(user, client_id, ip))
+    rows = (
+        (each.entity.user, each.entity.client_id, each.entity.ip, key, _limit(key, value))
+        for each in found
+        for key, value in each.limits.items()
+    )
+    table = Table(("USER", "CLIENT-ID", "IP", "QUOTA", "LIMIT"), rows, "No quotas.")
+    session.show({"quotas": found}, lambda: [table], (each.entity for each in found))
+    await _warn_if_unenforced(session)
+
+
+@noun.command(
+    "set",
+    task="set the quotas",
+    changes=True,
+    examples=["kraft quotas set --user shop producer_byte_rate=10MiB consumer_byte_rate=50MiB"],
+)
+async def set_quotas(
+    session: Invocation,
+    limits: Annotated[list[str], typer.Argument(metavar="KEY=VALUE...", help="The limits on each broker")],
+    user: _User = None,
+    client_id: _ClientId = None,
+    ip: _Address = None,
+) -> None:
+    """Limit the rates of a user, a client or an address.
+
+    Users and clients have producer_byte_rate, consumer_byte_rate, request_percentage and
+    controller_mutation_rate. Addresses have connection_creation_rate.
+    """
+    wanted = quotas.parse_quotas(QuotaHolder(user, client_id, ip), assignments(limits, "a quota"))
+    session.confirm(f"limit {wanted.entity}")
+    await quotas.set_quotas(session.target, wanted)
+    session.done(f"limited {wanted.entity}")
+    lines = [f"Set {key} of {wanted.entity} to {_limit(key, value)}." for key, value in wanted.limits.items()]
+    session.show(wanted, lambda: lines, [wanted.entity])
+    await _warn_if_unenforced(session)
+
+
+@noun.command(
+    "delete",
+    task="delete the quotas",
+    changes=True,
+    examples=[
+        "kraft quotas set --client-id backfill consumer_byte_rate=1MiB",
+        "kraft quotas delete --client-id backfill",
+    ],
+)
+async def delete(
+    session: Invocation,
+    keys: Annotated[
+        list[str] | None, typer.Argument(metavar="[KEY]...", help="The quotas (default: all)")
+    ] = None,
+    user: _User = None,
+    client_id: _ClientId = None,
+    ip: _Address = None,
+) -> None:
+    """Lift limits of a user, a client or an address."""
+    plan = await quotas.plan_quota_deletion(session.target, QuotaHolder(user, client_id, ip), keys or ())
+    session.confirm(f"delete quotas of {plan.entity}")
+    await quotas.apply_quota_deletion(session.target, plan)
+    session.done(f"deleted quotas of {plan.entity}")
+    lines = [
+        f"Deleted {key} of {plan.entity}, which was {_limit(key, value)}."
+        for key, value in plan.limits.items()
+    ]
+    session.show(plan, lambda: lines, [plan.entity])
+
+
+def _limit(key: str, value: float) -> str:
+    if key in BYTE_RATES:
+        return f"{format_size(value)}/s"
+    return f"{value:g} %" if key.endswith("percentage") else f"{value:g}/s"
+
+
+async def _warn_if_unenforced(session: Invocation) -> None:
+    if await is_kraft_node(session.target):
+        session.warn("kraft-node stores quotas, but does not enforce them")

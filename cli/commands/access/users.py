@@ -1,0 +1,120 @@
+"""`kraft users`: the users that log in with SCRAM."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cli.frame.completion import live_names
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.terminal.streams import Terminal
+from cli.terminal.tables import Table
+from kraft.operations.access import users
+from kraft.operations.access.enforcement import is_kraft_node
+from kraft.operations.errors import invalid
+from kraft.operations.target import Target
+
+noun = Noun()
+
+_MAX_PASSWORD: Final = 4096
+_SET_EXAMPLE: Final = "echo s3cret | kraft users set shop"
+
+
+def _complete_users(ctx: typer.Context) -> list[str]:
+    async def names(target: Target) -> list[str]:
+        return [each.user for each in await users.list_credentials(target)]
+
+    return live_names(ctx, names)
+
+
+_UserName = Annotated[
+    str, typer.Argument(metavar="USER", help="The user's name", autocompletion=_complete_users)
+]
+_Mechanisms = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--mechanism",
+        metavar="NAME",
+        help="SCRAM-SHA-256 or SCRAM-SHA-512 (default: all of the user's); can be repeated",
+    ),
+]
+
+
+@noun.command("list", task="list the users", examples=["kraft users list"])
+async def list_users(session: Invocation) -> None:
+    """List the SCRAM users. Users of PLAIN, OAuth and certificates are kept outside the cluster."""
+    found = await users.list_credentials(session.target)
+    rows = ((each.user, each.mechanism, each.iterations) for each in found)
+    table = Table(("USER", "MECHANISM", "ITERATIONS"), rows, "No SCRAM users.")
+    session.show({"credentials": found}, lambda: [table], dict.fromkeys(each.user for each in found))
+    await _warn_if_unused(session)
+
+
+@noun.command("set", task="set the password of {user!r}", changes=True, examples=[_SET_EXAMPLE])
+async def set_password(
+    session: Invocation,
+    user: _UserName,
+    mechanisms: _Mechanisms = None,
+    iterations: Annotated[
+        int | None, typer.Option(metavar="N", help="Rounds of hashing (default: as before, or 4096)")
+    ] = None,
+    password_file: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="A file whose first line is the password")
+    ] = None,
+) -> None:
+    """Create a user, or change a password.
+
+    The password comes from a hidden prompt, a pipe or a file. A new user gets SCRAM-SHA-512.
+    """
+    plan = await users.plan_password(session.target, user, mechanisms or (), iterations)
+    session.confirm(f"set the password of {user}")
+    password = _read_password(session.terminal, password_file)
+    for credential in plan.changed:
+        await users.set_credential(session.target, credential, password)
+        session.done(f"set the {credential.mechanism} password")
+    session.show(
+        plan, lambda: [f"Set the {each.mechanism} password of {user}." for each in plan.changed], [user]
+    )
+    session.warn(*(f"the {each.mechanism} password of {user} is unchanged" for each in plan.kept))
+    await _warn_if_unused(session)
+
+
+@noun.command(
+    "delete", task="delete user {user!r}", changes=True, examples=[_SET_EXAMPLE, "kraft users delete shop"]
+)
+async def delete(session: Invocation, user: _UserName, mechanisms: _Mechanisms = None) -> None:
+    """Delete a user's passwords. The user's ACLs, quotas and open connections stay."""
+    plan = await users.plan_user_deletion(session.target, user, mechanisms or ())
+    session.confirm(f"delete user {user}")
+    for credential in plan:
+        await users.delete_credential(session.target, credential)
+        session.done(f"deleted the {credential.mechanism} password")
+    lines = [f"Deleted the {each.mechanism} password of {user}." for each in plan]
+    session.show({"credentials": plan}, lambda: lines, [user])
+
+
+def _read_password(terminal: Terminal, path: Path | None) -> str:
+    if path is not None:
+        with path.open(encoding="utf-8") as file:
+            password = file.readline(_MAX_PASSWORD + 1)
+    elif terminal.stdin.isatty():
+        password = terminal.ask_hidden("Password: ")
+        if password and terminal.ask_hidden("Once more: ") != password:
+            raise invalid("the two passwords differ", "Nothing was changed. Try again.")
+    else:
+        password = terminal.stdin.readline(_MAX_PASSWORD + 1)
+    password = password.rstrip("\r\n")
+    if not 0 < len(password) <= _MAX_PASSWORD:
+        raise invalid(
+            f"a password has 1 to {_MAX_PASSWORD} characters",
+            "Type or pipe the password, or pass --password-file.",
+        )
+    return password
+
+
+async def _warn_if_unused(session: Invocation) -> None:
+    if await is_kraft_node(session.target):
+        session.warn("kraft-node stores users, but its listeners ask for no login")

@@ -1,0 +1,115 @@
+"""The tables of `kraft groups`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from cli.terminal.tables import Block, Cell, Fields, Heading, Styled, Table, count
+from kraft.operations.groups.listing import GroupDetails
+from kraft.operations.groups.members import SHARE
+from kraft.operations.groups.reset import ResetPlan
+from kraft.operations.groups.reset_goals import OffsetChange
+
+_STATE_STYLES: Final = {"Stable": "green", "Empty": "dim", "Dead": "dim"}
+
+
+def list_view(groups: Iterable[GroupDetails]) -> Iterator[Block]:
+    """A row for each group."""
+    rows = (
+        (
+            each.group_id,
+            each.type,
+            _state(each),
+            _member_count(each),
+            _total_lag(each),
+            ",".join(each.topics) or None,
+        )
+        for each in groups
+    )
+    yield Table(("GROUP", "TYPE", "STATE", "MEMBERS", "LAG", "TOPICS"), rows, "No groups.")
+
+
+def group_view(group: GroupDetails) -> Iterator[Block]:
+    """A group, its partitions and its members."""
+    fields: dict[str, Cell] = {
+        "Group": group.group_id,
+        "Type": group.type,
+        "Protocol": group.protocol_type if group.protocol_type not in ("", "consumer", group.type) else None,
+        "State": _state(group),
+        "Coordinator": f"broker {group.coordinator}",
+        "Assignor": group.assignor or None,
+        "Epoch": group.epoch,
+        "Members": _member_count(group),
+        "Lag": _total_lag(group),
+    }
+    yield Fields({label: value for label, value in fields.items() if value is not None})
+    yield Heading("Partitions")
+    owners = {each.member_id: f"{each.instance_id or each.client_id}@{each.host}" for each in group.members}
+    rows = (
+        (
+            each.topic,
+            each.partition,
+            _offset(each.committed),
+            _offset(each.end),
+            count(each.lag),
+            ",".join(owners[member_id] for member_id in each.member_ids) or None,
+        )
+        for each in group.offsets
+    )
+    position = "START" if group.type == SHARE else "COMMITTED"
+    yield Table(("TOPIC", "PARTITION", position, "END", "LAG", "CONSUMER"), rows, "No offsets.")
+    if group.members:
+        yield Heading("Members")
+        members = (
+            (each.member_id, each.instance_id, each.client_id, each.host, partitions_cell(each.assignment))
+            for each in group.members
+        )
+        yield Table(("MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"), members)
+
+
+def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
+    """The old and the new offsets, and the consequence."""
+    rows = (
+        (each.topic, each.partition, _offset(each.current), _offset(each.new), count(each.lag), _effect(each))
+        for each in plan.changes
+    )
+    yield Table(("TOPIC", "PARTITION", "OLD", "NEW", "NEW-LAG", "EFFECT"), rows)
+    yield ""
+    outcome = f"Reset group {plan.group_id}" if executed else f"Would reset group {plan.group_id}"
+    yield f"{outcome}. Offsets to read again: {plan.replayed:,}. Offsets to skip: {plan.skipped:,}."
+
+
+def partitions_cell(partitions: Mapping[str, Sequence[int]]) -> Cell:
+    """A cell like `orders:0,2 payments:1`."""
+    return (
+        " ".join(f"{topic}:{','.join(map(str, partitions[topic]))}" for topic in sorted(partitions)) or None
+    )
+
+
+def _state(group: GroupDetails) -> Styled:
+    return Styled(group.state, _STATE_STYLES.get(group.state, "yellow"))
+
+
+def _member_count(group: GroupDetails) -> Styled:
+    return count(None if group.gaps and group.is_active and not group.members else len(group.members))
+
+
+def _total_lag(group: GroupDetails) -> Styled:
+    """A sum that lacks partitions is marked as a lower bound."""
+    if group.gaps and group.lag is not None and any(each.end is None for each in group.offsets):
+        return Styled(f">={group.lag:,}", "yellow", is_quantity=True)
+    return count(group.lag)
+
+
+def _offset(offset: int | None) -> Styled:
+    """Offsets have no separators, so that they can be pasted into a command."""
+    return count(None) if offset is None else Styled(str(offset), is_quantity=True)
+
+
+def _effect(change: OffsetChange) -> Styled:
+    if change.distance > 0:
+        return Styled(f"skips {change.distance:,}", "red")
+    if change.distance < 0:
+        return Styled(f"reads {-change.distance:,} again", "yellow")
+    return Styled("first offset" if change.current is None else "none", "dim")

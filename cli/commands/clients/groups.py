@@ -1,0 +1,261 @@
+"""`kraft groups`: the lag, members and offsets of classic, KIP-848 and share groups."""
+
+from __future__ import annotations
+
+import time
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+import typer
+
+from cli.commands.clients.group_views import group_view, list_view, reset_view
+from cli.frame.completion import complete_groups, complete_topics
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute, GroupName
+from cli.terminal.documents import OutputFormat
+from kraft.operations.errors import invalid
+from kraft.operations.groups import listing, removal
+from kraft.operations.groups.listing import GroupDetails, GroupList
+from kraft.operations.groups.reset import apply_reset, plan_reset, saved_offsets
+from kraft.operations.groups.reset_goals import ResetGoal, ShiftBy, parse_goal
+from kraft.operations.topics.lookup import require_topic
+
+noun = Noun()
+
+_MAX_FILE_BYTES: Final = 256 * 1024 * 1024
+_TRIAL_EXAMPLE: Final = "kraft groups reset trial --topic orders --to end --execute"
+
+
+class _Order(StrEnum):
+    NAME = "name"
+    LAG = "lag"
+
+
+class _Type(StrEnum):
+    CLASSIC = "classic"
+    CONSUMER = "consumer"
+    SHARE = "share"
+    STREAMS = "streams"
+
+
+class _Phase(StrEnum):
+    """Kafka's states, with one word for the steps of a rebalance."""
+
+    STABLE = "stable"
+    EMPTY = "empty"
+    REBALANCING = "rebalancing"
+
+
+@noun.command(
+    "list",
+    task="list the groups",
+    examples=["kraft groups list --sort lag", "kraft groups list --topic orders --state empty -o name"],
+)
+async def list_groups(
+    session: Invocation,
+    pattern: Annotated[str, typer.Argument(metavar="[PATTERN]", help="Only ids like 'billing-*'")] = "*",
+    *,
+    topic: Annotated[
+        str | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="Only groups that read this topic",
+            autocompletion=complete_topics,
+        ),
+    ] = None,
+    state: Annotated[
+        _Phase | None, typer.Option(case_sensitive=False, help="Only groups in this state")
+    ] = None,
+    group_type: Annotated[
+        _Type | None, typer.Option("--type", help="Only groups of this type; consumer is KIP-848")
+    ] = None,
+    sort: Annotated[_Order, typer.Option(help="The order; the largest lag comes first")] = _Order.NAME,
+) -> None:
+    """List groups with their state, members and lag."""
+
+    def is_wanted(group: GroupDetails) -> bool:
+        return (
+            fnmatchcase(group.group_id, pattern)
+            and group_type in (None, group.type)
+            and state in (None, _phase(group))
+        )
+
+    if topic is not None:
+        await require_topic(session.target, topic)
+    needs_lag = session.output is not OutputFormat.NAME or topic is not None or sort is _Order.LAG
+    found = await listing.list_groups(session.target, lag=needs_lag, where=is_wanted)
+    groups = [group for group in found.groups if topic is None or topic in group.topics]
+    if sort is _Order.LAG:
+        groups.sort(key=lambda group: -(group.lag or 0))
+    session.show(
+        GroupList(tuple(groups), found.gaps), lambda: list_view(groups), (each.group_id for each in groups)
+    )
+    session.warn(*found.gaps)
+
+
+@noun.command("describe", task="describe group {group!r}", examples=["kraft groups describe billing"])
+async def describe(session: Invocation, group: GroupName) -> None:
+    """Show a group's lag in each partition, and its members."""
+    found = await listing.describe_group(session.target, group)
+    session.show(found, lambda: group_view(found), [group])
+    session.warn(*found.gaps)
+
+
+@noun.command(
+    "reset",
+    task="reset group {group!r}",
+    changes=True,
+    examples=[
+        "kraft groups reset billing --to '2h ago'",
+        "kraft groups reset billing --topic orders:0 --shift-by 1",
+        "kraft groups reset billing --to beginning --execute",
+    ],
+)
+async def reset(
+    session: Invocation,
+    group: GroupName,
+    *,
+    to: Annotated[
+        str | None,
+        typer.Option(metavar="POSITION", help="beginning, end, an offset, or a time like '2h ago'"),
+    ] = None,
+    shift_by: Annotated[
+        int | None, typer.Option(metavar="N", help="Skip N offsets, or go back with -N")
+    ] = None,
+    to_group: Annotated[
+        str | None,
+        typer.Option(metavar="GROUP", help="The offsets of another group", autocompletion=complete_groups),
+    ] = None,
+    to_file: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="The offsets saved by `kraft groups describe -o json`")
+    ] = None,
+    topics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC[:0,1]",
+            help="A topic or some partitions (default: all of the group's); can be repeated",
+            autocompletion=complete_topics,
+        ),
+    ] = None,
+    execute: Execute = False,
+) -> None:
+    """Move a group's offsets, to read records again or to skip them.
+
+    Shows a preview unless --execute is given. Stop the group's consumers first.
+    """
+    plan = await plan_reset(
+        session.target, group, await _goal(session, to, shift_by, to_group, to_file), topics or ()
+    )
+    if execute:
+        session.confirm(f"reset group {group}")
+        await apply_reset(session.target, plan)
+        session.done(f"reset group {group}")
+    session.show(plan, lambda: reset_view(plan, executed=execute), [group])
+    session.warn(*plan.warnings)
+    if not execute:
+        session.note("This is a preview. Add --execute to reset the offsets.")
+
+
+@noun.command(
+    "delete", task="delete {groups}", changes=True, examples=[_TRIAL_EXAMPLE, "kraft groups delete trial"]
+)
+async def delete(
+    session: Invocation,
+    groups: Annotated[
+        list[str], typer.Argument(metavar="GROUP...", help="The groups' ids", autocompletion=complete_groups)
+    ],
+) -> None:
+    """Delete groups without members, and their offsets."""
+    plan = await removal.plan_group_deletion(session.target, groups)
+    ids = [each.group_id for each in plan.groups]
+    session.confirm(f"delete group {', '.join(ids)}")
+    await removal.apply_group_deletion(session.target, plan)
+    session.done(f"deleted {', '.join(ids)}")
+    session.show(plan, lambda: [f"Deleted group {group}." for group in ids], ids)
+
+
+@noun.command(
+    "delete-offsets",
+    task="delete offsets of group {group!r}",
+    changes=True,
+    examples=[_TRIAL_EXAMPLE, "kraft groups delete-offsets trial orders"],
+)
+async def delete_offsets(
+    session: Invocation,
+    group: GroupName,
+    topics: Annotated[
+        list[str],
+        typer.Argument(metavar="TOPIC...", help="The topics' names", autocompletion=complete_topics),
+    ],
+) -> None:
+    """Delete a group's offsets in topics that it has stopped reading."""
+    plan = await removal.plan_offset_deletion(session.target, group, topics)
+    offsets = f"the offsets of group {group} in {', '.join(topics)}"
+    session.confirm(f"delete {offsets}")
+    await removal.apply_offset_deletion(session.target, plan)
+    session.done(f"deleted {offsets}")
+    session.show(plan, lambda: [f"Deleted {offsets}."], [group])
+
+
+@noun.command(
+    "remove-member",
+    task="remove members of group {group!r}",
+    changes=True,
+    examples=["kraft groups remove-member billing worker-2  # needs a member with this instance id"],
+)
+async def remove_member(
+    session: Invocation,
+    group: GroupName,
+    members: Annotated[
+        list[str] | None, typer.Argument(metavar="[MEMBER]...", help="Member ids or instance ids")
+    ] = None,
+    every_member: Annotated[bool, typer.Option("--all", help="Remove all members")] = False,
+) -> None:
+    """Remove dead members, so that others get their partitions at once.
+
+    A consumer that still runs joins again.
+    """
+    if bool(members) == every_member:
+        raise invalid("the choice of members is unclear", "Either name members, or pass --all.")
+    plan = await removal.plan_member_removal(session.target, group, members or None)
+    ids = [each.member_id for each in plan.members]
+    session.confirm(f"remove members of group {group}")
+    await removal.apply_member_removal(session.target, plan)
+    session.done(f"removed {', '.join(ids)}")
+    session.show(plan, lambda: [f"Removed member {member}." for member in ids], ids)
+
+
+def _phase(group: GroupDetails) -> _Phase:
+    if not group.is_active:
+        return _Phase.EMPTY
+    return _Phase.STABLE if group.state == "Stable" else _Phase.REBALANCING
+
+
+async def _goal(
+    session: Invocation, to: str | None, shift_by: int | None, to_group: str | None, to_file: Path | None
+) -> ResetGoal:
+    match to, shift_by, to_group, to_file:
+        case str(text), None, None, None:
+            return parse_goal(text, time.time_ns() // 1_000_000)
+        case None, int(distance), None, None:
+            return ShiftBy(distance)
+        case None, None, str(other), None:
+            return saved_offsets(await listing.describe_group(session.target, other))
+        case None, None, None, Path() as path:
+            return saved_offsets(_read_description(path))
+    raise invalid("a reset needs exactly one goal", "Pass --to, --shift-by, --to-group or --to-file.")
+
+
+def _read_description(path: Path) -> GroupDetails:
+    try:
+        with path.open("rb") as file:
+            return msgspec.json.decode(file.read(_MAX_FILE_BYTES), type=GroupDetails)
+    except (msgspec.DecodeError, RecursionError) as error:
+        advice = "Write the file with `kraft groups describe GROUP -o json`."
+        raise invalid(f"{path} does not describe a group: {error}", advice) from None

@@ -1,0 +1,210 @@
+"""`kraft transactions`: finds and aborts transactions that hold up consumers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from cli.commands.clients.group_views import partitions_cell
+from cli.frame.completion import complete_topics, live_names
+from cli.frame.execution import DEGRADED, UNAVAILABLE
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute
+from cli.terminal.tables import Block, Cell, Fields, Heading, Table
+from kraft.operations.errors import invalid
+from kraft.operations.target import Target
+from kraft.operations.transactions import aborting, listing
+from kraft.operations.transactions.hanging import (
+    DEFAULT_AGE_MS,
+    PartitionTransaction,
+    PartitionTransactions,
+    find_hanging,
+)
+from kraft.operations.transactions.listing import TransactionDetails
+from kraft.operations.units import format_duration, parse_duration_ms
+
+noun = Noun()
+
+
+def _complete_ids(ctx: typer.Context) -> list[str]:
+    async def names(target: Target) -> list[str]:
+        return [each.transactional_id for each in (await listing.list_transactions(target)).transactions]
+
+    return live_names(ctx, names)
+
+
+@noun.command("list", task="list the transactions", examples=["kraft transactions list --open"])
+async def list_transactions(
+    session: Invocation,
+    only_open: Annotated[bool, typer.Option("--open", help="Only transactions that have not ended")] = False,
+) -> None:
+    """List each transactional id with the state of its latest transaction."""
+    found = await listing.list_transactions(session.target, only_open=only_open)
+    rows = (
+        (
+            each.transactional_id,
+            each.state,
+            each.producer_id,
+            _age(each.started_ms),
+            format_duration(each.timeout_ms),
+            partitions_cell(each.partitions),
+        )
+        for each in found.transactions
+    )
+    table = Table(
+        ("TRANSACTIONAL-ID", "STATE", "PRODUCER", "OPEN-FOR", "TIMEOUT", "PARTITIONS"),
+        rows,
+        "No transactions.",
+    )
+    session.show(found, lambda: [table], (each.transactional_id for each in found.transactions))
+    session.warn(*found.gaps)
+
+
+@noun.command(
+    "describe",
+    task="describe transaction {name!r}",
+    examples=["kraft transactions describe checkout-1  # needs a producer with this transactional.id"],
+)
+async def describe(
+    session: Invocation,
+    name: Annotated[
+        str, typer.Argument(metavar="ID", help="The transactional id", autocompletion=_complete_ids)
+    ],
+) -> None:
+    """Show a transaction's state, producer and partitions."""
+    found = await listing.describe_transaction(session.target, name)
+    session.show(found, lambda: [_fields(found)], [name])
+
+
+@noun.command(
+    "hanging",
+    task="find hanging transactions",
+    examples=["kraft transactions hanging --topic orders --older-than 1m"],
+)
+async def hanging(
+    session: Invocation,
+    topics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="Search only this topic; can be repeated",
+            autocompletion=complete_topics,
+        ),
+    ] = None,
+    older_than: Annotated[
+        str, typer.Option(metavar="DURATION", help="The time since the last write")
+    ] = format_duration(DEFAULT_AGE_MS),
+) -> int:
+    """Find transactions that no coordinator will end.
+
+    A hanging transaction blocks read_committed consumers and compaction.
+    Exit status: 0 none, 3 some were found, 4 none were found in an incomplete search.
+    """
+    found = await find_hanging(session.target, parse_duration_ms(older_than), topics or ())
+    session.show(
+        found, lambda: _hanging_view(found), (f"{each.topic}-{each.partition}" for each in found.transactions)
+    )
+    session.warn(*found.gaps)
+    if found.transactions:
+        return DEGRADED
+    return UNAVAILABLE if found.gaps else 0
+
+
+@noun.command(
+    "abort",
+    task="abort the transaction",
+    changes=True,
+    examples=[
+        "kraft transactions abort checkout-1 --execute  # needs an ongoing transaction",
+        "kraft transactions abort --topic orders --partition 0 --start-offset 7  # needs a hanging one",
+    ],
+)
+async def abort(
+    session: Invocation,
+    name: Annotated[
+        str | None,
+        typer.Argument(metavar="[ID]", help="The id of an ongoing transaction", autocompletion=_complete_ids),
+    ] = None,
+    *,
+    topic: Annotated[
+        str | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="The topic of a hanging transaction",
+            autocompletion=complete_topics,
+        ),
+    ] = None,
+    partition: Annotated[int | None, typer.Option(metavar="N", help="Its partition")] = None,
+    start_offset: Annotated[int | None, typer.Option(metavar="OFFSET", help="Its first offset")] = None,
+    execute: Execute = False,
+) -> None:
+    """Abort a transaction, so that read_committed consumers skip its records.
+
+    Shows a preview unless --execute is given. An abort by id also fences the producer, which must restart.
+    """
+    plan: TransactionDetails | PartitionTransaction
+    if name is not None and (topic, partition, start_offset) == (None, None, None):
+        plan = await aborting.plan_abort(session.target, name)
+        view: list[Block] = [_fields(plan)]
+    elif name is None and topic is not None and partition is not None and start_offset is not None:
+        plan = await aborting.plan_hanging_abort(session.target, topic, partition, start_offset)
+        name, view = f"{topic}-{partition}", [_hanging_table(plan)]
+    else:
+        raise invalid(
+            "the choice of a transaction is unclear",
+            "Pass either an id, or --topic, --partition and --start-offset.",
+        )
+    if not execute:
+        session.show(plan, lambda: view, [name])
+        session.note("This is a preview. Add --execute to abort the transaction.")
+        return
+    session.confirm(f"abort the transaction of {name}")
+    if isinstance(plan, TransactionDetails):
+        await aborting.apply_abort(session.target, plan)
+    else:
+        await aborting.apply_hanging_abort(session.target, plan)
+    session.done(f"aborted the transaction of {name}")
+    session.show(plan, lambda: [f"Aborted the transaction of {name}."], [name])
+
+
+def _fields(transaction: TransactionDetails) -> Fields:
+    return Fields(
+        {
+            "Transactional id": transaction.transactional_id,
+            "State": transaction.state,
+            "Coordinator": f"broker {transaction.coordinator}",
+            "Producer": f"{transaction.producer_id}, epoch {transaction.producer_epoch}",
+            "Open for": _age(transaction.started_ms),
+            "Timeout": format_duration(transaction.timeout_ms),
+            "Partitions": partitions_cell(transaction.partitions),
+        }
+    )
+
+
+def _hanging_table(*transactions: PartitionTransaction) -> Table:
+    rows = [
+        (*each.position, each.producer_id, each.producer_epoch, _age(each.last_write_ms))
+        for each in transactions
+    ]
+    header = ("TOPIC", "PARTITION", "START-OFFSET", "PRODUCER", "EPOCH", "IDLE-FOR")
+    return Table(header, rows, "No hanging transactions were found.")
+
+
+def _hanging_view(found: PartitionTransactions) -> Iterator[Block]:
+    yield _hanging_table(*found.transactions)
+    if found.transactions:
+        yield Heading("Next step")
+    for topic, partition, offset in (each.position for each in found.transactions):
+        yield f"kraft transactions abort --topic {topic} --partition {partition} --start-offset {offset}"
+
+
+def _age(since_ms: int | None) -> Cell:
+    if since_ms is None or since_ms < 0:
+        return None
+    return format_duration(max(0, round(time.time() * 1000 - since_ms, -3)))

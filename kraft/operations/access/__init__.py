@@ -1,0 +1,1 @@
+"""The rights and limits of clients: SCRAM users, ACLs and quotas."""
