@@ -32,7 +32,7 @@ _NATIVE = (bytes, bytearray, datetime, date, time, UUID)
 """Types that fastavro encodes itself."""
 
 
-class _Parsed:
+class ParsedAvro:
     """A schema as the only field of a record, which has the same encoding.
 
     fastavro remembers referenced types for records only, and a schema may be a union of references.
@@ -54,6 +54,13 @@ class _Parsed:
             raise ValueError(f"The Avro schema is invalid: {error!r}") from None
         self.is_raw = schema in ("bytes", {"type": "bytes"})  # Java writes lone bytes without their length
 
+    def read(self, stream: BytesIO, reader: ParsedAvro | None = None) -> object:
+        """Read a value that was written with this schema, and resolve the value to the `reader` schema."""
+        if self.is_raw:
+            return stream.read()
+        record: Any = fastavro.schemaless_reader(stream, self.record, reader.record if reader else None)
+        return record["$"]
+
 
 class AvroFormat(SchemaFormat[T]):
     """Avro for one type. With the user's schema `text`, reading follows Avro's schema resolution.
@@ -63,13 +70,13 @@ class AvroFormat(SchemaFormat[T]):
 
     def __init__(self, kind: type[T], text: str | None) -> None:
         self._text = json.dumps(avro_schema(kind), separators=(",", ":")) if text is None else text
-        self._own = _Parsed(self._text, {})
-        self._reader = None if text is None else self._own.record
+        self._own = ParsedAvro(self._text, {})
+        self._reader = None if text is None else self._own
         conversions = _pydantic_conversions if uses_pydantic(kind) else _msgspec_conversions
         self._dump, self._load = conversions(
             kind, (*_NATIVE, Decimal) if '"decimal"' in (text or "") else _NATIVE
         )
-        self._writers: dict[int, _Parsed | str] = {}
+        self._writers: dict[int, ParsedAvro | str] = {}
         """Schemas by id, least recently used first. An unusable schema has the reason in its place."""
 
     def schema(self) -> SchemaText:
@@ -100,28 +107,24 @@ class AvroFormat(SchemaFormat[T]):
         writer = self._writers.get(schema_id) or f"The registry has no schema with id {schema_id}"
         if isinstance(writer, str):
             raise ValueError(writer)  # noqa: TRY004
-        record: Any = (
-            {"$": body}
-            if writer.is_raw
-            else fastavro.schemaless_reader(BytesIO(body), writer.record, self._reader)
-        )
-        return cast(T, self._load(record["$"]))
+        return cast(T, self._load(writer.read(BytesIO(body), self._reader)))
 
     async def fetch_writers(self, api: RegistryApi, schema_ids: Iterable[int]) -> None:
         """Fetch unknown schemas. A missing or invalid schema fails only the records that name it."""
         for schema_id in dict.fromkeys(schema_ids):
-            writer = self._writers.pop(schema_id, None) or await _fetch_writer(api, schema_id)
+            writer = self._writers.pop(schema_id, None) or await fetch_writer(api, schema_id)
             if writer is not None:
                 self._writers[schema_id] = writer
             if len(self._writers) > MAX_WRITERS:
                 del self._writers[next(iter(self._writers))]
 
 
-async def _fetch_writer(api: RegistryApi, schema_id: int) -> _Parsed | str | None:
+async def fetch_writer(api: RegistryApi, schema_id: int) -> ParsedAvro | str | None:
+    """Fetch a schema with its references. An unusable schema gives the reason, a missing schema None."""
     named: dict[str, Any] = {}
     seen: set[SchemaReference] = set()
 
-    async def parsed(stored: StoredSchema) -> _Parsed:
+    async def parsed(stored: StoredSchema) -> ParsedAvro:
         if stored.schema_type != "AVRO":
             raise ValueError(f"Expected an Avro schema, got a {stored.schema_type} schema")
         for reference in stored.references or ():
@@ -131,7 +134,7 @@ async def _fetch_writer(api: RegistryApi, schema_id: int) -> _Parsed | str | Non
                     raise ValueError(f"The schema has more than {MAX_REFERENCES} references")
                 if target := await api.referenced(reference):
                     await parsed(target)
-        return _Parsed(stored.schema, named)
+        return ParsedAvro(stored.schema, named)
 
     stored = await api.by_id(schema_id)
     try:

@@ -1,4 +1,4 @@
-"""Confluent's wire format: a zero byte, the schema's id in four bytes, then the encoded value."""
+"""Serializers that register a schema, and put the schema's id before each value."""
 
 from __future__ import annotations
 
@@ -8,12 +8,11 @@ from typing import Generic, Literal, NamedTuple, TypedDict, TypeVar, get_args
 
 from kraft.sdk.errors import UsageError
 from kraft.sdk.schemas.api import RegistryApi, SchemaReference, StoredSchema
+from kraft.sdk.schemas.prefix import PREFIX_BYTES, prefix_of, schema_id_of
 from kraft.sdk.serializers import Serializer
 
 T = TypeVar("T")
 
-_MAGIC = b"\0"
-_PREFIX_BYTES = 5
 
 Compatibility = Literal[
     "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"
@@ -81,7 +80,7 @@ class RegistrySerializer(Serializer[T]):
         """Obtain the schema's id. The registry checks the evolution of a new schema."""
         key = self._format.schema(), frozenset(self._options.items())
         schema_id = await self._api.ids.get(key, lambda: self._schema_id(self._options["subject"]))
-        self._prefix = _MAGIC + schema_id.to_bytes(4)
+        self._prefix = prefix_of(schema_id)
 
     async def _schema_id(self, subject: str) -> int:
         schema = await self._with_references(self._format.schema(), {})
@@ -109,7 +108,7 @@ class RegistrySerializer(Serializer[T]):
     async def prepare_decoding(self, payloads: Iterable[bytes]) -> None:
         """Fetch the schemas that the payloads name. A malformed payload fails later, in `decode`."""
         await self._format.fetch_writers(
-            self._api, (each for each in map(_schema_id, payloads) if each is not None)
+            self._api, (each for each in map(schema_id_of, payloads) if each is not None)
         )
 
     def _encode(self, value: T) -> bytes:
@@ -118,13 +117,7 @@ class RegistrySerializer(Serializer[T]):
         return self._prefix + self._format.encode(value)
 
     def _decode(self, data: bytes) -> T:
-        schema_id = _schema_id(data)
+        schema_id = schema_id_of(data)
         if schema_id is None:
             raise ValueError("Expected a zero byte and a schema id, as serializers with a registry write")
-        return self._format.decode(schema_id, data[_PREFIX_BYTES:])
-
-
-def _schema_id(data: bytes) -> int | None:
-    """The id in a payload's prefix, which is a positive 32-bit integer; None without such a prefix."""
-    framed = len(data) >= _PREFIX_BYTES and data[:1] == _MAGIC and data[1] < 0x80
-    return int.from_bytes(data[1:_PREFIX_BYTES]) if framed else None
+        return self._format.decode(schema_id, data[PREFIX_BYTES:])

@@ -23,7 +23,7 @@ class JsonSchemaFormat(SchemaFormat[T]):
     def __init__(self, kind: type[T], text: str | None) -> None:
         self._encode, self._decode = json_functions(kind)
         self._text = json.dumps(derived_schema(kind), separators=(",", ":")) if text is None else text
-        self._check = None if text is None else _checker(json.loads(text))
+        self._check = None if text is None else schema_checker(json.loads(text))
 
     def schema(self) -> SchemaText:
         """The given or derived schema."""
@@ -73,7 +73,8 @@ def _adapt(schema: object) -> None:
         _adapt([schema.get(key) for key in ("items", "additionalProperties", "anyOf", "oneOf", "allOf")])
 
 
-def _checker(schema: Any) -> Callable[[Any], None]:
+def schema_checker(schema: Any) -> Callable[[Any], None]:
+    """Make a function that raises ValueError for a document that breaks the schema."""
     import jsonschema
     import referencing
 

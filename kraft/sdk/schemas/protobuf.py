@@ -42,12 +42,19 @@ class ProtobufFormat(SchemaFormat[T]):
 
     def decode(self, schema_id: int, body: bytes) -> T:  # noqa: ARG002
         """Decode a message as the reader's class. The indexes refer to the writer's file, and are skipped."""
-        count, position = read_varint(body, 0)
-        if not 0 <= count <= len(body):
-            raise ValueError("Expected the indexes of a Protobuf message after the schema id")
-        for _ in range(count):
-            _, position = read_varint(body, position)
-        return cast(T, self._kind.FromString(body[position:]))
+        return cast(T, self._kind.FromString(split_indexes(body)[1]))
+
+
+def split_indexes(body: bytes) -> tuple[list[int], bytes]:
+    """The indexes of a message's type, and the encoded message. No indexes stand for the first type."""
+    count, position = read_varint(body, 0)
+    if not 0 <= count <= len(body):
+        raise ValueError("Expected the indexes of a Protobuf message after the schema id")
+    indexes = []
+    for _ in range(count):
+        index, position = read_varint(body, position)
+        indexes.append(index)
+    return indexes or [0], body[position:]
 
 
 def _indexes(descriptor: Any) -> list[int]:

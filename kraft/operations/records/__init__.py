@@ -1,0 +1,1 @@
+"""Finds, decodes, produces, replays and copies records."""

@@ -1,0 +1,1 @@
+"""Copies topics and the offsets of their groups."""

@@ -1,0 +1,180 @@
+"""Writes records to a topic, and keeps count of the stored records through failures and interruptions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final, Self
+
+import msgspec
+
+from kafkawire.errors import ErrorCode, KafkaError
+from kraft.client.producing.batches import Delivery
+from kraft.client.producing.lanes import Acknowledged, ProducerOptions
+from kraft.client.producing.producer import IdempotentProducer
+from kraft.operations.errors import FAILURES, OperationError, explain_failure, invalid
+from kraft.operations.records.known_topics import known_topic
+from kraft.operations.target import Target
+from kraft.operations.topics.lookup import select_partitions
+from kraft.sdk.settings.options import producer_options
+
+_CATCH_UP_SECONDS: Final = 0.1
+"""The delay that a rate makes up for. A longer pause of the input does not lead to a burst."""
+_ADVICE: Final = {
+    ErrorCode.MESSAGE_TOO_LARGE: "Raise the topic's max.message.bytes.",
+    ErrorCode.INVALID_RECORD: "Check the record: a compacted topic needs keys.",
+    ErrorCode.INVALID_TIMESTAMP: "Check the topic's message.timestamp.before.max.ms and after.max.ms.",
+    ErrorCode.REQUEST_TIMED_OUT: "Check the topic's leaders and in-sync replicas with `kraft doctor`.",
+}
+
+
+class RecordDraft(msgspec.Struct, frozen=True):
+    """A record to write. By default, the key selects the partition, and the timestamp (ms) is the present."""
+
+    value: bytes | None
+    key: bytes | None = None
+    headers: tuple[tuple[str, bytes | None], ...] = ()
+    partition: int | None = None
+    timestamp: int | None = None
+
+
+class WrittenRange(msgspec.Struct, frozen=True):
+    """The records that one partition has stored. Other producers' records may lie between the offsets."""
+
+    partition: int
+    count: int
+    first_offset: int
+    last_offset: int
+
+
+class ProduceReport(msgspec.Struct, frozen=True):
+    """The records that all in-sync replicas have acknowledged."""
+
+    topic: str
+    count: int
+    partitions: tuple[WrittenRange, ...]
+
+
+def writing_options(target: Target) -> ProducerOptions:
+    """The target's producer settings. By default, a record fails after the target's timeout."""
+    return producer_options({"delivery_timeout_ms": target.timeout * 1000, **target.client.runtime.settings})
+
+
+def failure_after(error: Exception, outcome: str) -> OperationError:
+    """Explain one of FAILURES, and add the `outcome` of the work before the failure."""
+    failure = explain_failure(error)
+    advice = _ADVICE.get(failure.code or ErrorCode.NONE, failure.next_step)
+    return OperationError(failure.kind, f"{failure.reason.rstrip('.')}; {outcome}", advice, failure.code)
+
+
+def records_in_words(count: int) -> str:
+    """`1 record`, `2,000 records`."""
+    return f"{count:,} record{'' if count == 1 else 's'}"
+
+
+class TopicWriter:
+    """Writes up to `rate` records a second; an async context manager that flushes on every exit.
+
+    A failure within the block becomes an OperationError with the `outcome`. A cancellation gets the outcome
+    as a note.
+    """
+
+    def __init__(self, target: Target, topic: str, rate: float | None = None) -> None:
+        if rate is not None and not rate > 0:
+            raise invalid(f"the rate is {rate:g}", "Pass a number of records a second above 0.")
+        self._target = target
+        self._name = topic
+        self._interval = 1 / rate if rate else 0.0
+        self._due: float | None = None
+        self._sent = 0
+        self._written: dict[int, WrittenRange] = {}
+        self._producer = IdempotentProducer(
+            target.cluster, writing_options(target), on_acknowledged=self._count
+        )
+
+    async def __aenter__(self) -> Self:
+        self.topic = await known_topic(self._target, self._name)
+        if self.topic.internal:
+            raise invalid(f"{self._name} is an internal topic", "Write to another topic.")
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            async with asyncio.timeout(
+                self._target.patience if isinstance(error, asyncio.CancelledError) else None
+            ):
+                await self._producer.flush()
+        except (KafkaError, TimeoutError, asyncio.CancelledError) as failure:
+            error = error or failure
+        await self._close()
+        if isinstance(error, FAILURES):
+            raise failure_after(error, self.outcome) from error
+        if error is not None:
+            error.add_note(self.outcome)
+            raise error
+
+    async def _close(self) -> None:
+        await self._producer.outbox.close()
+        with suppress(KafkaError):  # takes the failures, which the producer would log otherwise
+            await self._producer.flush()
+        await self._producer.close(wait=False)
+
+    @property
+    def report(self) -> ProduceReport:
+        """The records that are acknowledged so far."""
+        partitions = tuple(self._written[each] for each in sorted(self._written))
+        return ProduceReport(self._name, sum(each.count for each in partitions), partitions)
+
+    @property
+    def outcome(self) -> str:
+        """The numbers of written and of unacknowledged records, as a clause."""
+        count = self.report.count
+        rest = f", {self._sent - count:,} not acknowledged" if self._sent > count else ""
+        return f"{records_in_words(count)} written to {self._name}{rest}"
+
+    async def send(self, draft: RecordDraft) -> Delivery:
+        """Queue a record. Waits for the rate, and while the buffer is full."""
+        if draft.partition is not None and not 0 <= draft.partition < len(self.topic.partitions):
+            select_partitions(self.topic, [draft.partition])
+        if draft.timestamp is not None and not -1 <= draft.timestamp < 2**63:
+            raise invalid(f"the timestamp {draft.timestamp} is out of range", "Pass milliseconds since 1970.")
+        if self._interval:
+            await self._pace()
+        delivery = await self._producer.send(
+            self._name,
+            draft.value,
+            key=draft.key,
+            partition=draft.partition,
+            timestamp_ms=draft.timestamp,
+            headers=list(draft.headers),
+        )
+        self._sent += 1
+        return delivery
+
+    async def flush(self) -> None:
+        """Wait for the queued records."""
+        await self._producer.flush()
+
+    async def _pace(self) -> None:
+        now = asyncio.get_running_loop().time()
+        self._due = now if self._due is None else max(self._due + self._interval, now - _CATCH_UP_SECONDS)
+        if self._due > now:
+            await asyncio.sleep(self._due - now)
+
+    def _count(self, batch: Acknowledged) -> None:
+        earlier = self._written.get(batch.partition) or WrittenRange(
+            batch.partition, 0, batch.base_offset, -1
+        )
+        last = batch.base_offset + batch.count - 1 if batch.base_offset >= 0 else earlier.last_offset
+        self._written[batch.partition] = WrittenRange(
+            batch.partition, earlier.count + batch.count, earlier.first_offset, last
+        )
+
+
+async def produce_records(target: Target, topic: str, drafts: Iterable[RecordDraft]) -> ProduceReport:
+    """Write records; raises OperationError, which says how many records were written."""
+    async with TopicWriter(target, topic) as writer:
+        for draft in drafts:
+            await writer.send(draft)
+    return writer.report

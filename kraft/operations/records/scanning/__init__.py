@@ -1,0 +1,1 @@
+"""Reads ranges of partitions, filters their records, and merges the matches by timestamp."""

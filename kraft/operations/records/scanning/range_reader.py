@@ -1,0 +1,140 @@
+"""Reads ranges of offsets with the SDK's fetcher.
+
+A range ends when the fetcher's position has passed its last offset. No record needs to have that offset:
+compaction, aborted transactions and transaction markers leave gaps.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from kafkawire.records import Record
+from kraft.client.bell import Bell
+from kraft.client.cluster import Topic
+from kraft.client.consuming.fetcher import Fetcher, FetchOptions
+from kraft.client.consuming.lazy_records import LazyRecords
+from kraft.client.consuming.offset_lookup import EARLIEST, Found, TopicPartition
+from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.target import Target
+
+ENDLESS: Final = 2**63 - 1
+"""The stop of a range that waits for new records."""
+STEP_RECORDS: Final = 1000
+"""Records that are handled before the event loop serves others."""
+SMALL_FETCH: Final = 64 * 1024
+_LARGE_FETCH: Final = 1024 * 1024
+_ALL_FETCHES: Final = 32 * 1024 * 1024
+_POLL_SECONDS: Final = 0.5
+
+
+def fetch_size(partitions: int) -> int:
+    """The bytes to fetch from each of this many partitions at once."""
+    return max(SMALL_FETCH, min(_LARGE_FETCH, _ALL_FETCHES // max(1, partitions)))
+
+
+class RangePart(NamedTuple):
+    """All records of a partition at the offsets `covered`. `size` estimates their bytes."""
+
+    partition: int
+    covered: range
+    responses: list[LazyRecords]
+    size: int
+
+    def steps(self) -> Iterator[list[Record]]:
+        """Decode the records in lists of up to STEP_RECORDS."""
+        for records in self.responses:
+            for start in range(0, len(records), STEP_RECORDS):
+                yield list(records.part(start, start + STEP_RECORDS))
+
+
+class RangeReader:
+    """Reads one incarnation of a topic. `unread` has the rest of each range. Use `contextlib.aclosing`."""
+
+    def __init__(self, target: Target, topic: Topic, size: int, *, uncommitted: bool = False) -> None:
+        self.unread: dict[int, range] = {}
+        self._target = target
+        self._topic = topic
+        self._bell = Bell()
+        self._silent_seconds = 0.0
+        options = FetchOptions(
+            partition_max_bytes=size,
+            stall=target.patience,
+            committed_only=not uncommitted,
+            reset=EARLIEST,
+            lazy=True,
+        )
+        self._fetcher = Fetcher(target.cluster, options, self._bell)
+
+    async def aclose(self) -> None:
+        """Close the connections."""
+        await self._fetcher.close()
+
+    def read(self, partition: int, offsets: range) -> None:
+        """Begin to read a range."""
+        if offsets:
+            self.unread[partition] = offsets
+            name = self._topic.name
+            self._fetcher.add(
+                {TopicPartition(name, partition): Found(offsets.start)}, {name: self._topic.topic_id}
+            )
+
+    def pause(self, partitions: Iterable[int]) -> None:
+        """Hold back exactly these partitions."""
+        self._fetcher.hold({TopicPartition(self._topic.name, each) for each in partitions})
+
+    async def poll(self) -> list[RangePart]:
+        """The next parts, or nothing after half a second. Raises KafkaError or OperationError."""
+        until = asyncio.get_running_loop().time() + _POLL_SECONDS
+        while self.unread:
+            parts = self._take()
+            self._fetcher.start()
+            if parts:
+                self._silent_seconds = 0.0
+                return parts
+            if not await self._bell.wait(until):
+                self._silent_seconds += _POLL_SECONDS
+                self._check_silence()
+                break
+        return []
+
+    def _take(self) -> list[RangePart]:
+        responses: dict[int, list[LazyRecords]] = {}
+        for fetched in self._fetcher.take():
+            assert isinstance(fetched.records, LazyRecords)
+            responses.setdefault(fetched.partition.partition, []).append(fetched.records)
+        parts = []
+        for place, position in self._fetcher.positions.items():
+            partition = place.partition
+            wanted = self.unread[partition]
+            if covered := range(wanted.start, min(position, wanted.stop)):
+                parts.append(_part(partition, covered, responses.get(partition, [])))
+                self.unread[partition] = range(covered.stop, wanted.stop)
+            if position >= wanted.stop:
+                del self.unread[partition]
+                self._fetcher.remove([place])
+        return parts
+
+    def _check_silence(self) -> None:
+        name, timeout = self._topic.name, self._target.timeout
+        if self._fetcher.recreated:
+            raise OperationError(
+                FailureKind.CONFLICT, f"topic {name!r} was deleted and created again", "Start again."
+            )
+        if self._silent_seconds >= timeout and any(each.stop != ENDLESS for each in self.unread.values()):
+            reason = f"the remaining records of {name} did not arrive within {timeout:g} s"
+            raise OperationError(FailureKind.UNAVAILABLE, reason, "See `kraft doctor`, or raise --timeout.")
+
+
+def _part(partition: int, covered: range, responses: list[LazyRecords]) -> RangePart:
+    kept, size = [], 0
+    for records in responses:
+        indexes = range(len(records))
+        start, stop = (
+            bisect_left(indexes, edge, key=records.offset) for edge in (covered.start, covered.stop)
+        )
+        kept.append(records.part(start, stop))
+        size += records.size * (stop - start) // len(records)
+    return RangePart(partition, covered, kept, size)

@@ -1,0 +1,95 @@
+"""Resolves a query to a range of offsets in each partition. A cursor is such ranges as text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from kraft.client.cluster import Topic
+from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.operations.records.known_topics import known_topic
+from kraft.operations.records.query import END, RecordPosition, RecordQuery
+from kraft.operations.target import Target
+from kraft.operations.topics.lookup import select_partitions
+from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
+
+
+class TopicRanges(NamedTuple):
+    """The offsets to read by partition. Partitions without a responding leader are `offline`."""
+
+    topic: Topic
+    ranges: dict[int, range]
+    ends: dict[int, int]
+    offline: tuple[int, ...]
+    notes: tuple[str, ...]
+
+
+async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
+    """Look up the query's positions, and clamp them to the logs; raises OperationError."""
+    topic = await known_topic(target, query.topic)
+    resumed = None if query.cursor is None else parse_cursor(query.cursor)
+    wanted = select_partitions(topic, resumed or query.partitions)
+    earliest = await list_offsets(target, [topic], EARLIEST, partitions=wanted)
+    firsts = {each: offset for (_, each), offset in (earliest.offsets or earliest.complete()).items()}
+    online, offline = sorted(firsts), tuple(sorted(each for _, each in earliest.failures))
+    # The high watermarks come first. A later stable offset can then be lower only by an open transaction.
+    highs = await offsets_at(target, topic, online, LATEST)
+    ends = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
+
+    async def offsets_of(position: RecordPosition) -> Mapping[int, int]:
+        if position.kind == "time":
+            found = await offsets_at(target, topic, online, max(0, position.value))
+            return {each: ends[each] if offset < 0 else offset for each, offset in found.items()}
+        return ends if position == END else dict.fromkeys(online, position.value)
+
+    starts, stops = await offsets_of(query.start), await offsets_of(query.until)
+    ranges = {}
+    for each in online:
+        asked = resumed[each] if resumed else range(starts[each], stops[each])
+        ranges[each] = range(max(asked.start, firsts[each]), min(asked.stop, ends[each]))
+    notes = [
+        f"{topic.name}-{each} was not read: {error.reason}" for (_, each), error in earliest.failures.items()
+    ]
+    if query.until == END and not query.follow:
+        notes += [
+            f"an open transaction hides {topic.name}-{each} from offset {ends[each]} on"
+            for each in online
+            if ends[each] < highs[each]
+        ]
+    if query.start.kind == "offset" and query.start.value > max(highs.values(), default=0):
+        notes.append(f"offset {query.start.value} is beyond the end of {topic.name}")
+    return TopicRanges(topic, ranges, ends, offline, tuple(notes))
+
+
+async def offsets_at(
+    target: Target, topic: Topic, partitions: Iterable[int], timestamp: int, *, stable: bool = False
+) -> dict[int, int]:
+    """The offsets of all the partitions. With `stable`, LATEST is the last stable offset."""
+    keys = [(topic.name, each) for each in partitions]
+    found = await list_offsets(target, [topic], timestamp, partitions=keys, committed_only=stable)
+    return {each: offset for (_, each), offset in found.complete().items()}
+
+
+def require_online(topic: str, offline: Iterable[int]) -> None:
+    """Raise OperationError if any partition is offline."""
+    if names := ", ".join(f"{topic}-{each}" for each in offline):
+        raise OperationError(FailureKind.UNAVAILABLE, f"no leader serves {names}", "See `kraft doctor`.")
+
+
+def format_cursor(ranges: Mapping[int, range]) -> str | None:
+    """Write ranges like `0:5-100,2:0-7`. Returns None if all ranges are empty."""
+    return (
+        ",".join(f"{each}:{span.start}-{span.stop}" for each, span in sorted(ranges.items()) if span) or None
+    )
+
+
+def parse_cursor(cursor: str) -> dict[int, range]:
+    """Read the text of `format_cursor`; raises OperationError."""
+    ranges = {}
+    for part in cursor.split(","):
+        found = re.fullmatch(r"([0-9]{1,9}):([0-9]{1,19})-([0-9]{1,19})", part)
+        if found is None:
+            raise invalid("the cursor is malformed", "Pass the cursor of an earlier search.")
+        ranges[int(found[1])] = range(int(found[2]), int(found[3]))
+    return ranges
