@@ -14,7 +14,7 @@ import typer
 
 from cli.frame.help import HelpedCommand
 from cli.frame.root import RootGroup
-from cli.options import BootstrapServer, ConfigFile, ConfigOverrides, OfTopic, TopicName
+from cli.options import BootstrapServer, ConfigFile, ConfigOverrides, OfTopic
 
 app = typer.Typer(
     name="kraft-node",
@@ -23,8 +23,6 @@ app = typer.Typer(
     context_settings={"help_option_names": ["--help", "-h"]},
     pretty_exceptions_enable=False,
 )
-topics_app = typer.Typer(help="Create, list, describe and delete topics.", no_args_is_help=True)
-app.add_typer(topics_app, name="topics")
 configs_app = typer.Typer(
     help="Check and show a configuration without starting a node.", no_args_is_help=True
 )
@@ -150,51 +148,6 @@ def show_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: O
     from cli.configs import ConfigsOptions, show
 
     raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))
-
-
-@topics_app.command("create")
-def create_topic(
-    name: TopicName,
-    partitions: Annotated[int, typer.Option(min=-1, max=0x7FFFFFFF, help="-1 is the cluster's default")] = -1,
-    replication_factor: Annotated[
-        int, typer.Option(min=-1, max=0x7FFF, help="-1 is the cluster's default")
-    ] = -1,
-    config: Annotated[
-        list[str] | None, typer.Option(metavar="KEY=VALUE", help="A topic config; can be repeated")
-    ] = None,
-    bootstrap_server: BootstrapServer = "localhost:9092",
-) -> None:
-    """Create a topic."""
-    from cli.topics import create
-
-    raise typer.Exit(create(bootstrap_server, name, partitions, replication_factor, tuple(config or ())))
-
-
-@topics_app.command("list")
-def list_topics(
-    bootstrap_server: BootstrapServer = "localhost:9092",
-    internal: Annotated[bool, typer.Option(help="Include internal topics")] = False,
-) -> None:
-    """List the names of all topics."""
-    from cli.topics import list_names
-
-    raise typer.Exit(list_names(bootstrap_server, internal=internal))
-
-
-@topics_app.command("describe")
-def describe_topic(name: TopicName, bootstrap_server: BootstrapServer = "localhost:9092") -> None:
-    """Show a topic's configs, leaders, replicas and in-sync replicas."""
-    from cli.topics import describe
-
-    raise typer.Exit(describe(bootstrap_server, name))
-
-
-@topics_app.command("delete")
-def delete_topic(name: TopicName, bootstrap_server: BootstrapServer = "localhost:9092") -> None:
-    """Delete a topic and its records."""
-    from cli.topics import delete
-
-    raise typer.Exit(delete(bootstrap_server, name))
 
 
 @app.command()

@@ -13,7 +13,11 @@ class NounEntry(NamedTuple):
 
 
 SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
-    "Topics and records": {},
+    "Topics and records": {
+        "topics": NounEntry(
+            "cli.commands.topics.topics", "List, describe, create, alter, delete and truncate topics."
+        ),
+    },
     "Clients and access": {
         "groups": NounEntry(
             "cli.commands.clients.groups", "Show the lag and members of groups; reset offsets."

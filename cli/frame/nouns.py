@@ -26,7 +26,6 @@ class _Conduct(NamedTuple):
     shared: Mapping[str, object]
     changes: bool = False
     connect: bool = False
-    patient: bool = False
 
 
 class Noun:
@@ -47,16 +46,14 @@ class Noun:
         examples: Sequence[str],
         changes: bool = False,
         connect: bool = True,
-        patient: bool = False,
     ) -> Callable[[B], B]:
         """Declare a command on a cluster, with --output and the connection options.
 
         A command that `changes` the cluster also has --confirm. Without `connect`, the target is not open.
-        A `patient` command waits for a cluster that is starting. An own parameter replaces the shared
-        parameter of the same name.
+        An own parameter replaces the shared parameter of the same name.
         """
         shared = {"output": Output, **({"confirm": Confirm} if changes else {}), **CONNECTION_OPTIONS}
-        return self._declare(name, examples, _Conduct(task, shared, changes, connect, patient))
+        return self._declare(name, examples, _Conduct(task, shared, changes, connect))
 
     def local(self, name: str | None = None, *, task: str, examples: Sequence[str]) -> Callable[[B], B]:
         """Declare a command that needs no cluster, with --output."""
@@ -102,7 +99,7 @@ def _callback(body: _Body, conduct: _Conduct) -> Callable[..., None]:
 
         async def work() -> int | None:
             if conduct.connect:
-                await session.connect(patient=conduct.patient)
+                await session.connect()
             return await body(session, **{each.name: values[each.name] for each in own})
 
         words = {

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import subprocess
 import sys
@@ -15,8 +14,6 @@ from typer.testing import CliRunner
 from cli.app import app
 from cli.dev import DevOptions, run_dev
 from cli.run import RunOptions, gather_config
-from cli.session import administer
-from kraft.client.admin import Admin
 from kraft.config import ConfigError
 from kraft.events import LogFormat
 
@@ -106,35 +103,6 @@ def test_a_number_that_no_request_can_hold_is_refused(flag: str, number: int) ->
     result = CliRunner().invoke(app, ["topics", "create", "t", flag, str(number)])
     assert result.exit_code == 2
     assert f"Invalid value for '{flag}'" in result.stderr
-
-
-def test_a_name_that_is_no_text_is_not_blamed_on_the_servers(capsys: pytest.CaptureFixture[str]) -> None:
-    async def work(_: Admin) -> None:
-        "\udcff".encode()
-
-    assert administer("go on", "localhost:9092", work) == 2
-    assert capsys.readouterr().err.startswith(
-        "error: cannot go on: 'utf-8' codec can't encode character '\\udcff'"
-    )
-
-
-@pytest.mark.cluster
-def test_a_reader_that_has_enough_is_no_mistake() -> None:
-    """`kraft topics list | head -1`"""
-    program = (
-        "import sys; from cli.session import administer\n"
-        "async def work(_): print('orders')\n"
-        "sys.exit(administer('list', 'localhost:9092', work))"
-    )
-    read_end, write_end = os.pipe()
-    os.close(read_end)
-    try:
-        ended = subprocess.run(
-            [sys.executable, "-c", program], stdout=write_end, stderr=subprocess.PIPE, check=False
-        )
-    finally:
-        os.close(write_end)
-    assert (ended.stderr, ended.returncode) == (b"", 1)
 
 
 def test_dev_says_which_port_is_taken(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

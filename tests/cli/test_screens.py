@@ -7,8 +7,6 @@ from msgspec.structs import replace
 
 from cli.cluster.screen import print_survey
 from cli.cluster.survey import Survey, Unknown
-from cli.render import topic_lines
-from cli.tables import print_lines
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
 from kraft.client.cluster import Partition, Topic
 
@@ -85,11 +83,3 @@ def test_names_are_shown_to_the_letter(
         monkeypatch.setenv("FORCE_COLOR", "1")
     print_survey(replace(HEALTHY, brokers=(replace(ONE, host="2001:db8::a:b:1", rack=rack),)))
     assert f"[2001:db8::a:b:1]:9092  {rack}" in capsys.readouterr().out
-
-
-def test_a_long_topic_name_is_not_cut_in_a_pipe(capsys: Capture) -> None:
-    name = "t" * 249
-    print_lines(topic_lines(replace(orders(1, 1, 2)[0], name=name), {"retention.ms": "1000"}))
-    title, config, _, row = (line.split() for line in capsys.readouterr().out.splitlines())
-    assert (title, config) == ([name, "1", "partition"], ["retention.ms=1000"])
-    assert row == [name, "0", "1", "4", "2,1", "1,2"]

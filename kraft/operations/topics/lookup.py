@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from base64 import urlsafe_b64encode
+from collections.abc import Callable, Iterable, Sequence
 
+from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kafkawire.frequent.metadata_client import MetadataResponse
+from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kraft.client.cluster import Topic, describe_topics
 from kraft.operations.errors import FailureKind, OperationError, check, suggestion, translated
+from kraft.operations.requests import wait_until_visible
 from kraft.operations.target import Target
 
 PartitionKey = tuple[str, int]
@@ -47,6 +50,31 @@ def select_partitions(topic: Topic, indexes: Iterable[int] | None = None) -> lis
             reason = f"topic {topic.name!r} has no partition {index}"
             raise OperationError(FailureKind.NOT_FOUND, reason, f"Choose from 0 to {len(existing) - 1}.")
     return [(topic.name, index) for index in chosen]
+
+
+def topic_id_of(topic: Topic) -> str:
+    """The topic's id as Kafka's tools print it."""
+    return urlsafe_b64encode(topic.topic_id).decode().rstrip("=")
+
+
+async def require_planned_topic(target: Target, name: str, topic_id: str) -> Topic:
+    """The topic of a plan. Raises OperationError if another topic has taken the name since."""
+    topic = await require_topic(target, name)
+    if topic_id_of(topic) != topic_id:
+        raise OperationError(
+            FailureKind.CONFLICT, f"topic {name!r} was created again after the preview", "Make a new preview."
+        )
+    return topic
+
+
+async def wait_for_topic(target: Target, name: str, shows: Callable[[Topic | None], bool]) -> None:
+    """Wait, within the timeout, until each broker `shows` a change of a topic. None is a missing topic."""
+
+    def is_shown(response: MetadataResponse) -> bool:
+        is_hidden = any(each.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED for each in response.topics)
+        return is_hidden or shows(next(iter(describe_topics(response)), None))
+
+    await wait_until_visible(target, ApiKey.METADATA, MetadataRequest((name,)), MetadataResponse, is_shown)
 
 
 async def _metadata(target: Target, names: Sequence[str] | None) -> MetadataResponse:

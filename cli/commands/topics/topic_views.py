@@ -1,0 +1,96 @@
+"""The tables of `kraft topics`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cli.output import counted
+from cli.terminal.tables import Block, Cell, Styled, Table, count, ids, size
+from kraft.operations.topics.listing import PartitionDetail, TopicDetail, TopicSummary
+
+_MOST_LEADERS: Final = 6
+_PLACEMENT: Final = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
+
+
+def topic_table(topics: Iterable[TopicSummary]) -> Table:
+    """A row for each topic."""
+    rows = (
+        (
+            Styled(each.name, "dim" if each.internal else ""),
+            count(each.partitions),
+            count(each.replication_factor),
+            count(each.records),
+            size(each.size),
+            count(each.rate),
+            _leaders(each),
+            _health(each),
+        )
+        for each in topics
+    )
+    return Table(
+        ("topic", "partitions", "replicas", "records", "size", "in/s", "leaders", "health"), rows, "no topics"
+    )
+
+
+def topic_page(topic: TopicDetail) -> Iterator[Block]:
+    """A topic's totals and configs, then a row for each partition."""
+    summary = topic.summary
+    totals = (
+        f"  {counted(summary.partitions, 'partition')}, {counted(summary.replication_factor, 'replica')}, "
+        f"{count(summary.records).text} records, {size(summary.size).text} "
+        f"({size(summary.disk_size).text} on all disks)  "
+    )
+    yield [Styled(summary.name, "bold cyan"), totals, _health(summary)]
+    yield from _configs(topic)
+    yield ""
+    rows = (
+        (
+            *_placement(each),
+            _offset(each.start_offset),
+            _offset(each.end_offset),
+            size(each.size),
+            count(each.rate),
+        )
+        for each in topic.partitions
+    )
+    yield Table((*_PLACEMENT[1:], "start", "end", "size", "in/s"), rows)
+
+
+def topic_lines(topic: TopicDetail) -> Iterator[Block]:
+    """A topic for `grep` and `awk`: each row has the topic's name, and no cell has a space."""
+    name = topic.summary.name
+    yield f"{name}  {counted(len(topic.partitions), 'partition')}"
+    yield from _configs(topic)
+    yield Table(_PLACEMENT, ((name, *_placement(each)) for each in topic.partitions))
+
+
+def _configs(topic: TopicDetail) -> list[str]:
+    return [f"  {key}={value}" for key, value in sorted(topic.configs.items())]
+
+
+def _placement(partition: PartitionDetail) -> tuple[Cell, ...]:
+    return (
+        partition.partition,
+        Styled("none", "bold red") if partition.leader is None else partition.leader,
+        partition.leader_epoch,
+        ids(partition.replicas),
+        ids(partition.isr, "yellow" if len(partition.isr) < len(partition.replicas) else ""),
+    )
+
+
+def _offset(offset: int | None) -> Cell:
+    """An offset has no separators, so that a person can paste the offset into a command."""
+    return None if offset is None else Styled(str(offset), is_quantity=True)
+
+
+def _leaders(topic: TopicSummary) -> Cell:
+    return counted(len(topic.leaders), "broker") if len(topic.leaders) > _MOST_LEADERS else ids(topic.leaders)
+
+
+def _health(topic: TopicSummary) -> Styled:
+    if topic.offline:
+        return Styled(f"{topic.offline} offline", "bold red")
+    if topic.under_replicated:
+        return Styled(f"{topic.under_replicated} under-replicated", "yellow")
+    return Styled("ok", "green")

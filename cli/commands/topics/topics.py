@@ -1,0 +1,297 @@
+"""`kraft topics`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from typing import Annotated
+
+import typer
+
+from cli.commands.topics.topic_views import topic_lines, topic_page, topic_table
+from cli.frame.completion import complete_topics
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute, TopicName, assignments
+from cli.output import counted
+from cli.terminal.documents import OutputFormat
+from cli.terminal.tables import Block, Table, count
+from kraft.clock import SystemClock
+from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.operations.topics import changes, removal
+from kraft.operations.topics.listing import TopicList, describe_topic, summarize_topics
+from kraft.operations.topics.lookup import fetch_topics
+from kraft.operations.units import parse_time_ms
+
+noun = Noun()
+
+
+Configs = Annotated[
+    list[str] | None,
+    typer.Option("--config", "-c", metavar="KEY=VALUE", help="A topic config; can be repeated"),
+]
+
+
+class TopicOrder(StrEnum):
+    """The values of `--sort`, which are fields of TopicSummary."""
+
+    NAME = "name"
+    SIZE = "size"
+    RECORDS = "records"
+    RATE = "rate"
+    PARTITIONS = "partitions"
+
+
+@noun.command(
+    "list",
+    task="list the topics",
+    examples=[
+        "kraft topics list --sort size",
+        "kraft topics list --under-replicated",
+        "kraft topics list 'ord*' -o json",
+    ],
+)
+async def list_(
+    session: Invocation,
+    pattern: Annotated[str, typer.Argument(help="Only names that match, with * and ?")] = "*",
+    internal: Annotated[bool, typer.Option(help="Include internal topics")] = False,
+    under_replicated: Annotated[
+        bool, typer.Option("--under-replicated", help="Only topics with a replica that is not in sync")
+    ] = False,
+    offline: Annotated[
+        bool, typer.Option("--offline", help="Only topics with a partition that has no leader")
+    ] = False,
+    sort: Annotated[
+        TopicOrder, typer.Option(help="The order; the largest number comes first")
+    ] = TopicOrder.NAME,
+) -> None:
+    """List topics with their sizes, rates, leaders and health.
+
+    A pipe gets only the names, unless --output is given. The size counts one replica of each partition.
+    `in/s` is the records a second in the last minute. The two health filters include internal topics.
+    """
+    if session.is_plain_pipe:
+        session.output = OutputFormat.NAME
+    only_ailing = under_replicated or offline
+    topics = [
+        topic
+        for topic in await fetch_topics(session.target)
+        if fnmatchcase(topic.name, pattern) and (internal or only_ailing or not topic.internal)
+    ]
+    measured = session.output is not OutputFormat.NAME or sort is not TopicOrder.NAME
+    listed = await summarize_topics(session.target, topics, measured=measured)
+    shown = [
+        each
+        for each in listed.topics
+        if not only_ailing or (under_replicated and each.under_replicated) or (offline and each.offline)
+    ]
+    if sort is not TopicOrder.NAME:
+        shown.sort(key=lambda each: getattr(each, sort) or 0, reverse=True)
+    session.show(
+        TopicList(tuple(shown), listed.gaps), lambda: [topic_table(shown)], (each.name for each in shown)
+    )
+    session.warn(*listed.gaps)
+
+
+@noun.command("describe", task="describe topic {name!r}", examples=["kraft topics describe orders"])
+async def describe(session: Invocation, name: TopicName) -> None:
+    """Show a topic's configs, leaders, replicas, offsets and sizes.
+
+    A pipe gets no offsets and sizes, unless --output is given.
+    """
+    topic = await describe_topic(session.target, name, measured=not session.is_plain_pipe)
+    session.show(topic, lambda: topic_lines(topic) if session.is_plain_pipe else topic_page(topic), [name])
+    session.warn(*topic.gaps)
+
+
+@noun.command(
+    "create",
+    task="create topic {name!r}",
+    changes=True,
+    connect=False,
+    examples=[
+        "kraft topics create payments --partitions 6 --replication-factor 3",
+        "kraft topics create prices --config cleanup.policy=compact --if-not-exists",
+    ],
+)
+async def create(
+    session: Invocation,
+    name: Annotated[str, typer.Argument(metavar="TOPIC", help="The new topic's name")],
+    partitions: Annotated[
+        int,
+        typer.Option(
+            "--partitions",
+            "-p",
+            min=-1,
+            max=changes.MAX_PARTITIONS,
+            show_default=False,
+            help="Number of partitions (default: the cluster's)",
+        ),
+    ] = -1,
+    replication_factor: Annotated[
+        int,
+        typer.Option(
+            "--replication-factor",
+            "-r",
+            min=-1,
+            max=changes.MAX_REPLICATION_FACTOR,
+            show_default=False,
+            help="Replicas of each partition (default: the cluster's)",
+        ),
+    ] = -1,
+    config: Configs = None,
+    if_not_exists: Annotated[
+        bool, typer.Option("--if-not-exists", help="Leave an existing topic as it is")
+    ] = False,
+) -> None:
+    """Create a topic."""
+    configs = assignments(config, "--config")
+    await session.connect(patient=True)
+    topic = await changes.create_topic(
+        session.target,
+        name,
+        partitions=partitions,
+        replication_factor=replication_factor,
+        configs=configs,
+        exist_ok=if_not_exists,
+    )
+    session.show(topic, lambda: [f"created {name}" if topic.created else f"{name} exists already"], [name])
+
+
+@noun.command(
+    "alter",
+    task="alter topic {name!r}",
+    changes=True,
+    examples=[
+        "kraft topics alter orders --config retention.ms=86400000",
+        "kraft topics alter orders --partitions 6 --unset retention.ms",
+    ],
+)
+async def alter(
+    session: Invocation,
+    name: TopicName,
+    partitions: Annotated[
+        int | None,
+        typer.Option("--partitions", "-p", help="The new number of partitions, which can only grow"),
+    ] = None,
+    config: Configs = None,
+    unset: Annotated[
+        list[str] | None, typer.Option(metavar="KEY", help="Return a config to its default; can be repeated")
+    ] = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only validate and show the change")] = False,
+) -> None:
+    """Add partitions to a topic, or change its configs.
+
+    `kraft reassign` changes the replication factor.
+    """
+    if partitions is None and not config and not unset:
+        raise invalid("no change is given", "Pass --partitions, --config or --unset.")
+    plan = await changes.plan_topic_change(
+        session.target,
+        name,
+        partitions=partitions,
+        configs=assignments(config, "--config"),
+        unset=unset or (),
+    )
+    session.warn(*plan.warnings)
+    if not dry_run:
+        session.confirm(f"alter topic {name}")
+        await changes.apply_topic_change(session.target, plan)
+
+    def view() -> Iterator[Block]:
+        yield f"{'would alter' if dry_run else 'altered'} {name}"
+        if partitions is not None:
+            yield f"  partitions: {plan.partitions_before} -> {plan.partitions_after}"
+        for each in plan.configs:
+            before, after = ("default" if value is None else value for value in (each.before, each.after))
+            yield f"  {each.key}: {before} -> {after}"
+
+    session.show(plan, view, [name])
+
+
+@noun.command(
+    "delete",
+    task="delete topic {name!r}",
+    changes=True,
+    connect=False,
+    examples=["kraft topics delete orders", "kraft topics delete drafts scratch --if-exists"],
+)
+async def delete(
+    session: Invocation,
+    name: Annotated[
+        list[str], typer.Argument(metavar="TOPIC", help="The topics' names", autocompletion=complete_topics)
+    ],
+    if_exists: Annotated[bool, typer.Option("--if-exists", help="Skip topics that do not exist")] = False,
+) -> None:
+    """Delete topics and their records.
+
+    Only a protected context asks first. If any topic is unknown, no topic is deleted.
+    """
+    await session.connect(patient=True)
+    measured = session.context.protected or session.output in (OutputFormat.JSON, OutputFormat.YAML)
+    plans = []
+    for each in dict.fromkeys(name):
+        try:
+            plans.append(await removal.plan_topic_deletion(session.target, each, measured=measured))
+        except OperationError as error:
+            if not (if_exists and error.kind is FailureKind.NOT_FOUND):
+                raise
+    if plans:
+        session.confirm(
+            "delete " + ", ".join(f"{plan.name} ({count(plan.records).text} records)" for plan in plans)
+        )
+    for plan in plans:
+        await removal.apply_topic_deletion(session.target, plan)
+        session.done(f"deleted {plan.name}")
+    session.show({"topics": plans}, session.finished.values, (plan.name for plan in plans))
+
+
+@noun.command(
+    "truncate",
+    task="truncate topic {name!r}",
+    changes=True,
+    examples=[
+        "kraft topics truncate orders --before '7d ago'",
+        "kraft topics truncate orders --partition 0 --before-offset 2 --execute",
+    ],
+)
+async def truncate(
+    session: Invocation,
+    name: TopicName,
+    partition: Annotated[
+        list[int] | None, typer.Option("--partition", "-p", help="Only this partition; can be repeated")
+    ] = None,
+    before: Annotated[
+        str | None, typer.Option(metavar="TIME", help="Only records before a time, such as '2h ago'")
+    ] = None,
+    before_offset: Annotated[int | None, typer.Option(min=0, help="Only records before an offset")] = None,
+    execute: Execute = False,
+) -> None:
+    """Delete a topic's oldest records, or all records, and keep the topic.
+
+    Shows a preview unless --execute is given.
+    """
+    time_ms = None if before is None else parse_time_ms(before, SystemClock().wall_ms())
+    plan = await removal.plan_truncation(
+        session.target, name, partitions=partition, before_offset=before_offset, before_time_ms=time_ms
+    )
+    loss = f"{counted(plan.records, 'record')} of {name}"
+    if execute:
+        session.confirm(f"delete {loss}")
+        await removal.apply_truncation(session.target, plan)
+        session.done(f"deleted {loss}")
+    rows = (
+        (
+            cut.partition,
+            cut.start_offset,
+            cut.new_start_offset,
+            count(cut.new_start_offset - cut.start_offset),
+            count(cut.end_offset - cut.new_start_offset),
+        )
+        for cut in plan.partitions
+    )
+    table = Table(("partition", "start", "new start", "deleted", "kept"), rows)
+    session.show(plan, lambda: [table, *session.finished.values()], [name])
+    if not execute:
+        session.note(f"This is a preview. Add --execute to delete {loss}.")
