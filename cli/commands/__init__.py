@@ -30,6 +30,10 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "acls": NounEntry("cli.commands.access.acls", "List, grant and revoke permissions."),
     },
     "Cluster": {},
-    "Views and contexts": {},
+    "Views and contexts": {
+        "context": NounEntry(
+            "cli.commands.context", "Name clusters, store their credentials, and protect them."
+        ),
+    },
 }
 NOUNS: Final = {name: entry for section in SECTIONS.values() for name, entry in section.items()}

@@ -7,10 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from kafkawire.codec.properties import decode_text
+from kraft.client.setting_files import read_setting_file
 from kraft.operations.errors import translated
-from kraft.operations.target import REGISTRY_AUTHORITY, REGISTRY_KEYS, REGISTRY_LOGIN
+from kraft.operations.target import REGISTRY_AUTHORITY, REGISTRY_KEYS, REGISTRY_LOGIN, REGISTRY_URL
 from kraft.sdk.settings import dialects
-from kraft.sdk.settings.parsing import read_properties
+from kraft.sdk.settings.parsing import parse_properties
 
 ADDRESS: Final = "bootstrap.servers"
 
@@ -21,6 +23,14 @@ _REGISTRY_SYNONYMS: Final = {
 _OF_CONNECTIONS: Final = re.compile(
     r"(bootstrap|security|ssl|sasl|enable\.ssl)\..*|client\.id|request\.timeout\.ms"
 )
+_OF_KCAT: Final = re.compile(
+    r"^[ \t]*(metadata\.broker\.list|sasl\.(mechanisms|password)|ssl\.(ca|key)\.location)[ \t]*=",
+    re.MULTILINE,
+)
+_HARMLESS: Final = re.compile(
+    r".*\.(protocols?|mechanism|username|location|hostname|verification|type|id|ms)"
+)
+_HIDDEN: Final = "***"
 
 
 def canonical(settings: Mapping[str, object]) -> dict[str, str]:
@@ -35,10 +45,30 @@ def canonical(settings: Mapping[str, object]) -> dict[str, str]:
     return renamed
 
 
-def read_client_file(path: Path) -> dict[str, str]:
-    """All settings in the properties of a Java client or of kcat. Raises OperationError."""
+def read_text(path: Path) -> str:
+    """A file's text in any usual encoding and line ending. Raises OperationError."""
     with translated():
-        return canonical(read_properties(path))
+        return re.sub(r"\r\n?", "\n", decode_text(read_setting_file(path)))
+
+
+def parse_client_file(text: str, path: Path) -> dict[str, str]:
+    """All settings in the properties of a Java client or of kcat. For kcat, a backslash is no escape."""
+    if _OF_KCAT.search(text) and "sasl.jaas.config" not in text:
+        lines = (line.strip().partition("=") for line in text.split("\n"))
+        return canonical({key.strip(): value.strip() for key, _, value in lines if key and key[0] != "#"})
+    with translated():
+        return canonical(parse_properties(text, path))
+
+
+def without_secrets(settings: Mapping[str, str]) -> dict[str, str]:
+    """Hide each value that is not known to be harmless, and the credentials in URLs."""
+    shown = {
+        key: value if _HARMLESS.fullmatch(key) and "-----" not in value else _HIDDEN
+        for key, value in settings.items()
+    }
+    if REGISTRY_URL in settings:
+        shown[REGISTRY_URL] = re.sub(r"(?s)^(https?://)?.*@", rf"\1{_HIDDEN}@", settings[REGISTRY_URL])
+    return shown
 
 
 def of_connections(settings: Mapping[str, str]) -> dict[str, str]:

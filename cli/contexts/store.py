@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from cli.contexts.client_settings import ADDRESS, canonical
 from kraft.operations.errors import invalid, not_found
 
 
@@ -34,6 +35,11 @@ class ClusterContext(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unk
     colour: Colour | None = None
     protected: bool = False
     cluster_id: str | None = None
+
+    @property
+    def client_settings(self) -> dict[str, str]:
+        """The settings and the address, as a Target takes them."""
+        return {**canonical(self.settings), ADDRESS: self.address}
 
     def __repr__(self) -> str:
         return f"<context {self.name}>"  # the settings hold secrets
@@ -62,11 +68,14 @@ class ContextFile(msgspec.Struct, forbid_unknown_fields=True):
         self.contexts = sorted([*others, context], key=lambda each: each.name)
 
 
+def config_home() -> Path:
+    """The user's directory of configurations, by the XDG Base Directory Specification."""
+    return Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"))
+
+
 def contexts_path() -> Path:
-    """The file's place, by the XDG Base Directory Specification."""
-    return Path(
-        os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "kraft", "contexts.json"
-    )
+    """The place of the file."""
+    return config_home() / "kraft" / "contexts.json"
 
 
 def load_contexts() -> ContextFile:

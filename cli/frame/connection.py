@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from cli.contexts.client_settings import ADDRESS, canonical, of_connections, read_client_file
+from cli.contexts.client_settings import ADDRESS, canonical, of_connections, parse_client_file, read_text
 from cli.contexts.store import ClusterContext, load_contexts
 from kraft.client.cluster import parse_bootstrap
 from kraft.operations.errors import invalid
@@ -45,7 +45,8 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
 
     def given_settings(self) -> dict[str, str]:
         """The settings of --command-config, overridden by -X and then by --bootstrap-server."""
-        settings = of_connections(read_client_file(self.command_config)) if self.command_config else {}
+        file = self.command_config
+        settings = of_connections(parse_client_file(read_text(file), file)) if file else {}
         if not all("=" in each[1:] for each in self.client_settings or ()):  # the text may be a secret
             raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")
         settings |= canonical(assignments(self.client_settings, "-X"))
@@ -81,9 +82,7 @@ def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | 
         else:
             name = load_contexts().current
     context = None if name is None else load_contexts().named(name)
-    stored = (
-        {**canonical(context.settings), ADDRESS: context.address} if context else {ADDRESS: _DEFAULT_ADDRESS}
-    )
+    stored = context.client_settings if context else {ADDRESS: _DEFAULT_ADDRESS}
     return Target(stored | given, timeout=timeout), context
 
 

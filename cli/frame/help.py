@@ -94,7 +94,10 @@ class HelpedGroup(HelpPage, TyperGroup):
     @property
     def examples(self) -> list[str]:
         """The group's own examples, or else the first example of each verb."""
-        return super().examples or [(verb.epilog or "").partition("\n")[0] for verb in self.commands.values()]
+        return super().examples or [
+            next((line for line in (verb.epilog or "").splitlines() if f"{self.name} {name}" in line), "")
+            for name, verb in self.commands.items()
+        ]
 
     def usage(self) -> str:
         """The words that follow the noun."""

@@ -87,6 +87,14 @@ class Terminal:
         finally:
             termios.tcsetattr(self.stdin, termios.TCSANOW, before)
 
+    def ask_secret(self, prompt: str) -> str:
+        """Read a line from the keyboard without showing the line, or else from `stdin`."""
+        from getpass import getpass
+
+        with _raising_interrupts(), suppress(EOFError):
+            return getpass(prompt, self.err) if self.stdin.isatty() else self.stdin.readline().rstrip("\r\n")
+        return ""
+
     def interrupt(self) -> None:
         """Act like Ctrl-C. Any thread may call this method, even before the command has begun."""
         self._is_interrupted = True

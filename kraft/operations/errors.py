@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
@@ -135,6 +136,10 @@ def explain_failure(error: Exception) -> OperationError:
             return refusal(error.code, error.message)
         case UnicodeError():
             return invalid(str(error), "Check the names for invalid characters.")
+        case OSError(errno=errno.ENOSPC | errno.EDQUOT):
+            return OperationError(
+                FailureKind.REFUSED, failure_reason(error), "Free some space on this machine."
+            )
         case OSError(filename=path) if path is not None:
             return invalid(f"{path}: {failure_reason(error)}", "Check the path and its permissions.")
     return OperationError(FailureKind.UNAVAILABLE, failure_reason(error), _SEE_CLUSTER)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Self
 
-from kraft.operations.errors import translated
+from kraft.client.cluster import parse_bootstrap
+from kraft.operations.errors import invalid, translated
 from kraft.sdk.errors import UnreachableError
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings import parse_settings
@@ -20,6 +22,7 @@ REGISTRY_URL: Final = "schema.registry.url"
 REGISTRY_LOGIN: Final = "basic.auth.user.info"
 REGISTRY_AUTHORITY: Final = "schema.registry.ssl.truststore.location"
 REGISTRY_KEYS: Final = (REGISTRY_URL, REGISTRY_LOGIN, REGISTRY_AUTHORITY)
+_HOST: Final = re.compile(r"[\w.:%-]+")
 
 
 class Target:
@@ -44,6 +47,9 @@ class Target:
             parsed.setdefault("socket_connection_setup_timeout_ms", self.patience * 1000)
             self._runtime = ClientRuntime(parsed)
         self.address = parsed["bootstrap_servers"]
+        for host, port in parse_bootstrap(self.address):
+            if not _HOST.fullmatch(host):
+                raise invalid(f"'{host}:{port}' is not host:port", "Separate addresses by commas.")
         self.cluster = self._runtime.cluster
 
     async def __aenter__(self) -> Self:

@@ -99,7 +99,14 @@ def offline_cli(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> CommandRunne
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / ".config"))
     monkeypatch.setenv("COLUMNS", "120")
-    for variable in ("FORCE_COLOR", "NO_COLOR", "TTY_COMPATIBLE"):
+    for variable in (
+        "FORCE_COLOR",
+        "NO_COLOR",
+        "TTY_COMPATIBLE",
+        "KRAFT_BOOTSTRAP",
+        "KRAFT_CONTEXT",
+        "KRAFT_TIMEOUT",
+    ):
         monkeypatch.delenv(variable, raising=False)
     return CommandRunner()
 

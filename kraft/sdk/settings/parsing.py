@@ -28,7 +28,7 @@ _DEFAULT_PORT = 9092
 def parse_settings(source: SettingsSource | None, keywords: Mapping[str, object]) -> ClientSettings:
     """Return the given settings under their keywords; `keywords` override `source`. Raises SettingsError."""
     if isinstance(source, os.PathLike):
-        source = read_properties(source)
+        source = parse_properties(decode_text(read_setting_file(source)), source)
     given = source if isinstance(source, Mapping) else {"bootstrap_servers": source}
     settings = cast(ClientSettings, _checked(given) | _checked(keywords))
     settings["bootstrap_servers"] = _servers(settings)
@@ -44,10 +44,10 @@ def with_overrides(settings: ClientSettings, keywords: Mapping[str, object]) -> 
     return cast(ClientSettings, {**settings, **overrides})
 
 
-def read_properties(path: os.PathLike[str]) -> dict[str, object]:
+def parse_properties(text: str, path: os.PathLike[str]) -> dict[str, object]:
     """The keys and values of a Java properties file. Raises SettingsError."""
     properties: dict[str, object] = {}
-    for number, key, value in escaped_properties(decode_text(read_setting_file(path))):
+    for number, key, value in escaped_properties(text):
         try:
             properties[unescape(key)] = unescape(value).rstrip()
         except ValueError as error:

@@ -1,0 +1,292 @@
+"""`kraft context`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+import typer
+from msgspec.structs import replace
+
+from cli.contexts.client_settings import canonical, without_secrets
+from cli.contexts.importing import context_of, import_file, usual_files
+from cli.contexts.protection import remember_cluster_id
+from cli.contexts.store import ClusterContext, Colour, ContextFile, editing_contexts, load_contexts
+from cli.frame.completion import complete_contexts
+from cli.frame.connection import ConnectionOptions
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.terminal.tables import Fields, Styled, Table
+from kraft.operations.errors import FailureKind, OperationError, invalid, not_found
+from kraft.operations.target import Target
+
+noun = Noun()
+
+_ADD = "kraft context add local --bootstrap-server localhost:9092"
+_NAME = typer.Argument(help="The context's name", autocompletion=complete_contexts)
+Address = Annotated[
+    str | None, typer.Option("--bootstrap-server", "-b", metavar="HOST:PORT", help="Brokers, comma-separated")
+]
+SettingsFile = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Take TLS and SASL from the properties of a Java client or of kcat"),
+]
+Settings = Annotated[
+    list[str] | None,
+    typer.Option("-X", metavar="KEY=VALUE", help="A client setting or schema.registry.url; can be repeated"),
+]
+AskPassword = Annotated[
+    bool, typer.Option("--ask-password", help="Read sasl.password from the keyboard or from stdin")
+]
+Marking = Annotated[
+    Colour | None, typer.Option("--colour", "--color", metavar="COLOUR", help=", ".join(Colour))
+]
+Protected = Annotated[
+    bool | None, typer.Option(help="Ask for the context's name before anything is destroyed")
+]
+
+
+class ShownContext(msgspec.Struct, frozen=True):
+    """A context without its secrets."""
+
+    name: str
+    address: str
+    current: bool
+    protected: bool
+    colour: Colour | None
+    cluster_id: str | None
+    settings: dict[str, str]
+
+
+@noun.local("list", task="list the contexts", examples=["kraft context list"])
+async def list_(session: Invocation) -> None:
+    """List the contexts. A star marks the current context."""
+    stored = load_contexts()
+    shown = [_shown(stored, name) for name in stored.names]
+    rows = (
+        (
+            Styled(each.name + "*" * each.current, f"bold {each.colour or ''}"),
+            each.protected,
+            each.settings.get("security.protocol"),
+            each.address,
+        )
+        for each in shown
+    )
+    table = Table(
+        ("context", "protected", "security", "address"), rows, "no contexts; see `kraft context add --help`"
+    )
+    session.show({"contexts": shown}, lambda: [table], stored.names)
+    _warn_of_variables(session, stored)
+
+
+@noun.local("describe", task="describe the context", examples=[_ADD, "kraft context describe local"])
+async def describe(session: Invocation, name: Annotated[str | None, _NAME] = None) -> None:
+    """Show a context, by default the current context. Secrets stay hidden."""
+    stored = load_contexts()
+    name = name or os.environ.get("KRAFT_CONTEXT") or stored.current
+    if name is None:
+        raise OperationError(FailureKind.NOT_FOUND, "no context is current", "See `kraft context list`.")
+    shown = _shown(stored, name)
+    fields = {
+        key.replace("_", " "): value
+        for key, value in msgspec.structs.asdict(shown).items()
+        if key != "settings"
+    }
+    session.show(shown, lambda: [Fields(fields | shown.settings)], [name])
+
+
+@noun.local(
+    "add",
+    task="add context {name!r}",
+    examples=[
+        f"{_ADD} --use",
+        "kraft context add prod -b localhost:9092 --colour red --protected",
+        "kraft context add cloud -b localhost:9094 -X sasl.username=ann --ask-password  # needs a password",
+    ],
+)
+async def add(
+    session: Invocation,
+    name: Annotated[str, typer.Argument(help="The new context's name")],
+    bootstrap_server: Address = None,
+    command_config: SettingsFile = None,
+    client_settings: Settings = None,
+    ask_password: AskPassword = False,
+    colour: Marking = None,
+    protected: Protected = None,
+    use: Annotated[bool, typer.Option("--use", help="Make the context current")] = False,
+) -> None:
+    """Give a cluster a name, and store its address and credentials.
+
+    Credentials imply TLS, unless security.protocol is SASL_PLAINTEXT.
+    """
+    given = _given(
+        session, ConnectionOptions(bootstrap_server, None, command_config, client_settings), ask_password
+    )
+    context = replace(context_of(name, given), colour=colour, protected=bool(protected))
+    Target(context.client_settings)  # checks the settings
+    with editing_contexts() as stored:
+        _refuse_taken(stored, name, "Choose another name, or use `kraft context alter`.")
+        stored.put(context)
+        if use:
+            stored.current = name
+    await _report(session, "added", [context])
+    if use:
+        _warn_of_variables(session, stored)
+
+
+@noun.local(
+    "alter", task="alter context {name!r}", examples=[_ADD, "kraft context alter local --colour green"]
+)
+async def alter(
+    session: Invocation,
+    name: Annotated[str, _NAME],
+    bootstrap_server: Address = None,
+    command_config: SettingsFile = None,
+    client_settings: Settings = None,
+    unset: Annotated[
+        list[str] | None, typer.Option(metavar="KEY", help="Remove a setting; can be repeated")
+    ] = None,
+    ask_password: AskPassword = False,
+    colour: Marking = None,
+    protected: Protected = None,
+) -> None:
+    """Change a context's address, settings, colour or protection."""
+    given = _given(
+        session, ConnectionOptions(bootstrap_server, None, command_config, client_settings), ask_password
+    )
+    with editing_contexts() as stored:
+        before = stored.named(name)
+        kept = before.client_settings
+        for key in canonical(dict.fromkeys(unset or (), "")):
+            if kept.pop(key, None) is None:
+                raise not_found("setting", key, kept, f"See `kraft context describe {name}`.")
+        context = _successor(before, context_of(name, kept | given), colour, protected)
+        Target(context.client_settings)  # checks the settings
+        stored.put(context)
+    await _report(session, "altered", [context])
+
+
+@noun.local("use", task="change the current context", examples=[_ADD, "kraft context use local"])
+async def use_(
+    session: Invocation,
+    name: Annotated[str | None, _NAME] = None,
+    none: Annotated[bool, typer.Option("--none", help="Use no context, and so localhost:9092")] = False,
+) -> None:
+    """Choose the context of all commands that name no cluster."""
+    if (name is None) != none:
+        raise invalid("either a name or --none is needed", "See `kraft context list`.")
+    with editing_contexts() as stored:
+        stored.current = None if name is None else stored.named(name).name
+    session.show({"current": name}, lambda: [f"using {name or 'no context'}"], filter(None, [name]))
+    _warn_of_variables(session, stored)
+
+
+@noun.local("delete", task="delete context {name!r}", examples=[_ADD, "kraft context delete local"])
+async def delete(session: Invocation, name: Annotated[str, _NAME]) -> None:
+    """Forget a context, with its credentials and its protection. The cluster stays as it is."""
+    with editing_contexts() as stored:
+        shown = _shown(stored, name)
+        stored.contexts.remove(stored.named(name))
+        if shown.current:
+            stored.current = None
+    session.show({"contexts": [shown]}, lambda: [f"deleted context {name}"], [name])
+
+
+@noun.local(
+    "import",
+    task="import contexts",
+    examples=[
+        "echo bootstrap.servers=localhost:9092 > client.properties",
+        "kraft context import client.properties --name staging",
+    ],
+)
+async def import_(
+    session: Invocation,
+    file: Annotated[
+        Path | None, typer.Argument(help="The file (default: the usual files of rpk and kcat)")
+    ] = None,
+    name: Annotated[
+        str | None, typer.Option(help="The context's name (default: the profile's or the file's)")
+    ] = None,
+    bootstrap_server: Address = None,
+    colour: Marking = None,
+    protected: Protected = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="Replace the address and settings of existing contexts")
+    ] = False,
+) -> None:
+    """Import rpk's profiles, kcat's configuration, or a Java client's properties."""
+    overrides = ConnectionOptions(bootstrap_server).given_settings()
+    files = [import_file(path, name, overrides) for path in ([file] if file else usual_files())]
+    imported = ContextFile()
+    with editing_contexts() as stored:
+        for context in (context for each in files for context in each.contexts):
+            _refuse_taken(imported, context.name, "Give each profile its own name.")
+            if not overwrite:
+                _refuse_taken(stored, context.name, "Pass --name or --overwrite.")
+            before = stored.named(context.name) if context.name in stored.names else context
+            imported.put(_successor(before, context, colour, protected))
+            stored.put(imported.named(context.name))
+    session.warn(*(warning for each in files for warning in each.warnings))
+    await _report(session, "imported", imported.contexts)
+
+
+def _given(session: Invocation, options: ConnectionOptions, ask_password: bool) -> dict[str, str]:
+    settings = options.given_settings()
+    if ask_password:
+        settings["sasl.password"] = session.terminal.ask_secret("Password: ")
+    return settings
+
+
+def _successor(
+    before: ClusterContext, new: ClusterContext, colour: Colour | None, protected: bool | None
+) -> ClusterContext:
+    return replace(
+        new,
+        colour=colour or before.colour,
+        protected=before.protected if protected is None else protected,
+        cluster_id=before.cluster_id if new.address == before.address else None,
+    )
+
+
+def _refuse_taken(stored: ContextFile, name: str, next_step: str) -> None:
+    if name in stored.names:
+        raise OperationError(FailureKind.CONFLICT, f"the name {name!r} is taken", next_step)
+
+
+async def _report(session: Invocation, verb: str, contexts: Sequence[ClusterContext]) -> None:
+    """Learn the cluster id of each protected context, then print the contexts."""
+    for context in contexts:
+        session.done(f"{verb} context {context.name}")
+    for context in (each for each in contexts if each.protected and each.cluster_id is None):
+        try:
+            async with Target(context.client_settings) as target:
+                remember_cluster_id(context, target)
+        except OperationError as error:
+            session.warn(
+                f"until its first use, {context.name} is protected by its address only: {error.reason}"
+            )
+    stored, names = load_contexts(), [each.name for each in contexts]
+    session.show({"contexts": [_shown(stored, name) for name in names]}, session.finished.values, names)
+
+
+def _shown(stored: ContextFile, name: str) -> ShownContext:
+    context = stored.named(name)
+    return ShownContext(
+        name,
+        context.address,
+        name == stored.current,
+        context.protected,
+        context.colour,
+        context.cluster_id,
+        without_secrets(context.settings),
+    )
+
+
+def _warn_of_variables(session: Invocation, stored: ContextFile) -> None:
+    if stored.current is not None:
+        variables = filter(os.environ.get, ("KRAFT_CONTEXT", "KRAFT_BOOTSTRAP"))
+        session.warn(*(f"{variable} is set, and overrides the current context" for variable in variables))

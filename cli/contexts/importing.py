@@ -1,0 +1,84 @@
+"""Makes contexts from settings, and from the files of rpk, kcat and Java clients."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cli.contexts.client_settings import ADDRESS, of_connections, parse_client_file, read_text
+from cli.contexts.rpk_profiles import read_rpk_profiles
+from cli.contexts.store import ClusterContext, config_home
+from kraft.operations.errors import OperationError, invalid
+from kraft.operations.target import Target
+from kraft.sdk.settings import parse_settings
+
+_NAME: Final = re.compile(r"\w[\w.-]{0,99}")
+_OF_RPK: Final = re.compile(r'^[ \t]*"?(profiles|kafka_api)"?:', re.MULTILINE)
+_KEY: Final = re.compile(r"[a-z]+(\.[a-z0-9]+)+")
+"""Any other "key" may be a piece of a secret whose line was broken."""
+
+
+class ImportedContexts(NamedTuple):
+    """The contexts of a file, and warnings about settings that were left out or do not work."""
+
+    contexts: list[ClusterContext]
+    warnings: list[str]
+
+
+def context_of(name: str, settings: Mapping[str, str]) -> ClusterContext:
+    """A context with a checked name and address. Paths become absolute, to work from any directory."""
+    if not _NAME.fullmatch(name):
+        raise invalid(
+            f"{name!r} is no name for a context", "Use up to 100 letters, digits, '.', '_' and '-'."
+        )
+    if not settings.get(ADDRESS):
+        raise invalid(f"{ADDRESS} is not set", "Pass --bootstrap-server.")
+    where = {key: settings[key] for key in (ADDRESS, "security.protocol") if key in settings}
+    stored = {
+        key: os.path.abspath(os.path.expanduser(value)) if key.endswith(".location") else value
+        for key, value in sorted(settings.items())
+        if key != ADDRESS and value
+    }
+    return ClusterContext(name, Target(parse_settings(where, {})["bootstrap_servers"]).address, stored)
+
+
+def usual_files() -> list[Path]:
+    """The files that rpk and kcat read by default, as far as they exist. Raises OperationError for none."""
+    home = Path(os.path.expanduser("~"))
+    places = [
+        config_home() / "rpk/rpk.yaml",
+        home / "Library/Application Support/rpk/rpk.yaml",
+        Path(os.environ.get("KCAT_CONFIG") or home / ".config/kcat.conf"),
+        home / ".config/kafkacat.conf",
+    ]
+    if found := [path for path in places if path.is_file()]:
+        return found
+    raise invalid("neither rpk nor kcat has a file in its usual place", "Name a file.")
+
+
+def import_file(path: Path, name: str | None, overrides: Mapping[str, str]) -> ImportedContexts:
+    """Read a file of any of the three kinds. A context without a name is called after the file."""
+    text = read_text(path)
+    is_rpk = path.suffix.lower() in (".yaml", ".yml") or _OF_RPK.search(text)
+    profiles = read_rpk_profiles(text) if is_rpk else [("", parse_client_file(text, path))]
+    if name is not None and len(profiles) > 1:
+        raise invalid(f"--name: {path} has {len(profiles)} profiles", "Leave out --name.")
+    imported = ImportedContexts([], [])
+    for own_name, settings in profiles:
+        kept = of_connections(settings)
+        context = context_of(
+            name or re.sub(r"[^\w.]+", "-", own_name or path.stem).strip("-."), {**kept, **overrides}
+        )
+        imported.contexts.append(context)
+        if left := [key if _KEY.fullmatch(key) else "a line" for key in settings if key not in kept]:
+            imported.warnings.append(
+                f"{context.name}: not for connections, and left out: {', '.join(dict.fromkeys(left))}"
+            )
+        try:
+            Target(context.client_settings)
+        except OperationError as error:
+            imported.warnings.append(f"{context.name} needs `kraft context alter`: {error}")
+    return imported

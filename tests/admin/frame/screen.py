@@ -1,0 +1,17 @@
+"""A terminal in memory, at which a person seems to sit."""
+
+from __future__ import annotations
+
+import io
+
+from cli.frame.connection import ConnectionOptions
+from cli.terminal.streams import Terminal
+
+
+class Screen(io.StringIO):
+    def isatty(self) -> bool:
+        return True
+
+
+def seated(typed: str = "", defaults: ConnectionOptions | None = None) -> Terminal:
+    return Terminal(Screen(), Screen(), Screen(typed), defaults)
