@@ -6,7 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from cli.cluster.screen import print_survey
+<<<<<<< HEAD
 from cli.cluster.survey import Survey, Unknown
+=======
+from kraft.operations.cluster.survey import Survey, Unknown
+from cli.render import topic_lines
+from cli.tables import print_lines
+>>>>>>> b001918 (Add the overview of a cluster and its watcher)
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
 from kraft.client.cluster import Partition, Topic
 

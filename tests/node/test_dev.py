@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.cluster.diagnosis import Health
+from kraft.operations.cluster.diagnosis import Health
 from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
 
 pytestmark = [pytest.mark.xdist_group("processes")]

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from cli.cluster.diagnosis import diagnose
-from cli.cluster.survey import take_survey
+from kraft.operations.cluster.diagnosis import diagnose
+from kraft.operations.cluster.survey import take_survey
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
-from enum import IntEnum
-from typing import Final, NamedTuple
+from enum import StrEnum
+from typing import Final, Literal
 
-from cli.cluster.survey import Survey, Unknown
-from cli.output import counted
+import msgspec
+
+from kraft.operations.cluster.survey import Survey, Unknown
+from kraft.operations.units import counted
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
 from kraft.client.cluster import Partition
+
+NodeState = Literal["up", "fenced", "unreachable", "down"]
+Shortage = Literal["offline", "under-min-isr", "under-replicated"]
 
 SILENT_MS: Final = 1000
 """A controller counts as down after this silence. Raft's heartbeats are at most 75 ms apart."""
 
+CONSEQUENCES: Final[dict[Shortage, str]] = {
+    "offline": "without a reachable leader: reads and writes fail.",
+    "under-min-isr": "short of in-sync replicas: writes with acks=all fail.",
+    "under-replicated": "under-replicated: reads and writes still work.",
+}
 _REMEDIES: Final = {
     "down": "Start it, or unregister it if it is gone for good.",
     "unreachable": "Check that it runs, and its advertised.listeners.",
@@ -21,15 +32,15 @@ _REMEDIES: Final = {
 }
 
 
-class Health(IntEnum):
-    """The exit statuses of `kraft cluster`, from best to worst. 1 and 2 are in `kraft.complaints`."""
+class Health(StrEnum):
+    """The states of a cluster, from best to worst."""
 
-    HEALTHY = 0
-    DEGRADED = 3
-    UNAVAILABLE = 4
+    HEALTHY = "healthy"
+    DEGRADED = "degraded"
+    UNAVAILABLE = "unavailable"
 
 
-class Symptom(NamedTuple):
+class Symptom(msgspec.Struct, frozen=True):
     """One problem of a cluster, with its consequence or remedy."""
 
     health: Health
@@ -38,7 +49,7 @@ class Symptom(NamedTuple):
 
 def diagnose(survey: Survey) -> list[Symptom]:
     """The cluster's problems, causes before consequences; empty if it is healthy."""
-    return [*_of_controllers(survey.quorum), *_of_brokers(survey), *_of_partitions(survey)]
+    return [*_of_controllers(survey), *_of_brokers(survey), *_of_partitions(survey)]
 
 
 def is_down(quorum: Quorum, voter: Voter) -> bool:
@@ -47,7 +58,7 @@ def is_down(quorum: Quorum, voter: Voter) -> bool:
     return now - voter.last_fetch_ms >= SILENT_MS
 
 
-def broker_state(survey: Survey, broker: RegisteredBroker) -> str:
+def broker_state(survey: Survey, broker: RegisteredBroker) -> NodeState:
     """Combines the controllers' view (fenced or not) with this machine's probe."""
     if broker.node_id in survey.unreachable:
         return "down" if broker.fenced else "unreachable"
@@ -59,12 +70,22 @@ def under_replicated(survey: Survey) -> list[tuple[str, Partition]]:
     return [
         (topic, each)
         for topic, each in survey.partitions()
-        if each.leader < 0 or len(set(each.isr) - survey.unreachable.keys()) < len(each.replicas)
+        if each.leader < 0 or len(set(each.isr).difference(survey.unreachable)) < len(each.replicas)
     ]
 
 
-def _of_controllers(quorum: Quorum | Unknown) -> Iterator[Symptom]:
+def shortage(survey: Survey, topic: str, partition: Partition) -> Shortage:
+    """The severity of an under-replicated partition's state."""
+    if partition.leader < 0 or partition.leader in survey.unreachable:
+        return "offline"
+    return "under-min-isr" if _blocks_acks_all(survey, topic, partition) else "under-replicated"
+
+
+def _of_controllers(survey: Survey) -> Iterator[Symptom]:
+    quorum = survey.quorum
     if isinstance(quorum, Unknown):
+        if not survey.lacks_quorum:
+            return
         yield Symptom(Health.UNAVAILABLE, f"no quorum: {quorum.reason.rstrip('.')}.")
         yield Symptom(
             Health.UNAVAILABLE,
@@ -97,24 +118,14 @@ def _of_partitions(survey: Survey) -> Iterator[Symptom]:
         yield Symptom(
             Health.DEGRADED, f"cannot list the partitions: {survey.topics.reason}. Raise --timeout."
         )
-    offline = blocked = working = 0
-    for topic, partition in under_replicated(survey):
-        if partition.leader < 0 or partition.leader in survey.unreachable:
-            offline += 1
-        elif _blocks_acks_all(survey, topic, partition):
-            blocked += 1
-        else:
-            working += 1
-    for count, health, consequence in (
-        (offline, Health.UNAVAILABLE, "without a reachable leader: reads and writes fail."),
-        (blocked, Health.UNAVAILABLE, "short of in-sync replicas: writes with acks=all fail."),
-        (working, Health.DEGRADED, "under-replicated: reads and writes still work."),
-    ):
-        if count:
-            yield Symptom(health, f"{counted(count, 'partition')} {consequence}")
+    counts = Counter(shortage(survey, *each) for each in under_replicated(survey))
+    for kind, consequence in CONSEQUENCES.items():
+        if counts[kind]:
+            health = Health.DEGRADED if kind == "under-replicated" else Health.UNAVAILABLE
+            yield Symptom(health, f"{counted(counts[kind], 'partition')} {consequence}")
 
 
 def _blocks_acks_all(survey: Survey, topic: str, partition: Partition) -> bool:
-    if isinstance(survey.quorum, Unknown) and not survey.unreachable.keys().isdisjoint(partition.isr):
+    if survey.lacks_quorum and not survey.unreachable.keys().isdisjoint(partition.isr):
         return True  # only the active controller can remove a dead replica from the ISR
     return len(partition.isr) < min(survey.min_isr.get(topic, 1), len(partition.replicas))

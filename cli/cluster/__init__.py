@@ -1,1 +1,0 @@
-"""`kraft cluster`: surveys a cluster, diagnoses its problems, and shows both."""

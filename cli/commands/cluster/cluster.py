@@ -1,0 +1,91 @@
+"""`kraft cluster`: brokers, controllers, under-replicated partitions, and the diagnosis last."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Final
+
+import typer
+
+from cli.frame.execution import DEGRADED, UNAVAILABLE
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.terminal.tables import Block, Cell, Styled, Table, ids
+from kraft.operations.cluster.diagnosis import Health
+from kraft.operations.cluster.overview import ClusterOverview, LaggingPartition, describe_cluster
+from kraft.operations.cluster.quorum import QuorumOverview
+from kraft.operations.units import counted
+
+STATUSES: Final = {Health.HEALTHY: 0, Health.DEGRADED: DEGRADED, Health.UNAVAILABLE: UNAVAILABLE}
+_COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Health.UNAVAILABLE: "red"}
+
+noun = Noun()
+
+
+@noun.command(task="describe the cluster", examples=["kraft cluster"], connect=False)
+async def cluster(
+    session: Invocation,
+    timeout: Annotated[
+        float, typer.Option(min=0.1, envvar="KRAFT_TIMEOUT", help="Seconds to wait for a node's response")
+    ] = 1.25,
+) -> int:
+    """Show the nodes of a cluster, and diagnose its problems.
+
+    Exit status: 0 healthy, 1 no broker responds, 3 degraded, 4 partly unavailable.
+    """
+    overview = await describe_cluster(session.target, timeout)
+    session.show(overview, lambda: cluster_view(overview), [each.node_id for each in overview.nodes])
+    return STATUSES[overview.health]
+
+
+def cluster_view(overview: ClusterOverview) -> Iterator[Block]:
+    """The tables and the diagnosis."""
+    yield from (Styled(f"cluster {overview.cluster_id or '?'}", "bold"), "", broker_table(overview), "")
+    if overview.quorum is not None:
+        yield Table(("controller", "state", "epoch", "log end", "behind"), _controller_rows(overview.quorum))
+        yield ""
+    if overview.topics is not None and overview.partitions is not None:
+        counts = f"{counted(overview.topics, 'topic')}, {counted(overview.partitions, 'partition')}"
+        yield f"{counts}, {overview.under_replicated} under-replicated"
+        if overview.lagging:
+            header = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
+            yield Table(header, map(_partition_row, overview.lagging))
+        yield ""
+    for symptom in overview.symptoms:
+        yield [_label(symptom.health), ": ", symptom.text]
+    if not overview.symptoms:
+        yield _label(Health.HEALTHY)
+
+
+def broker_table(overview: ClusterOverview) -> Table:
+    """A row for each broker."""
+    quorum = overview.quorum
+    lags = {each.node_id: each.lag for each in (*quorum.voters, *quorum.observers)} if quorum else {}
+    rows: list[list[Cell]] = []
+    for each in overview.brokers:
+        counts = (each.leaders, each.preferred, each.replicas, each.in_sync)
+        known = [None if overview.partitions is None else count for count in counts]
+        state = Styled(each.state, "" if each.state == "up" else "bold red")
+        lag = lags.get(each.node_id) if each.state == "up" else None
+        rows.append([each.node_id, state, each.address, each.rack, *known, lag])
+    return Table(("broker", "state", "address", "rack", "leads", "preferred", "replicas", "in sync", "behind"), rows)
+
+
+def _label(health: Health) -> Styled:
+    return Styled(health.value, f"bold {_COLOURS[health]}")
+
+
+def _controller_rows(quorum: QuorumOverview) -> Iterator[tuple[Cell, ...]]:
+    for voter in quorum.voters:
+        if voter.state == "active":
+            yield voter.node_id, Styled("active", "bold green"), quorum.epoch, voter.log_end_offset, 0
+        elif voter.state == "down":
+            yield voter.node_id, Styled("down", "bold red"), None, None, None
+        else:
+            yield voter.node_id, "voter", None, voter.log_end_offset, voter.lag
+
+
+def _partition_row(each: LaggingPartition) -> tuple[Cell, ...]:
+    leader = Styled("none", "bold red") if each.leader < 0 else each.leader
+    in_sync = ids(each.isr, "yellow" if len(each.isr) < len(each.replicas) else "")
+    return each.topic, each.partition, leader, each.leader_epoch, ids(each.replicas), in_sync

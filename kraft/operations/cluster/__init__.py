@@ -1,0 +1,1 @@
+"""The nodes of a cluster: their state, quorum, features, disks and leaders."""

@@ -1,0 +1,1 @@
+"""Reads, compares and changes the configuration of a running cluster."""

@@ -1,0 +1,1 @@
+"""Follows a cluster over time, for `kraft top` and the console."""
