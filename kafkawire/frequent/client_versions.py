@@ -20,6 +20,7 @@ from kafkawire.headers import encode_request_header
 
 _INT32 = Struct(">i")
 _UNSUPPORTED = int(ErrorCode.UNSUPPORTED_VERSION)
+_SUPPORTED_FEATURES = 0
 _FINALIZED_FEATURES = 2
 
 
@@ -31,20 +32,27 @@ class ApiVersionsRequest(NamedTuple):
 
 
 class ApiVersionsResponse(NamedTuple):
-    """`versions` are (API key, first version, last version); `features` are (name, level in force)."""
+    """`versions` are (API key, first version, last version); `features` are (name, level in force).
+
+    `supported_features` are (name, lowest level, highest level).
+    """
 
     error_code: int
     versions: tuple[tuple[int, int, int], ...]
     features: tuple[tuple[str, int], ...]
+    supported_features: tuple[tuple[str, int, int], ...] = ()
 
 
 def encode_versions_request(
     version: int, correlation_id: int, request: ApiVersionsRequest, client_id: str | None = None
 ) -> bytes:
-    """The whole frame, in version 0 to 4."""
+    """The whole frame, in version 0 to 5. Version 5 expects no particular cluster or broker."""
     payload = encode_request_header(ApiKey.API_VERSIONS, version, correlation_id, client_id)
     if version >= 3:
-        payload += compact_string(request.software_name) + compact_string(request.software_version) + b"\x00"
+        payload += compact_string(request.software_name) + compact_string(request.software_version)
+        if version >= 5:
+            payload += b"\x00" + _INT32.pack(-1)
+        payload += b"\x00"
     return _INT32.pack(len(payload)) + payload
 
 
@@ -75,10 +83,18 @@ def _read(version: int, body: bytes) -> ApiVersionsResponse:
         reader.tags()
     if version >= 1:
         reader.int32()
-    finalized = reader.tags().get(_FINALIZED_FEATURES)
+    tags = reader.tags()
+    finalized = tuple((name, level) for name, level, _ in _features(tags.get(_FINALIZED_FEATURES)))
+    return ApiVersionsResponse(
+        error_code, tuple(versions), finalized, _features(tags.get(_SUPPORTED_FEATURES))
+    )
+
+
+def _features(reader: Reader | None) -> tuple[tuple[str, int, int], ...]:
+    if reader is None:
+        return ()
     features = []
-    for _ in finalized.items() if finalized is not None else ():
-        name, level, _ = finalized.string(), finalized.int16(), finalized.int16()  # type: ignore[union-attr]
-        finalized.tags()  # type: ignore[union-attr]
-        features.append((name, level))
-    return ApiVersionsResponse(error_code, tuple(versions), tuple(features))
+    for _ in reader.items():
+        features.append((reader.string(), reader.int16(), reader.int16()))
+        reader.tags()
+    return tuple(features)
