@@ -23,6 +23,7 @@ from metadata.delta import MetadataDelta, PartitionDelta, changes_for
 from metadata.image import EMPTY_IMAGE, INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicsImage
 from replication.due_changes import DueChanges, Urgency
 from replication.fetches.fetcher import LeaderFetcher
+from replication.fetches.throttles import ByteBudget
 from replication.follower import FollowerRole
 from replication.leader import LeaderRole
 from replication.outbox import PendingWork
@@ -69,6 +70,7 @@ class Replicas:
         self.local_id = local_id
         self.outbox = outbox
         self.fetchers: dict[int, LeaderFetcher] = {}
+        self._follower_budget = ByteBudget()
         self._host = host
         self._settings = settings
         self._on_fetcher = on_fetcher
@@ -138,6 +140,10 @@ class Replicas:
         """The epoch of a broker that may join an ISR now, else None (see `BrokerEpochs`)."""
         broker = self._image.brokers.get(broker_id)
         return broker.epoch if broker is not None and broker.active else None
+
+    def _is_in_sync(self, partition: LocalReplica) -> bool:
+        image = self._image.topics.partition(partition.topic, partition.index)
+        return image is not None and self.local_id in image.isr
 
     # -- metadata ---------------------------------------------------------------------------------
 
@@ -289,6 +295,8 @@ class Replicas:
         partition.update(image, self.broker_epoch_if_eligible, now)
         after = partition.role
         if before == after:
+            if isinstance(after, FollowerRole) and self.fetchers[after.leader_id].resume(partition):
+                self._fetchers_changed[after.leader_id] = None
             return
         if isinstance(before, FollowerRole):
             self.fetchers[before.leader_id].unfollow(partition.key)
@@ -297,7 +305,9 @@ class Replicas:
                 partition.needs_comparison = False  # the new leader has followed this log
             fetcher = self.fetchers.get(after.leader_id)
             if fetcher is None:
-                fetcher = LeaderFetcher(after.leader_id, self.local_id)
+                fetcher = LeaderFetcher(
+                    after.leader_id, self.local_id, self._follower_budget, self._is_in_sync
+                )
                 self.fetchers[after.leader_id] = fetcher
             fetcher.follow(partition)
         for role in (before, after):

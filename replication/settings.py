@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from replication.fetches.throttles import ThrottleRule
+
 
 class ReplicationSettings(msgspec.Struct, frozen=True):
     """The topic's and the broker's settings that replication obeys. Times in seconds."""
@@ -12,3 +14,5 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     replica_lag_time_max: float = 30.0
     sync_before_acknowledging: bool = False
     """With flush.messages=1 only synced records are acknowledged, so they survive a total power cut."""
+    leader_throttle: ThrottleRule | None = None
+    follower_throttle: ThrottleRule | None = None

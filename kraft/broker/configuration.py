@@ -18,6 +18,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.image import ConfigsImage, MetadataImage
+from replication.fetches.throttles import ThrottleRule, throttle_rule
 from replication.settings import ReplicationSettings
 
 _BROKER_ONLY = {
@@ -122,6 +123,14 @@ class BrokerConfiguration:
             min_insync_replicas=min_isr,
             replica_lag_time_max=self.seconds("replica.lag.time.max.ms"),
             sync_before_acknowledging=log.flush_messages == 1,
+            leader_throttle=self._throttle(
+                image, "leader.replication.throttled.rate", values["leader.replication.throttled.replicas"]
+            ),
+            follower_throttle=self._throttle(
+                image,
+                "follower.replication.throttled.rate",
+                values["follower.replication.throttled.replicas"],
+            ),
         )
         resolved = _Resolved(tuple(layers), log, replication)
         if len(self._topics) > 2 * len(image.topics) + _FEW:
@@ -129,6 +138,10 @@ class BrokerConfiguration:
             self._topics = {name: each for name, each in self._topics.items() if name in present}
         self._topics[whose] = resolved
         return resolved
+
+    def _throttle(self, image: MetadataImage, rate_key: str, replicas: ConfigValue) -> ThrottleRule | None:
+        assert isinstance(replicas, tuple)
+        return throttle_rule(self.current(image, rate_key), replicas, self._node_id) if replicas else None
 
     @staticmethod
     def _log_config(values: Mapping[str, ConfigValue], layers: ConfigLayers) -> LogConfig:

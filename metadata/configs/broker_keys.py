@@ -126,7 +126,7 @@ REPLICA_FETCHING: Final = (
             name,
             _LONG,
             LONG_MAX,
-            f"Bytes a second {what}. Accepted, without effect.",
+            f"Bytes a second {what}.",
             _NATURAL,
             update=Update.PER_BROKER,
         )
@@ -135,7 +135,7 @@ REPLICA_FETCHING: Final = (
             ("follower.replication.throttled.rate", "that this broker's throttled replicas fetch"),
             (
                 "replica.alter.log.dirs.io.max.bytes.per.second",
-                "that may be copied between log directories of a broker",
+                "that may be copied between log directories of a broker. Accepted, without effect",
             ),
         )
     ),

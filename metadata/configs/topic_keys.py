@@ -248,14 +248,14 @@ REPLICATION: Final = (
         "leader.replication.throttled.replicas",
         ConfigType.LIST,
         (),
-        "Replicas whose replication is throttled at the leader. Accepted, without effect.",
+        "Replicas whose replication is throttled at the leader. In-sync followers are exempt.",
         ThrottledReplicas(),
     ),
     ConfigKey(
         "follower.replication.throttled.replicas",
         ConfigType.LIST,
         (),
-        "Replicas whose replication is throttled at the follower. Accepted, without effect.",
+        "Replicas whose replication is throttled at the follower. In-sync followers are exempt.",
         ThrottledReplicas(),
     ),
 )

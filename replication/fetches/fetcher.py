@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import islice
 
 from msgspec.structs import replace
@@ -19,6 +19,7 @@ from replication.fetches.fetch_messages import (
     ReplicaFetch,
     ReplicaFetchReply,
 )
+from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.follower import FollowerRole
 from replication.partition import LocalReplica
 
@@ -38,12 +39,17 @@ _FEW_BATCHES = BATCHES_A_STEP * BATCH_OVERHEAD
 class LeaderFetcher:
     """Builds fetch requests for `leader_id` and applies the replies. At most one request is in flight."""
 
-    def __init__(self, leader_id: int, local_id: int) -> None:
+    def __init__(
+        self, leader_id: int, local_id: int, budget: ByteBudget, is_in_sync: Callable[[LocalReplica], bool]
+    ) -> None:
         self.leader_id = leader_id
         self.local_id = local_id
         self.partitions: dict[TopicIdPartition, LocalReplica] = {}
         self.uncompared: list[LocalReplica] = []
         """The replicas of the latest request that need a comparison first (see `reused_epochs`)."""
+        self._budget = budget
+        self._is_in_sync = is_in_sync
+        self._has_overdrawn = False
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._changed: dict[TopicIdPartition, None] = {}
@@ -65,6 +71,14 @@ class LeaderFetcher:
         self._ask_when_held(partition)
         self._retry_at.pop(partition.key, None)
         self._retry_after.pop(partition.key, None)
+
+    def resume(self, partition: LocalReplica) -> bool:
+        """End the pause of a throttled replica that has joined the ISR; returns whether it was paused."""
+        is_paused = partition.settings.follower_throttle is not None and partition.key in self._retry_at
+        if is_paused and self._is_in_sync(partition):
+            self.follow(partition)
+            return True
+        return False
 
     def unfollow(self, key: TopicIdPartition) -> None:
         """Stop fetching a partition."""
@@ -95,6 +109,10 @@ class LeaderFetcher:
             del self._retry_at[key]
             if key not in self._unsynced:
                 self._changed[key] = None
+        if self._has_overdrawn:
+            self._has_overdrawn = False
+            for key in tuple(self._asked):
+                self._pause_if_throttled(self.partitions[key], now)
         changed: list[FetchFrom] = []
         self.uncompared.clear()
         for key in _taken(self._changed):
@@ -103,7 +121,7 @@ class LeaderFetcher:
                 continue
             if partition.needs_comparison:
                 self._to_compare[key] = None
-            else:
+            elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
                 self._ask(partition, changed)
         if self._to_compare:
             self.uncompared = [self.partitions[key] for key in _taken(self._to_compare, MOST_COMPARED)]
@@ -133,6 +151,28 @@ class LeaderFetcher:
             if self._asked.pop(key, None) is not None:
                 self._retry_later(key, now)
         return replace(request, changed=[asked for asked in request.changed if asked.key not in withheld])
+
+    def _throttled_rate(self, partition: LocalReplica) -> int | None:
+        """The rate that limits a replica. A replica beyond the high watermark is about to join the ISR."""
+        rule = partition.settings.follower_throttle
+        if rule is None or not rule.covers(partition.index) or self._is_in_sync(partition):
+            return None
+        return None if partition.log.end_offset > partition.high_watermark else rule.rate
+
+    def _pause_if_throttled(self, partition: LocalReplica, now: float) -> bool:
+        """Take a throttled partition out of the session while the budget is overdrawn."""
+        rate = self._throttled_rate(partition)
+        if rate is None or not self._budget.is_overdrawn(rate, now):
+            return False
+        if self._asked.pop(partition.key, None) is not None:
+            self._dropped[partition.key] = None
+        self._retry_at[partition.key] = now + THROTTLE_PAUSE
+        return True
+
+    def _charge(self, partition: LocalReplica, size: int, now: float) -> None:
+        if size and (rate := self._throttled_rate(partition)) is not None:
+            self._budget.spend(size, rate, now)
+            self._has_overdrawn = self._budget.is_overdrawn(rate, now)
 
     def _ask(self, partition: LocalReplica, changed: list[FetchFrom]) -> None:
         if isinstance(partition.role, FollowerRole):
@@ -223,6 +263,8 @@ class LeaderFetcher:
             self._asked.pop(partition.key)
             self._retry_later(partition.key, now)
             return
+        if partition.settings.follower_throttle is not None:
+            self._charge(partition, len(records), now)
         if len(records) and partition.log.end_offset == end:
             # All batches are from a later leader epoch; wait for the metadata.
             self._asked.pop(partition.key)

@@ -22,6 +22,8 @@ from replication.fetches.fetch_messages import (
     ReplicaFetch,
     ReplicaFetchReply,
 )
+from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
+from replication.leader import LeaderRole
 from replication.log_starts import heard_log_start
 from replication.partition import LocalReplica
 
@@ -49,7 +51,7 @@ class _Fetching(msgspec.Struct):
 class ReplicaSession:
     """One follower's session. `wake` is called when a waiting fetch may have something to return."""
 
-    def __init__(self, replica_id: int, session_id: int) -> None:
+    def __init__(self, replica_id: int, session_id: int, budget: ByteBudget) -> None:
         self.replica_id = replica_id
         self.session_id = session_id
         self.epoch = 0
@@ -61,6 +63,10 @@ class ReplicaSession:
         apart from `_news`."""
         self._backlog_first = False
         self._errors: list[FetchedPartition] = []
+        self._budget = budget
+        self._paused: dict[TopicIdPartition, None] = {}
+        """Throttled partitions, which the first request after `_resume_at` queues again."""
+        self._received_at = self._resume_at = 0.0
 
     def notify(self, partition: LocalReplica) -> None:
         """Note that `partition` may have new records or a new role (see `Watcher`)."""
@@ -80,6 +86,11 @@ class ReplicaSession:
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> None:
         """Amend the session and take every new fetch offset as the follower's acknowledgement."""
         self.epoch = request.session_epoch
+        self._received_at = now
+        if self._paused and now >= self._resume_at:
+            paused, self._paused = self._paused, {}
+            for key in filter(self._fetching.__contains__, paused):
+                self._enqueue(key, self._fetching[key])
         for key in request.dropped:
             self._forget(key)
         for asked in request.changed:
@@ -197,6 +208,8 @@ class ReplicaSession:
             if fetching is None or fetching.unanswered:
                 self._dequeue(key)
                 continue
+            if fetching.partition.settings.leader_throttle is not None and self._pause_if_throttled(fetching):
+                continue
             try:
                 entry, records = self._look_at(fetching, room, at_least_one=not slices)
             except KafkaError as error:
@@ -224,6 +237,25 @@ class ReplicaSession:
                 fetching.unanswered = entry.size > 0
         return ReplicaFetchReply(ErrorCode.NONE, self.session_id, entries), slices
 
+    def _throttled_rate(self, fetching: _Fetching) -> int | None:
+        """The rate that limits a follower, if it lacks committed records and is outside the ISR."""
+        partition = fetching.partition
+        rule, role = partition.settings.leader_throttle, partition.role
+        if rule is None or not rule.covers(partition.index) or not isinstance(role, LeaderRole):
+            return None
+        is_behind = fetching.asked.offset < partition.high_watermark
+        return rule.rate if is_behind and self.replica_id not in role.isr.maximal else None
+
+    def _pause_if_throttled(self, fetching: _Fetching) -> bool:
+        rate = self._throttled_rate(fetching)
+        if rate is None or not self._budget.is_overdrawn(rate, self._received_at):
+            return False
+        if not self._paused:
+            self._resume_at = self._received_at + THROTTLE_PAUSE
+        self._paused[fetching.asked.key] = None
+        self._dequeue(fetching.asked.key)
+        return True
+
     def _look_at(
         self, fetching: _Fetching, room: int, *, at_least_one: bool
     ) -> tuple[FetchedPartition, LogSlice]:
@@ -233,6 +265,11 @@ class ReplicaSession:
         partition.leads()
         partition.check_epoch(asked.leader_epoch)
         records = partition.read_for_follower(asked.offset, room, at_least_one=at_least_one)
+        if (
+            partition.settings.leader_throttle is not None
+            and (rate := self._throttled_rate(fetching)) is not None
+        ):
+            self._budget.spend(records.size, rate, self._received_at)
         start = partition.log.start_offset
         return FetchedPartition(
             *asked.key, ErrorCode.NONE, partition.high_watermark, start, records.size
@@ -256,6 +293,7 @@ class ReplicaSessions:
     def __init__(self, first_session_id: int) -> None:
         self._next_id = max(first_session_id, NEW_SESSION + 1)
         self._sessions: dict[int, ReplicaSession] = {}
+        self._budget = ByteBudget()
 
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> ReplicaSession:
         """Find or create the follower's session, and apply the request.
@@ -267,7 +305,7 @@ class ReplicaSessions:
         if request.session_id == NEW_SESSION:
             if session is not None:
                 self._end(session)
-            session = ReplicaSession(request.replica_id, self._next_id)
+            session = ReplicaSession(request.replica_id, self._next_id, self._budget)
             self._next_id += 1
             self._sessions[request.replica_id] = session
         elif session is None or session.session_id != request.session_id:

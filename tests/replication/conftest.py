@@ -16,6 +16,7 @@ import pytest
 from kafkawire.batches.builder import build_batch
 from kafkawire.batches.header import headers
 from kafkawire.errors import ErrorCode, KafkaError
+from kraft.broker.configuration import BrokerConfiguration
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log, LogAppendInfo
@@ -107,8 +108,9 @@ class Host:
 class Settings:
     """The topic's settings as the image and the broker's file (`static`) have them (see `TopicSettings`)."""
 
-    def __init__(self, static: Mapping[str, str]) -> None:
+    def __init__(self, broker_id: int, static: Mapping[str, str]) -> None:
         self._static = static
+        self._broker = BrokerConfiguration(broker_id, static)
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         values = image.configs.topic(topic)
@@ -124,10 +126,13 @@ class Settings:
         layers = ConfigLayers(values, {}, image.configs.cluster_defaults, self._static)
         min_isr = resolve(TOPIC_KEYS["min.insync.replicas"], layers).value
         assert isinstance(min_isr, int)
+        resolved = self._broker.replication_settings(image, topic)
         return ReplicationSettings(
             min_insync_replicas=min_isr,
             replica_lag_time_max=LAG,
             sync_before_acknowledging=values.get("flush.messages") == "1",
+            leader_throttle=resolved.leader_throttle,
+            follower_throttle=resolved.follower_throttle,
         )
 
 
@@ -148,7 +153,7 @@ class Broker:
         self.fetchers_told = []
         self.cuts = []
         outbox = PendingWork(lambda: None, self.cuts.append)
-        settings = Settings(self.static)
+        settings = Settings(self.broker_id, self.static)
         self.replicas = Replicas(self.broker_id, self.host, settings, outbox, self.fetchers_told.append)
         self.sessions = ReplicaSessions(1)
 

@@ -1,0 +1,63 @@
+"""Limits the bytes a second that replicas outside the ISR copy (KIP-73).
+
+A broker has one budget as a leader and one as a follower. A fetch may overdraw a budget, and throttled
+replicas then pause until the debt is paid. In-sync replicas are neither paused nor charged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+THROTTLE_PAUSE: Final = 0.25
+"""Seconds after which a paused replica is considered again. The rate may have changed meanwhile."""
+BURST: Final = 1.0
+"""Seconds of unused rate that a budget saves, which make up for pauses and fetch waits."""
+_UNLIMITED: Final = 2**63 - 1
+
+
+class ThrottleRule(msgspec.Struct, frozen=True):
+    """A broker's rate in bytes a second, and a topic's throttled partitions there; None stands for all."""
+
+    rate: int
+    partitions: frozenset[int] | None = None
+
+    def covers(self, index: int) -> bool:
+        """Whether a partition is throttled."""
+        return self.partitions is None or index in self.partitions
+
+
+def throttle_rule(rate: int, replicas: Sequence[str], broker_id: int) -> ThrottleRule | None:
+    """The rule of a valid `….throttled.replicas` list; None if the list throttles nothing on this broker."""
+    if rate >= _UNLIMITED:
+        return None
+    if "*" in replicas:
+        return ThrottleRule(rate)
+    pairs = (map(int, each.split(":")) for each in replicas if len(each) < 100)  # int() refuses long texts
+    partitions = frozenset(index for index, broker in pairs if broker == broker_id)
+    return ThrottleRule(rate, partitions) if partitions else None
+
+
+class ByteBudget:
+    """A token bucket. A new rate starts without debt or savings."""
+
+    def __init__(self) -> None:
+        self._rate = -1
+        self._balance = 0.0
+        self._refilled_at = 0.0
+
+    def is_overdrawn(self, rate: int, now: float) -> bool:
+        """Whether throttled replicas must pause."""
+        self.spend(0, rate, now)
+        return self._balance < 0
+
+    def spend(self, size: int, rate: int, now: float) -> None:
+        """Charge bytes that were copied."""
+        if rate != self._rate:
+            self._rate, self._balance, self._refilled_at = rate, 0.0, now
+        elif now > self._refilled_at:
+            self._balance = min(rate * BURST, self._balance + rate * (now - self._refilled_at))
+            self._refilled_at = now
+        self._balance -= size

@@ -1,0 +1,100 @@
+"""Replication throttles in virtual time: broker 3 catches up while it is outside the ISR."""
+
+from __future__ import annotations
+
+import pytest
+
+from replication.fetches.throttles import BURST, ByteBudget, ThrottleRule, throttle_rule
+from tests.replication.conftest import Bench
+
+RATE = 10_000
+FETCH = 2500
+SIDES = pytest.mark.parametrize("side", ["leader", "follower"])
+
+
+def behind(side: str, replicas: list[tuple[int, ...]], records: int, throttled: str = "*") -> Bench:
+    bench = Bench(brokers={f"{side}.replication.throttled.rate": str(RATE)})
+    bench.create(*replicas, **{f"{side}_replication_throttled_replicas": throttled})
+    followers = {each[1] for each in replicas}
+    bench.fence(*followers)
+    bench.hear()
+    for index, each in enumerate(replicas):
+        for _ in range(records):
+            bench.produce(each[0], bytes(1000), index=index)
+    bench.unfence(*followers)
+    bench.hear()
+    return bench
+
+
+def copied(bench: Bench, seconds: int, *pairs: tuple[int, ...]) -> int:
+    """The bytes of twenty fetches a second for each (leader, follower)."""
+    total = 0
+    for _ in range(20 * seconds):
+        total += sum(
+            len(bench.fetch(follower, leader, max_bytes=FETCH).content) for leader, follower in pairs
+        )
+        bench.now += 0.05
+    return total
+
+
+@pytest.mark.parametrize(
+    ("side", "replicas"),
+    [
+        ("leader", [(1, 3)]),
+        ("follower", [(1, 3)]),
+        ("leader", [(1, 3)] * 50),
+        ("follower", [(1, 3)] * 50),
+        ("leader", [(1, 2), (1, 3)]),
+        ("follower", [(1, 3), (2, 3)]),
+    ],
+)
+def test_a_broker_keeps_its_rate_and_the_replicas_catch_up(
+    side: str, replicas: list[tuple[int, ...]]
+) -> None:
+    bench, pairs = behind(side, replicas, 100 // len(replicas)), sorted(set(replicas))
+    assert copied(bench, 5, *pairs) == pytest.approx(5 * RATE, abs=2 * FETCH)
+    copied(bench, 7, *pairs)
+    bench.alter(1)
+    bench.alter(2)
+    assert all(len(bench.state(index).isr) == 2 for index in range(len(replicas)))
+
+
+@SIDES
+def test_an_in_sync_replica_goes_on_while_another_is_paused(side: str) -> None:
+    bench = behind(side, [(1, 3), (1, 3)], 0)
+    for _ in range(3):
+        bench.produce(1, bytes(10 * RATE), index=1)
+    assert len(bench.fetch(3, 1, max_bytes=FETCH).content) > 10 * RATE
+    bench.alter(1)
+    bench.hear()
+    for _ in range(3):
+        appended = bench.produce(1, bytes(10 * RATE))
+        bench.fetch(3, 1, times=2)
+        assert bench.awaiting(1, appended) is None
+    assert (len(bench.state().isr), bench.partition(3, 1).log.end_offset) == (2, 1)
+
+
+@SIDES
+def test_a_removed_throttle_ends_the_pause(side: str) -> None:
+    bench = behind(side, [(1, 3)], 200, "0:1,0:3")
+    bench.fetch(3, 1, max_bytes=10 * RATE)
+    assert copied(bench, 1, (1, 3)) == 0
+    bench.configure(**{f"{side}_replication_throttled_replicas": "0:2,1:1,1:3"})
+    bench.hear()
+    assert copied(bench, 1, (1, 3)) > 2 * RATE
+
+
+def test_a_rule_needs_a_rate_and_a_replica_of_this_broker() -> None:
+    assert throttle_rule(5, ("0:1", "2:1", "3:11", "9" * 5000 + ":1"), 1) == ThrottleRule(
+        5, frozenset({0, 2})
+    )
+    assert throttle_rule(5, ("0:2",), 1) is None
+    assert throttle_rule(2**63 - 1, ("*",), 1) is None
+
+
+def test_a_budget_saves_little_and_forgets_the_debt_of_another_rate() -> None:
+    budget = ByteBudget()
+    budget.spend(0, RATE, 0)
+    budget.spend(int(RATE * BURST) + 1, RATE, 1000)
+    assert budget.is_overdrawn(RATE, 1000)
+    assert not budget.is_overdrawn(RATE + 1, 1000)
