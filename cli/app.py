@@ -14,7 +14,7 @@ import typer
 
 from cli.frame.help import HelpedCommand
 from cli.frame.root import RootGroup
-from cli.options import BootstrapServer, ConfigFile, ConfigOverrides, OfTopic
+from cli.options import ConfigFile, ConfigOverrides, OfTopic
 
 app = typer.Typer(
     name="kraft-node",
@@ -148,17 +148,3 @@ def show_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: O
     from cli.configs import ConfigsOptions, show
 
     raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))
-
-
-@app.command()
-def cluster(
-    bootstrap_server: BootstrapServer = "localhost:9092",
-    timeout: Annotated[float, typer.Option(min=0.1, help="Seconds to wait for a node's response")] = 1.25,
-) -> None:
-    """Show the nodes of a cluster, and diagnose its problems.
-
-    Exit status: 0 healthy, 1 no broker responds, 3 degraded, 4 partly unavailable.
-    """
-    from cli.cluster.screen import show
-
-    raise typer.Exit(show(bootstrap_server, timeout))

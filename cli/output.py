@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import sys
 
+from kraft.operations.safe_text import counted as counted  # noqa: PLC0414
+
 
 def discard_output() -> None:
     """Send further output nowhere, including the buffer that Python flushes at exit."""
@@ -17,8 +19,3 @@ def announce(line: str) -> None:
         print(line, flush=True)
     except OSError:
         discard_output()
-
-
-def counted(count: int, noun: str) -> str:
-    """`1 topic`, `2 topics`."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"

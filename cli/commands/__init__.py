@@ -29,7 +29,11 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "users": NounEntry("cli.commands.access.users", "Create and delete SCRAM users; set passwords."),
         "acls": NounEntry("cli.commands.access.acls", "List, grant and revoke permissions."),
     },
-    "Cluster": {},
+    "Cluster": {
+        "cluster": NounEntry(
+            "cli.commands.cluster.cluster", "Show the nodes, and whether the cluster works."
+        ),
+    },
     "Views and contexts": {
         "context": NounEntry(
             "cli.commands.context", "Name clusters, store their credentials, and protect them."

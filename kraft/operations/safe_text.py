@@ -33,3 +33,8 @@ def shortened(text: str, limit: int) -> str:
 def spreadsheet_cell(text: str) -> str:
     """Put an apostrophe before text that a spreadsheet would run as a formula."""
     return f"'{text}" if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text
+
+
+def counted(count: int, noun: str) -> str:
+    """`1 topic`, `2 topics`."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"

@@ -1,24 +1,27 @@
-"""The output of `kraft cluster` and `kraft topics describe`, for given states of a cluster."""
+"""The output of `kraft cluster` for given states of a cluster."""
 
 from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
 
-from cli.cluster.screen import print_survey
-<<<<<<< HEAD
-from cli.cluster.survey import Survey, Unknown
-=======
-from kraft.operations.cluster.survey import Survey, Unknown
-from cli.render import topic_lines
-from cli.tables import print_lines
->>>>>>> b001918 (Add the overview of a cluster and its watcher)
+from cli.commands.cluster.cluster import STATUSES, cluster_view
+from cli.terminal.tables import render
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
 from kraft.client.cluster import Partition, Topic
+from kraft.operations.cluster.overview import overview_of
+from kraft.operations.cluster.survey import Survey, Unknown
+from kraft.operations.errors import FailureKind
 
 Capture = pytest.CaptureFixture[str]
 NOW = 5_000_000
 ONE, TWO = RegisteredBroker(1, "one", 9092, "r1", False), RegisteredBroker(2, "two", 9092, None, False)
+
+
+def print_survey(survey: Survey, *, styled: bool = False) -> int:
+    overview = overview_of(survey)
+    print(render(cluster_view(overview), styled=styled), end="")
+    return STATUSES[overview.health]
 
 
 def quorum(silent_ms: int = 50) -> Quorum:
@@ -62,6 +65,8 @@ def test_a_healthy_cluster_shows_the_spread_of_leaders(capsys: Capture) -> None:
         ({"quorum": quorum(silent_ms=999)}, 0, "103 voter - 50 0"),
         ({"quorum": quorum(silent_ms=1000)}, 3, "103 down - - -"),
         (NO_QUORUM, 4, "unavailable: no quorum: timed out."),
+        ({"quorum": Unknown("ZooKeeper", FailureKind.UNSUPPORTED)}, 0, "healthy"),
+        ({"quorum": Unknown("no ACL", FailureKind.DENIED)}, 0, "healthy"),
         (TWO_FENCED, 3, "degraded: broker 2 is fenced"),
         (TWO_REFUSES, 3, "broker 2 is unreachable: connection refused."),
         (TWO_FENCED | TWO_REFUSES, 3, "2 down two:9092"),
@@ -82,10 +87,8 @@ def test_a_problem_is_named_and_sets_the_exit_status(
 
 @pytest.mark.parametrize("terminal", [False, True])
 @pytest.mark.parametrize("rack", ["[eu-west-1a]", "[/a]", ":smile:", "long " * 40])
-def test_names_are_shown_to_the_letter(
-    capsys: Capture, monkeypatch: pytest.MonkeyPatch, rack: str, terminal: bool
-) -> None:
-    if terminal:
-        monkeypatch.setenv("FORCE_COLOR", "1")
-    print_survey(replace(HEALTHY, brokers=(replace(ONE, host="2001:db8::a:b:1", rack=rack),)))
+def test_names_are_shown_to_the_letter(capsys: Capture, rack: str, terminal: bool) -> None:
+    print_survey(
+        replace(HEALTHY, brokers=(replace(ONE, host="2001:db8::a:b:1", rack=rack),)), styled=terminal
+    )
     assert f"[2001:db8::a:b:1]:9092  {rack}" in capsys.readouterr().out

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kraft.operations.cluster.diagnosis import Health
+from cli.frame.execution import DEGRADED
 from tests.cli.dev_process import bootstrap_in, dev_cluster, pids_in
 
 pytestmark = [pytest.mark.xdist_group("processes")]
@@ -27,7 +27,7 @@ def kraft(bootstrap: str, *arguments: str) -> str:
         env=environment,
     )
     # `kraft cluster` may see a controller that has only just started, and is not yet linked to the others.
-    assert done.returncode in (Health.HEALTHY, Health.DEGRADED), done
+    assert done.returncode in (0, DEGRADED), done
     return done.stdout
 
 

@@ -14,7 +14,7 @@ from cli.terminal.tables import Block, Cell, Styled, Table, ids
 from kraft.operations.cluster.diagnosis import Health
 from kraft.operations.cluster.overview import ClusterOverview, LaggingPartition, describe_cluster
 from kraft.operations.cluster.quorum import QuorumOverview
-from kraft.operations.units import counted
+from kraft.operations.safe_text import counted
 
 STATUSES: Final = {Health.HEALTHY: 0, Health.DEGRADED: DEGRADED, Health.UNAVAILABLE: UNAVAILABLE}
 _COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Health.UNAVAILABLE: "red"}
@@ -68,7 +68,9 @@ def broker_table(overview: ClusterOverview) -> Table:
         state = Styled(each.state, "" if each.state == "up" else "bold red")
         lag = lags.get(each.node_id) if each.state == "up" else None
         rows.append([each.node_id, state, each.address, each.rack, *known, lag])
-    return Table(("broker", "state", "address", "rack", "leads", "preferred", "replicas", "in sync", "behind"), rows)
+    return Table(
+        ("broker", "state", "address", "rack", "leads", "preferred", "replicas", "in sync", "behind"), rows
+    )
 
 
 def _label(health: Health) -> Styled:

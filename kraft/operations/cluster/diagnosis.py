@@ -9,10 +9,10 @@ from typing import Final, Literal
 
 import msgspec
 
-from kraft.operations.cluster.survey import Survey, Unknown
-from kraft.operations.units import counted
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
 from kraft.client.cluster import Partition
+from kraft.operations.cluster.survey import Survey, Unknown
+from kraft.operations.safe_text import counted
 
 NodeState = Literal["up", "fenced", "unreachable", "down"]
 Shortage = Literal["offline", "under-min-isr", "under-replicated"]

@@ -11,7 +11,14 @@ from msgspec.structs import replace
 
 from kraft.client.cluster import Partition
 from kraft.operations.cluster.diagnosis import (
-    Health, NodeState, Shortage, Symptom, broker_state, diagnose, shortage, under_replicated,
+    Health,
+    NodeState,
+    Shortage,
+    Symptom,
+    broker_state,
+    diagnose,
+    shortage,
+    under_replicated,
 )
 from kraft.operations.cluster.quorum import QuorumOverview, quorum_overview
 from kraft.operations.cluster.survey import Survey, Unknown, address_of, take_survey
@@ -103,7 +110,9 @@ def quorum_of(survey: Survey) -> QuorumOverview | None:
 def _lagging(survey: Survey, topic: str, each: Partition) -> LaggingPartition:
     behind = tuple(node for node in each.replicas if node not in each.isr or node in survey.unreachable)
     state = shortage(survey, topic, each)
-    return LaggingPartition(topic, each.index, state, each.leader, each.leader_epoch, each.replicas, each.isr, behind)
+    return LaggingPartition(
+        topic, each.index, state, each.leader, each.leader_epoch, each.replicas, each.isr, behind
+    )
 
 
 def _brokers(survey: Survey, partitions: Sequence[Partition]) -> dict[int, NodeOverview]:
@@ -114,16 +123,26 @@ def _brokers(survey: Survey, partitions: Sequence[Partition]) -> dict[int, NodeO
     nodes = {node: NodeOverview(node, ("broker",), "down") for node in replicas}
     for each in survey.brokers:
         state, address = broker_state(survey, each), address_of(each.host, each.port)
-        nodes[each.node_id] = NodeOverview(each.node_id, ("broker",), state, address=address, rack=each.rack or None)
+        nodes[each.node_id] = NodeOverview(
+            each.node_id, ("broker",), state, address=address, rack=each.rack or None
+        )
     return {
-        key: replace(node, leaders=leaders[key], preferred=preferred[key], replicas=replicas[key], in_sync=in_sync[key])
+        key: replace(
+            node, leaders=leaders[key], preferred=preferred[key], replicas=replicas[key], in_sync=in_sync[key]
+        )
         for key, node in nodes.items()
     }
 
 
-def _with_controllers(brokers: dict[int, NodeOverview], quorum: QuorumOverview | None) -> tuple[NodeOverview, ...]:
+def _with_controllers(
+    brokers: dict[int, NodeOverview], quorum: QuorumOverview | None
+) -> tuple[NodeOverview, ...]:
     nodes = brokers.copy()
     for voter in quorum.voters if quorum else ():
-        node = nodes.get(voter.node_id) or NodeOverview(voter.node_id, (), "down" if voter.state == "down" else "up")
-        nodes[voter.node_id] = replace(node, roles=(*node.roles, "controller"), active_controller=voter.state == "active")
+        node = nodes.get(voter.node_id) or NodeOverview(
+            voter.node_id, (), "down" if voter.state == "down" else "up"
+        )
+        nodes[voter.node_id] = replace(
+            node, roles=(*node.roles, "controller"), active_controller=voter.state == "active"
+        )
     return tuple(nodes[key] for key in sorted(nodes))

@@ -64,7 +64,9 @@ def quorum_overview(quorum: Quorum) -> QuorumOverview:
     voters = tuple(node(each, _role(quorum, each)) for each in _by_id(quorum.voters))
     observers = tuple(node(each, "observer") for each in _by_id(quorum.observers))
     spare = sum(each.state != "down" for each in voters) - (len(voters) // 2 + 1)
-    return QuorumOverview(quorum.leader_id, quorum.epoch, quorum.high_watermark, max(0, spare), voters, observers)
+    return QuorumOverview(
+        quorum.leader_id, quorum.epoch, quorum.high_watermark, max(0, spare), voters, observers
+    )
 
 
 def _role(quorum: Quorum, voter: Voter) -> QuorumRole:

@@ -12,8 +12,17 @@ from kraft.operations.target import Target
 
 IDENTITY_KEYS: Final = frozenset(
     {
-        "advertised.listeners", "advertised.node.listener", "broker.id", "broker.rack", "listeners", "log.dir",
-        "log.dirs", "metadata.log.dir", "node.id", "node.listener", "process.roles",
+        "advertised.listeners",
+        "advertised.node.listener",
+        "broker.id",
+        "broker.rack",
+        "listeners",
+        "log.dir",
+        "log.dirs",
+        "metadata.log.dir",
+        "node.id",
+        "node.listener",
+        "process.roles",
     }
 )
 """Keys in which brokers are meant to differ."""
@@ -49,7 +58,9 @@ class ConfigComparison(msgspec.Struct, frozen=True):
     gaps: tuple[str, ...]
 
 
-async def compare_configs(target: Target, scope: ConfigScope, names: Sequence[str] | None = None) -> ConfigComparison:
+async def compare_configs(
+    target: Target, scope: ConfigScope, names: Sequence[str] | None = None
+) -> ConfigComparison:
     """Compare the named resources, or else all resources of a scope."""
     return comparison_of(await describe_configs(target, scope, names))
 
@@ -61,7 +72,9 @@ def comparison_of(described: ConfigList) -> ConfigComparison:
         for config in resource.configs:
             by_key.setdefault(config.key, {})[resource.name] = config
     compared = (_difference(key, by_key[key]) for key in sorted(by_key))
-    differences = tuple(each for each in compared if len(each.variants) > 1 or not each.variants[0].is_default)
+    differences = tuple(
+        each for each in compared if len(each.variants) > 1 or not each.variants[0].is_default
+    )
     names = tuple(each.name for each in described.resources)
     return ConfigComparison(described.scope, names, differences, described.gaps)
 

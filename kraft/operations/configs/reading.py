@@ -11,7 +11,10 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
-from kafkawire.protocol.configs.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
+from kafkawire.protocol.configs.list_config_resources import (
+    ListConfigResourcesRequest,
+    ListConfigResourcesResponse,
+)
 from kraft.operations.errors import FailureKind, OperationError, check, invalid, refusal
 from kraft.operations.requests import ask_any, ask_brokers
 from kraft.operations.target import Target
@@ -41,7 +44,15 @@ class ConfigScope(StrEnum):
 
 
 _DEFAULT: Final = 5
-_SOURCES: Final = {1: "topic", 2: "broker", 3: "cluster", 4: "file", 5: "default", 7: "client-metrics", 8: "group"}
+_SOURCES: Final = {
+    1: "topic",
+    2: "broker",
+    3: "cluster",
+    4: "file",
+    5: "default",
+    7: "client-metrics",
+    8: "group",
+}
 _MILLISECONDS: Final = {"hours": 3_600_000, "minutes": 60_000}
 
 
@@ -81,7 +92,12 @@ class ConfigList(msgspec.Struct, frozen=True):
 
 
 async def describe_configs(
-    target: Target, scope: ConfigScope, names: Sequence[str] | None = None, keys: Sequence[str] = (), *, documented: bool = False,
+    target: Target,
+    scope: ConfigScope,
+    names: Sequence[str] | None = None,
+    keys: Sequence[str] = (),
+    *,
+    documented: bool = False,
 ) -> ConfigList:
     """Describe `keys`, or all keys. Raises OperationError if one of `names` fails.
 
@@ -106,7 +122,9 @@ async def describe_configs(
     return ConfigList(scope, resources, tuple(dict.fromkeys(gaps)))
 
 
-def describe_request(scope: ConfigScope, names: Sequence[str], keys: Sequence[str], documented: bool = False) -> DescribeConfigsRequest:
+def describe_request(
+    scope: ConfigScope, names: Sequence[str], keys: Sequence[str], documented: bool = False
+) -> DescribeConfigsRequest:
     """The request for `keys`, or for all keys."""
     make = DescribeConfigsRequest.DescribeConfigsResource
     resources = [make(scope.resource_type, name, list(keys) or None) for name in names]
@@ -115,7 +133,9 @@ def describe_request(scope: ConfigScope, names: Sequence[str], keys: Sequence[st
 
 def resource_configs(result: _Result) -> ResourceConfigs:
     """Convert a part of a response."""
-    return ResourceConfigs(result.resource_name, tuple(sorted(map(_config, result.configs), key=lambda each: each.key)))
+    return ResourceConfigs(
+        result.resource_name, tuple(sorted(map(_config, result.configs), key=lambda each: each.key))
+    )
 
 
 def _config(entry: _Entry) -> DescribedConfig:
@@ -173,6 +193,8 @@ async def _all_names(target: Target, scope: ConfigScope) -> list[str]:
             await fetch_topics(target, ())
             return [str(each) for each in sorted(target.cluster.brokers)]
     request, since = ListConfigResourcesRequest([scope.resource_type]), int(scope is ConfigScope.GROUP)
-    listed = await ask_any(target, ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse, since=since)
+    listed = await ask_any(
+        target, ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse, since=since
+    )
     check(listed.error_code)
     return sorted(each.resource_name for each in listed.config_resources)

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from kraft.operations.errors import invalid
-from kraft.operations.units import counted
+from kraft.operations.safe_text import counted
 
 SIZE_TOLERANCE: Final = 0.1
 """Brokers whose bytes differ by this share of the mean count as even."""
@@ -101,7 +101,11 @@ class _Layout:
         used = self._racks_of(self._replicas[number])
         return sorted(
             (broker for broker in brokers if broker in self._racks),
-            key=lambda broker: (used.count(self._racks[broker]), self._loads[broker], len(self._hosted[broker])),
+            key=lambda broker: (
+                used.count(self._racks[broker]),
+                self._loads[broker],
+                len(self._hosted[broker]),
+            ),
         )
 
     def resize(self, number: int, factor: int) -> None:
@@ -145,7 +149,9 @@ class _Layout:
                 most = full - empty - tolerance / 2
                 if self._by_size and not may_overshoot:
                     most = min(most, min(full - mean, mean - empty) + tolerance / 2)
-                if any(self._try_move(each, source, destination, most) for each in queues[source, destination]):
+                if any(
+                    self._try_move(each, source, destination, most) for each in queues[source, destination]
+                ):
                     moved = True
                     break
             else:

@@ -78,7 +78,9 @@ class TopicDetail(msgspec.Struct, frozen=True):
     gaps: tuple[str, ...]
 
 
-class _Measures(msgspec.Struct, frozen=True):
+class TopicMeasures(msgspec.Struct, frozen=True):
+    """Offsets, rates and replica sizes by partition."""
+
     starts: dict[PartitionKey, int] = {}
     ends: dict[PartitionKey, int] = {}
     rates: dict[PartitionKey, float] = {}
@@ -94,14 +96,19 @@ async def list_topics(target: Target, *, internal: bool = False, measured: bool 
 
 async def summarize_topics(target: Target, topics: Sequence[Topic], *, measured: bool = True) -> TopicList:
     """The totals of topics whose metadata are at hand."""
-    measures = await _measure(target, topics) if measured and topics else _Measures()
+    measures = await measure_topics(target, topics) if measured and topics else TopicMeasures()
+    return topic_list(topics, measures)
+
+
+def topic_list(topics: Sequence[Topic], measures: TopicMeasures) -> TopicList:
+    """The totals of topics whose measures are at hand."""
     return TopicList(tuple(_summary(topic, _partitions(topic, measures)) for topic in topics), measures.gaps)
 
 
 async def describe_topic(target: Target, name: str, *, measured: bool = True) -> TopicDetail:
     """One topic. Unless `measured`, only the metadata and the configs are read."""
     topic = await require_topic(target, name)
-    measures = await _measure(target, [topic]) if measured else _Measures()
+    measures = await measure_topics(target, [topic]) if measured else TopicMeasures()
     try:
         configs, gaps = await fetch_overrides(target, name), measures.gaps
     except OperationError as error:
@@ -110,7 +117,7 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
     return TopicDetail(_summary(topic, partitions), partitions, configs, gaps)
 
 
-async def _measure(target: Target, topics: Sequence[Topic]) -> _Measures:
+async def measure_topics(target: Target, topics: Sequence[Topic]) -> TopicMeasures:
     """Only partitions with records are asked twice. A silent broker is therefore waited for once."""
     ends, sizes = await asyncio.gather(list_offsets(target, topics, LATEST), replica_sizes(target, topics))
     used = [key for key, end in ends.offsets.items() if end > 0]
@@ -124,10 +131,10 @@ async def _measure(target: Target, topics: Sequence[Topic]) -> _Measures:
         for key, first in (unused | recent.offsets).items()
     }
     gaps = tuple(dict.fromkeys([*ends.gaps, *sizes.gaps, *starts.gaps, *recent.gaps]))
-    return _Measures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps)
+    return TopicMeasures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps)
 
 
-def _partitions(topic: Topic, measures: _Measures) -> tuple[PartitionDetail, ...]:
+def _partitions(topic: Topic, measures: TopicMeasures) -> tuple[PartitionDetail, ...]:
     def detail(partition: Partition) -> PartitionDetail:
         key = topic.name, partition.index
         start, end, sizes = measures.starts.get(key), measures.ends.get(key), measures.sizes.get(key)

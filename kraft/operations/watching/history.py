@@ -59,7 +59,9 @@ class TrafficHistory:
             if group.lag is not None and not group.gaps:
                 points.append(LagPoint(now_ms, group.lag))
 
-    def _add_rates(self, topics: Sequence[Topic], measures: TopicMeasures, seconds: float, now_ms: int) -> None:
+    def _add_rates(
+        self, topics: Sequence[Topic], measures: TopicMeasures, seconds: float, now_ms: int
+    ) -> None:
         def point(records: int, size: int) -> RatePoint:
             return RatePoint(now_ms, round(records / seconds, 2), round(size / seconds, 2))
 
@@ -84,5 +86,7 @@ class TrafficHistory:
                 written = max(0, after.ends[key] - before.ends[key])
                 records[partition.leader] += written
                 if written and key in before.sizes and key in after.sizes:
-                    sizes[partition.leader] += max(0, max(after.sizes[key].values()) - max(before.sizes[key].values()))
+                    sizes[partition.leader] += max(
+                        0, max(after.sizes[key].values()) - max(before.sizes[key].values())
+                    )
         return records, sizes

@@ -12,7 +12,7 @@ from kraft.client.cluster import Partition, Topic
 from kraft.operations.cluster.overview import ClusterOverview
 from kraft.operations.cluster.quorum import QuorumOverview
 from kraft.operations.cluster.survey import Survey, Unknown
-from kraft.operations.units import counted
+from kraft.operations.safe_text import counted
 
 MAX_EVENTS: Final = 200
 MAX_NAMED: Final = 20
@@ -77,7 +77,9 @@ class Timeline:
                 del self._states[node.node_id]
                 yield ClusterEvent(now_ms, "node", f"broker {node.node_id} has left", True, node.node_id)
 
-    def _of_quorum(self, survey: Survey, quorum: QuorumOverview | None, now_ms: int) -> Iterator[ClusterEvent]:
+    def _of_quorum(
+        self, survey: Survey, quorum: QuorumOverview | None, now_ms: int
+    ) -> Iterator[ClusterEvent]:
         previous = -1 if self._quorum is None or self._lacks_quorum else self._quorum.leader_id
         if survey.lacks_quorum and not self._lacks_quorum:
             yield ClusterEvent(now_ms, "controller", "no controller is active", True, -1, previous)
@@ -101,7 +103,9 @@ class Timeline:
         return [leader_event(now_ms, *move, moves[move]) for move in sorted(moves)]
 
 
-def leader_event(time_ms: int, previous: int, leader: int, partitions: Sequence[ElectedPartition]) -> ClusterEvent:
+def leader_event(
+    time_ms: int, previous: int, leader: int, partitions: Sequence[ElectedPartition]
+) -> ClusterEvent:
     """The event of partitions that went from one leader to another."""
     first, count = partitions[0], len(partitions)
     subject = f"{first.topic}-{first.partition}" if count == 1 else counted(count, "partition")
@@ -109,4 +113,6 @@ def leader_event(time_ms: int, previous: int, leader: int, partitions: Sequence[
         text = f"{subject} without a leader after broker {previous}"
     else:
         text = f"broker {leader} leads {subject}" + (f" after broker {previous}" if previous >= 0 else "")
-    return ClusterEvent(time_ms, "leader", text, leader < 0, leader, previous, count, tuple(partitions[:MAX_NAMED]))
+    return ClusterEvent(
+        time_ms, "leader", text, leader < 0, leader, previous, count, tuple(partitions[:MAX_NAMED])
+    )

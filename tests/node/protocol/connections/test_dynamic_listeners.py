@@ -9,12 +9,13 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from kraft.operations.cluster.diagnosis import diagnose
-from kraft.operations.cluster.survey import take_survey
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.client.cluster import Cluster
+from kraft.operations.cluster.diagnosis import diagnose
+from kraft.operations.cluster.survey import take_survey
+from kraft.operations.target import Target
 from kraft.processes import reserve_port
 from metadata.controller.commands.all_commands import AlterConfigOp
 from tests.own_nodes import OwnNodes
@@ -85,6 +86,6 @@ async def test_kraft_cluster_lists_the_brokers_through_an_added_listener(start_n
     assert not await alter(nodes, APPEND, f"B://127.0.0.1:{port}")
     _, writer = await connect(port)
     writer.close()
-    survey = await take_survey(f"127.0.0.1:{port}", 20)
+    survey = await take_survey(Target(f"127.0.0.1:{port}"), 20)
     assert [f"{each.host}:{each.port}" for each in survey.brokers] == [nodes.plan.bootstrap]
     assert not diagnose(survey)
