@@ -166,7 +166,7 @@ class _Layout:
                 yield source, destination
 
     def _candidates(self, broker: int) -> list[int]:
-        """A broker's partitions: first those that move anyway, then the heaviest, with topics taking turns."""
+        """A broker's partitions: first those that move anyway, then the heaviest. Topics take turns."""
         hosted = [(number, self._partitions[number]) for number in sorted(self._hosted[broker])]
         totals, seen = Counter(each.topic for _, each in hosted), Counter[str]()
         ranks = {}

@@ -17,7 +17,7 @@ MAX_TOPIC_POINTS: Final = 60
 
 
 class RatePoint(msgspec.Struct, frozen=True, gc=False):
-    """The writes since the previous point. Bytes are the growth of the logs, so retention hides some bytes."""
+    """The writes since the previous point. Bytes are the logs' growth, so retention hides some bytes."""
 
     time_ms: int
     records_per_second: float
@@ -44,7 +44,7 @@ class TrafficHistory:
         self._measured_at: float | None = None
 
     def take_topics(self, topics: Sequence[Topic], measures: TopicMeasures, now: float, now_ms: int) -> None:
-        """Add the rates since the previous measurement. `now` is monotonic, and `now_ms` labels the points."""
+        """Add the rates since the previous measurement. `now` is monotonic; `now_ms` labels the points."""
         if self._measured_at is not None and now > self._measured_at:
             known = [each for each in topics if self._topic_ids.get(each.name) == each.topic_id]
             self._add_rates(known, measures, now - self._measured_at, now_ms)

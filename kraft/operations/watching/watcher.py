@@ -85,7 +85,7 @@ class ClusterWatcher:
             group.create_task(self._repeat(self._measurements, self._measure))
 
     async def current(self) -> ClusterView:
-        """The latest view; waits for the first view. Raises OperationError while there has been no response."""
+        """The latest view; waits for the first view. Raises OperationError until a broker responds."""
         if self._overview is None or self._measured_ms is None:
             await self._catch_up()
         if self._overview is None:
