@@ -37,7 +37,10 @@ MEASURED = (
     "loop_holds",
     "clients",
 )
-ADMIN = ("large_cluster",)
+ADMIN = (
+    "command_start",
+    "large_cluster",
+)
 NAMES = MEASURED + ADMIN
 """Modules of `measured` and `admin` with a coroutine function `measure`, in the order they run."""
 

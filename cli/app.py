@@ -15,6 +15,7 @@ import typer
 from cli.frame.help import HelpedCommand
 from cli.frame.root import RootGroup
 from cli.options import ConfigFile, ConfigOverrides, OfTopic
+from cli.terminal.streams import current_terminal
 
 app = typer.Typer(
     name="kraft-node",
@@ -33,7 +34,7 @@ def _show_version(asked: bool) -> None:
     if asked:
         from importlib.metadata import version
 
-        typer.echo(version("kraft-node"))
+        current_terminal().show([version("kraft-node")])
         raise typer.Exit
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
@@ -12,6 +13,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.connections import failure_reason
 from kraft.client.errors import SecurityError, SettingsError
 from kraft.sdk.errors import DENIED, ClientError, UsageError
+from kraft.sdk.settings import ClientSettings
 
 
 class FailureKind(StrEnum):
@@ -127,9 +129,9 @@ def explain_failure(error: Exception) -> OperationError:
         case OperationError():
             return error
         case SettingsError() | UsageError():
-            return invalid(error.message)
+            return invalid(_dotted(error.message))
         case SecurityError():
-            return OperationError(FailureKind.DENIED, error.message, code=error.code)
+            return OperationError(FailureKind.DENIED, _dotted(error.message), code=error.code)
         case ClientError():
             return OperationError(refusal(error.code).kind, error.message, code=error.code)
         case KafkaError():
@@ -143,6 +145,12 @@ def explain_failure(error: Exception) -> OperationError:
         case OSError(filename=path) if path is not None:
             return invalid(f"{path}: {failure_reason(error)}", "Check the path and its permissions.")
     return OperationError(FailureKind.UNAVAILABLE, failure_reason(error), _SEE_CLUSTER)
+
+
+def _dotted(message: str) -> str:
+    """Spell the SDK's keywords as the keys of a properties file."""
+    keywords = "|".join(ClientSettings.__annotations__)
+    return re.sub(rf"(?<!\S)({keywords})\b", lambda found: found[0].replace("_", "."), message)
 
 
 @contextmanager

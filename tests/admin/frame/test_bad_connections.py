@@ -1,0 +1,127 @@
+"""A wrong address, a wrong protocol, and a cluster that is partly down."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+import trustme
+
+from kraft.client.cluster import Cluster
+from kraft.local_cluster import plan_cluster
+from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.target import Target
+from kraft.operations.topics.changes import create_topic
+from kraft.operations.unreachable import explain_unreachable
+from kraft.processes import reserve_port
+from tests.admin.support import PATIENCE, CommandRunner, only_apache, until
+from tests.own_nodes import OwnNodes
+from tests.sdk.servers.apache import ApacheKafka
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("-b 127.0.0.1:99999", "Write it like localhost:9092."),
+        ("-b ''", "is not host:port"),
+        ("-b '127.0.0.1:1 127.0.0.1:2'", "Separate addresses by commas."),
+        ("-X security.protcol=SSL", "Did you mean security.protocol?"),
+        ("-X sasl.username=ann", "Set sasl.username and sasl.password"),
+        ("--command-config missing.properties", "cannot read missing.properties"),
+        ("--timeout nan", "out of range"),
+    ],
+)
+def test_a_wrong_option_is_one_line(offline_cli: CommandRunner, flags: str, message: str) -> None:
+    (line,) = offline_cli(f"topics list -b 127.0.0.1:{reserve_port()} {flags}", status=2).stderr.splitlines()
+    assert message in line
+
+
+async def test_an_unknown_host_is_named_as_the_cause() -> None:
+    async def dial(*_: object) -> None:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    address = f"127.0.0.1:{reserve_port()}"
+    async with Cluster(address, dial=dial) as cluster:
+        with pytest.raises(OSError) as failure:
+            await cluster.refresh()
+    error = await explain_unreachable(address, cluster.options, failure.value)
+    assert "not known. Check the host's name" in str(error)
+
+
+def test_a_silent_listener_is_given_up(offline_cli: CommandRunner) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        failed = offline_cli(
+            f"topics delete t --timeout 0.02 -b 127.0.0.1:{silent.getsockname()[1]}", status=1
+        )
+    assert failed.stderr.endswith("or raise --timeout.\n")
+
+
+def test_tls_on_a_plain_port(cli: CommandRunner) -> None:
+    failed = cli("topics list -X security.protocol=SSL", status=1)
+    assert failed.stderr.endswith("does not use TLS. Pass -X security.protocol=PLAINTEXT.\n")
+
+
+async def test_a_tls_port_without_tls_or_without_trust(offline_cli: CommandRunner) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    trustme.CA().issue_cert("127.0.0.1").configure_cert(context)
+    async with await asyncio.get_running_loop().create_server(
+        asyncio.Protocol, "127.0.0.1", 0, ssl=context
+    ) as server:
+        line = f"topics list --timeout {PATIENCE} -b 127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        assert "TLS. Pass -X security.protocol=SSL" in (await offline_cli.run(line, status=1)).stderr
+        untrusted = await offline_cli.run(f"{line} -X security.protocol=SSL", status=5)
+        assert "ssl.truststore.location" in untrusted.stderr
+
+
+@only_apache
+@pytest.mark.parametrize(("listener", "finding"), [("SSL", "TLS"), ("SASL_PLAINTEXT", "SASL login")])
+def test_a_secured_listener_without_settings(
+    cli: CommandRunner, apache_kafka: ApacheKafka, listener: str, finding: str
+) -> None:
+    (line,) = cli("topics list -b", apache_kafka.addresses[listener], status=1).stderr.splitlines()
+    assert finding in line
+
+
+@pytest.mark.cluster
+def test_the_port_of_a_controller(offline_cli: CommandRunner, kraft_plan) -> None:
+    address = f"127.0.0.1:{kraft_plan.nodes[0].node_port}"
+    assert "speaks HTTP" in offline_cli(f"topics list --timeout {PATIENCE} -b {address}", status=1).stderr
+
+
+async def test_a_cluster_that_starts_late_then_loses_a_broker_and_its_quorum(
+    offline_cli: CommandRunner, tmp_path: Path
+) -> None:
+    plan = plan_cluster(1, 2, tmp_path)
+    controller, first, second = plan.nodes
+    address = f"127.0.0.1:{first.kafka_port}"
+    topics = f"-b {address} --timeout {PATIENCE} topics"
+
+    async def printed(line: str, expected: str) -> bool:
+        return (await offline_cli.run(f"{topics} {line}")).stdout == expected
+
+    async with AsyncExitStack() as stack:
+        nodes = OwnNodes(plan, stack, tmp_path)
+        await asyncio.gather(offline_cli.run(f"{topics} create whole"), nodes.start([controller, first]))
+        await nodes.start([second])
+        await offline_cli.run(f"{topics} create single -p 2 -r 1")
+        await offline_cli.run(f"{topics} create double -p 2 -r 2")
+        await nodes.stop(second)
+        await until(lambda: printed("list --offline", "single\n"))
+        await until(lambda: printed("list --under-replicated [dw]*", "double\n"))
+        listed = await offline_cli.run(f"{topics} list single -o table")
+        assert " ".join(listed.stdout.split()).endswith("single 2 1 - - - 1 1 offline")
+        assert "warning: a partition has no leader" in listed.stderr
+        assert (
+            "has no leader" in (await offline_cli.run(f"{topics} truncate single --execute", status=1)).stderr
+        )
+        await nodes.stop(controller)
+        assert await printed("list", "double\nsingle\nwhole\n")
+        async with Target(address, timeout=PATIENCE) as target:
+            target.timeout = 0.05
+            with pytest.raises(OperationError, match=r"may still take effect.*quorum") as failure:
+                await create_topic(target, "late")
+        assert failure.value.kind is FailureKind.UNAVAILABLE

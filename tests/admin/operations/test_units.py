@@ -1,0 +1,64 @@
+"""Durations, sizes, times, and text for spreadsheets."""
+
+from __future__ import annotations
+
+from datetime import UTC, timedelta, timezone
+from functools import partial
+
+import pytest
+from hypothesis import given, strategies
+
+from kraft.operations import units
+from kraft.operations.errors import OperationError
+from kraft.operations.safe_text import spreadsheet_cell
+
+HOUR = 3_600_000
+MIDNIGHT = 1_738_281_600_000
+"""2025-01-31T00:00Z"""
+parse_time = partial(units.parse_time_ms, now_ms=MIDNIGHT + 12 * HOUR, zone=timezone(timedelta(hours=1)))
+
+
+def test_durations() -> None:
+    for text, value in {"0s": 0, "250ms": 250, "1h30m": 1.5 * HOUR, "7d": 168 * HOUR}.items():
+        assert (units.parse_duration_ms(text), units.format_duration(value)) == (value, text)
+    assert list(map(units.parse_duration_ms, ["0", "1.5 Hours", "1min 5ms"])) == [0, 1.5 * HOUR, 60_005]
+
+
+def test_sizes() -> None:
+    assert list(map(units.parse_size, ["512", "10MB", "1.5 KiB", "1m"])) == [512, 10**7, 1536, 2**20]
+    assert list(map(units.format_size, [0, 1023, 2**20 - 1])) == ["0 B", "1023 B", "1.0 MiB"]
+
+
+def test_times() -> None:
+    hours = {"now": 12, "2h ago": 10, "-2h": 10, "today": -1, "yesterday 9:00": -16, "14:00Z": 14}
+    hours |= {"2025-01-31": -1, "2025-01-31 03:00+02:00": 1, "1738281600": 0, "1738281600000": 0}
+    assert {text: (parse_time(text) - MIDNIGHT) / HOUR for text in hours} == hours
+
+
+@given(strategies.integers(0, 10**13) | strategies.integers(0, 10**18 - 1))
+def test_a_shown_time_can_be_typed(timestamp: int) -> None:
+    assert parse_time(units.format_time(timestamp, UTC)) == timestamp
+
+
+@pytest.mark.parametrize("parse", [units.parse_duration_ms, units.parse_size, parse_time])
+def test_unclear_text_is_refused(parse) -> None:
+    for text in (
+        "",
+        "soon",
+        "1,5h",
+        "-1",
+        "nan",
+        "1 month",
+        "01/02/2024",
+        "25:00",
+        "9" * 5000,
+        "9" * 19 + "m",
+    ):
+        with pytest.raises(OperationError, match="Write it like"):
+            parse(text)
+
+
+def test_a_formula_stays_text_and_a_number_stays_a_number() -> None:
+    for text in ("=1+1", " @SUM(A1)", "-1+1", "+A1", "\tx"):
+        assert spreadsheet_cell(text) == f"'{text}"
+    assert list(map(spreadsheet_cell, ["-1.5", "a=b", ""])) == ["-1.5", "a=b", ""]
