@@ -150,6 +150,8 @@ async def _start(cluster: LocalCluster, *, kept: bool) -> None:
     announce(f"{counted(len(plan.nodes), 'node')} ready in {took:.1f} s")
     announce(f"data in {plan.directory}, {'kept' if kept else 'removed at the end'}")
     announce(f"logs in {plan.directory}/*.log")
+    if cluster.settings.get("console.enable", "").strip().lower() != "false":
+        announce(f"console: http://{HOST}:{plan.nodes[0].node_port}/")
     announce(f"bootstrap: {plan.bootstrap}   (Ctrl-C stops)")
 
 

@@ -131,9 +131,10 @@ class LocalCluster:
         spawn: Spawn = spawn_program,
     ) -> None:
         self.plan = plan
+        self.settings = settings or {}
         self.secret = secret or secrets.token_hex(32)
         self.processes: dict[int, ManagedProcess] = {
-            node.node_id: _process(plan, node, program(node), self.secret, settings or {}, spawn)
+            node.node_id: _process(plan, node, program(node), self.secret, self.settings, spawn)
             for node in plan.nodes
         }
 

@@ -20,6 +20,8 @@ from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.clock import Clock, SystemClock
 from kraft.complaints import complain
 from kraft.config import Address, NodeConfig
+from kraft.console.gateway.mount import ConsoleGateway
+from kraft.console.gateway.node_view import LocalClusterView
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
 from kraft.discovery import discover_voters
 from kraft.events import Events, configure_logging
@@ -107,6 +109,11 @@ class Node:
                     role.register(server.handlers)
             watch = next(role.loop_watch for role in (broker, member) if role is not None)
             add_status_routes(server.app, config.node_id, self._identity.cluster_id, member, broker, watch)
+            if config.settings["console.enable"]:
+                view = LocalClusterView(
+                    next(role for role in (member, broker) if role is not None), self._clock
+                )
+                ConsoleGateway(config, self._identity.cluster_id, view).mount(server.app)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)
             self._spawn(stack, ports.check_advertised())

@@ -35,6 +35,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         ),
     },
     "Views and contexts": {
+        "console": NounEntry("cli.commands.console", "Serve the console for a browser, and its JSON API."),
         "context": NounEntry(
             "cli.commands.context", "Name clusters, store their credentials, and protect them."
         ),

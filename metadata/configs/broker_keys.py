@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from metadata.configs.group_keys import GROUPS
 from metadata.configs.network_keys import NETWORK
-from metadata.configs.node_keys import FAILURE_DETECTION, PLACE, broker_setting, controller_setting
+from metadata.configs.node_keys import CONSOLE, FAILURE_DETECTION, PLACE, broker_setting, controller_setting
 from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
     INT_MAX,
@@ -361,6 +361,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Topics", TOPICS),
     ("Replication", REPLICA_FETCHING),
     ("Network", NETWORK),
+    ("Console", CONSOLE),
     ("Logs", LOG_MANAGER),
     ("Threads", THREADS),
     ("Producers and transactions", PRODUCERS),

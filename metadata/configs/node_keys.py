@@ -16,6 +16,7 @@ from metadata.configs.types import (
     ConfigKey,
     ConfigType,
     ConfigValue,
+    IpNetworks,
     NotEmpty,
     Scope,
     SomeOf,
@@ -159,6 +160,36 @@ PLACE: Final = (
         _STRING,
         None,
         "Directory of the metadata log. The default is the first of `log.dirs`.",
+    ),
+)
+
+CONSOLE: Final = (
+    node_setting("console.enable", _BOOLEAN, True, "Ours. Whether the node's HTTP port serves the console."),
+    node_setting(
+        "console.writes.enable",
+        _BOOLEAN,
+        False,
+        "Ours. Whether the console may change topics, write records and reset offsets.",
+    ),
+    node_setting(
+        "console.allowed.networks",
+        _LIST,
+        ("127.0.0.0/8", "::1"),
+        "Ours. Callers that the console answers. The console has no login: each caller can read all records.",
+        IpNetworks(),
+    ),
+    node_setting(
+        "console.allowed.hosts",
+        _LIST,
+        (),
+        "Ours. Host names in the console's URL, besides `localhost`, IP addresses and the advertised names.",
+    ),
+    node_setting(
+        "console.max.idle.ms",
+        _INT,
+        600_000,
+        "Ours. Time without a request after which the console's process ends.",
+        _POSITIVE,
     ),
 )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from enum import Enum, Flag, IntEnum, auto
+from ipaddress import ip_network
 from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
 
 import msgspec
@@ -179,6 +180,21 @@ class ThrottledReplicas(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return "[partitionId]:[brokerId],[partitionId]:[brokerId],..."
+
+
+class IpNetworks(msgspec.Struct, frozen=True):
+    """A list of IP addresses and networks."""
+
+    def problem(self, value: ConfigValue) -> str | None:
+        try:
+            for item in value if isinstance(value, tuple) else ():
+                ip_network(item)
+        except ValueError:
+            return "Each value must be an address like 10.1.2.3, or a network like 10.0.0.0/8"
+        return None
+
+    def __str__(self) -> str:
+        return "addresses, or networks in CIDR notation"
 
 
 class Unsupported(msgspec.Struct, frozen=True):

@@ -57,6 +57,8 @@ class ControllerChannel:
         self._slots = asyncio.Semaphore(MAX_FORWARDED)
         self.on_active: Callable[[int], None] = lambda _: None
         """Called with the active controller's id after each of its replies."""
+        self.on_leader: Callable[[], None] = lambda: None
+        """Called after each hint about the active controller."""
 
     async def call(self, command: Command, timeout: float) -> Reply:
         """Send a command to the active controller, retrying for up to `timeout` seconds.
@@ -154,6 +156,7 @@ class ControllerChannel:
         """Record a hint about the active controller."""
         if leader_id in self.peers:
             self.leader_id = leader_id
+            self.on_leader()
 
     def _candidates(self) -> list[Peer]:
         """The reachable controllers: the presumed leader first, silent controllers last.

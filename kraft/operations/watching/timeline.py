@@ -104,10 +104,10 @@ class Timeline:
 
 
 def leader_event(
-    time_ms: int, previous: int, leader: int, partitions: Sequence[ElectedPartition]
+    time_ms: int, previous: int, leader: int, partitions: Sequence[ElectedPartition], count: int = 0
 ) -> ClusterEvent:
-    """The event of partitions that went from one leader to another."""
-    first, count = partitions[0], len(partitions)
+    """The event of partitions that went from one leader to another. `count` includes unnamed partitions."""
+    first, count = partitions[0], count or len(partitions)
     subject = f"{first.topic}-{first.partition}" if count == 1 else counted(count, "partition")
     if leader < 0:
         text = f"{subject} without a leader after broker {previous}"

@@ -33,6 +33,8 @@ from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
 
 _BACKLOG = 128
+_MAX_URL_BYTES = 64 * 1024
+"""Fits the console's cursor for a topic with thousands of partitions."""
 
 Answering = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -108,6 +110,7 @@ class NodeServer:
             keepalive_timeout=60.0,
             lingering_time=min(1.0, self._limits.handshake_seconds),
             tcp_keepalive=True,
+            max_line_size=_MAX_URL_BYTES,
         )
         await runner.setup()
         self._runner = runner

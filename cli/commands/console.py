@@ -1,0 +1,83 @@
+"""`kraft console`: serves the browser console for any Kafka cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from ipaddress import ip_network
+from typing import Annotated, Final
+
+import typer
+
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from kraft.client.connections import failure_reason
+from kraft.operations.errors import FailureKind, OperationError, invalid
+
+DEFAULT_PORT: Final = 8080
+
+noun = Noun()
+
+
+@noun.command(
+    task="serve the console",
+    examples=[
+        "kraft console  # needs Ctrl-C to stop",
+        "kraft console --allow-writes --port 8081  # needs Ctrl-C to stop",
+    ],
+)
+async def console(
+    session: Invocation,
+    port: Annotated[
+        int, typer.Option(min=0, max=65535, help="Port of the page; 0 takes a free port.")
+    ] = DEFAULT_PORT,
+    listen: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
+    allow_writes: Annotated[
+        bool, typer.Option("--allow-writes", help="Let the console change the cluster.")
+    ] = False,
+    allow_network: Annotated[
+        list[str] | None,
+        typer.Option(metavar="CIDR", help="Callers besides loopback, like 10.0.0.0/8. Repeatable."),
+    ] = None,
+    allow_host: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Host name in the page's URL, besides localhost. Repeatable."),
+    ] = None,
+) -> None:
+    """Serve the console for a browser, and its JSON API.
+
+    The console has no login. Every allowed caller acts with this command's credentials.
+    """
+    from kraft.console.app import create_console, serving
+    from kraft.console.guard import LOOPBACK, AccessRules
+    from kraft.console.state import ConsoleOptions
+
+    try:
+        access = AccessRules((*LOOPBACK, *map(ip_network, allow_network or ())), tuple(allow_host or ()))
+    except ValueError as error:
+        raise invalid(f"--allow-network: {error}", "Write it like 10.1.2.3 or 10.0.0.0/8.") from None
+    context = session.context
+    options = ConsoleOptions(
+        name=context.name,
+        colour=context.colour,
+        protected=context.protected,
+        writable=allow_writes,
+        access=access,
+    )
+    try:
+        url = await session.resources.enter_async_context(
+            serving(create_console(session.target, options), listen, port)
+        )
+    except OSError as error:
+        reason = f"cannot listen on {listen}:{port}: {failure_reason(error)}"
+        raise OperationError(FailureKind.CONFLICT, reason, "Choose another --port or --listen.") from None
+    if allow_network and listen == "127.0.0.1":
+        session.warn("other machines cannot reach 127.0.0.1. Add --listen 0.0.0.0")
+    mode = "writable" if allow_writes else "read-only"
+    session.show(
+        {"url": url, "writable": allow_writes},
+        lambda: [f"console of {context.name}: {url}   ({mode}; Ctrl-C stops)"],
+        [url],
+    )
+    with suppress(asyncio.CancelledError):  # Ctrl-C is the regular end
+        await asyncio.Event().wait()

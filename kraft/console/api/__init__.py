@@ -1,0 +1,1 @@
+"""Derives validation, dispatch and the OpenAPI description from typed routes."""

@@ -1,0 +1,98 @@
+"""The console as an aiohttp application: the page, its files and the API, behind the guard."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from aiohttp import web
+from aiohttp.typedefs import Handler, Middleware
+
+from kraft.console.api.dispatch import api_error, dispatch
+from kraft.console.gateway.handover import MAX_HEADER_BYTES
+from kraft.console.guard import SECURITY_HEADERS, AccessRules, ApiError, RequestSlots
+from kraft.console.routes import ROUTES
+from kraft.console.state import ConsoleOptions, ConsoleState
+from kraft.operations.target import Target
+
+STATIC: Final = Path(__file__).parent / "static"
+_MEDIA_TYPES: Final = {
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
+
+
+def create_console(target: Target, options: ConsoleOptions) -> web.Application:
+    """The application. The first request opens `target` if necessary, and the caller closes `target`."""
+    console = ConsoleState(target, options)
+    app = web.Application(middlewares=[_guarding(options.access)])
+    app.on_cleanup.append(lambda _: console.close())
+    for route in ROUTES:
+        pattern = route.path.replace("}", ":[^/]+}")  # aiohttp's default excludes names with braces
+        app.router.add_route(route.method, pattern, partial(dispatch, console, route))
+    app.router.add_get("/", partial(_send_file, STATIC / "index.html"))
+    for path in STATIC.rglob("*"):
+        if path.suffix in _MEDIA_TYPES:
+            app.router.add_get(f"/static/{path.relative_to(STATIC).as_posix()}", partial(_send_file, path))
+    return app
+
+
+async def _send_file(path: Path, _: web.Request) -> web.StreamResponse:
+    own = {"Content-Type": _MEDIA_TYPES[path.suffix], "Cache-Control": "no-cache"}
+    return web.FileResponse(path, headers=SECURITY_HEADERS | own)
+
+
+def _guarding(access: AccessRules | None) -> Middleware:
+    slots = RequestSlots()
+
+    @web.middleware
+    async def guard(request: web.Request, handler: Handler) -> web.StreamResponse:
+        try:
+            if access is not None:
+                access.check(request)
+            with slots:
+                return await handler(request)
+        except (web.HTTPNotFound, web.HTTPMethodNotAllowed) as refusal:
+            reason = f"there is no route {request.method} {request.path}"
+            unknown = ApiError(refusal.status, "not_found", reason, "GET /api lists the routes.")
+            if "Allow" in refusal.headers:
+                unknown.headers["Allow"] = refusal.headers["Allow"]
+            return unknown.response()
+        except Exception as error:  # noqa: BLE001 - the root of every request
+            return api_error(error).response()
+
+    return guard
+
+
+@asynccontextmanager
+async def running(app: web.Application) -> AsyncIterator[web.AppRunner]:
+    """Run the application without a listener. A caller that disconnects cancels its request."""
+    runner = web.AppRunner(
+        app,
+        access_log=None,
+        handler_cancellation=True,
+        shutdown_timeout=0.1,
+        keepalive_timeout=60.0,
+        max_field_size=MAX_HEADER_BYTES,
+        max_line_size=MAX_HEADER_BYTES,  # a cursor grows with the partitions
+    )
+    await runner.setup()
+    try:
+        yield runner
+    finally:
+        await runner.cleanup()
+
+
+@asynccontextmanager
+async def serving(app: web.Application, host: str, port: int) -> AsyncIterator[str]:
+    """Listen, and give the page's URL. Port 0 takes a free port. Raises OSError."""
+    async with running(app) as runner:
+        await web.TCPSite(runner, host, port).start()
+        bound, port, *_ = runner.addresses[0]
+        reached = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(bound, bound)
+        yield f"http://[{reached}]:{port}/" if ":" in reached else f"http://{reached}:{port}/"

@@ -1,0 +1,1 @@
+"""A node's side of the console: guards requests, and forwards them to a child process."""

@@ -1,0 +1,52 @@
+"""The cluster as a node of either role knows it: the brokers' addresses, and the latest elections."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from kraft.broker.broker import BrokerServer
+from kraft.clock import Clock
+from kraft.config import Address
+from kraft.console.gateway.elections import ElectionMemory
+from kraft.controller.quorum_member import QuorumMember
+from metadata.image import MetadataImage
+
+COMPARISON_DELAY: Final = 0.25
+"""Seconds between a change and the comparison of images, which must not prolong a failover."""
+
+
+class LocalClusterView:
+    """Follows the metadata of one role. Costs nothing while the metadata rest."""
+
+    def __init__(self, role: QuorumMember | BrokerServer, clock: Clock) -> None:
+        self.memory = ElectionMemory()
+        self._role = role
+        self._clock = clock
+        self._is_due = False
+        if isinstance(role, QuorumMember):
+            role.service.observe(self._changed)
+        else:
+            role.metadata.on_publish = role.controller.on_leader = self._changed
+
+    def broker_addresses(self, listener: str) -> tuple[str, ...]:
+        """The active brokers' addresses of `listener`, or else of their first listener."""
+        brokers = [each for each in self._state()[0].brokers_for_clients() if each.endpoints]
+        endpoints = [each.endpoint(listener) or each.endpoints[0] for each in brokers]
+        return tuple(str(Address(each.host, each.port)) for each in endpoints)
+
+    def _state(self) -> tuple[MetadataImage, int | None]:
+        """The image, and the active controller's id."""
+        if isinstance(self._role, QuorumMember):
+            return self._role.service.image, self._role.service.leadership.leader_id
+        return self._role.metadata.image, self._role.controller.leader_id
+
+    def _changed(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            asyncio.get_running_loop().call_later(COMPARISON_DELAY, self._compare, self._clock.wall_ms())
+
+    def _compare(self, changed_ms: int) -> None:
+        self._is_due = False
+        image, controller = self._state()
+        self.memory.take(image.topics, controller, changed_ms)

@@ -1,0 +1,149 @@
+"""Checks a request's caller, Host, Origin and size, in a node and in `kraft console` alike."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import Final
+
+import msgspec
+from aiohttp import web
+
+JSON: Final = "application/json"
+LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1"))
+MAX_BODY_BYTES: Final = 2 * 1024 * 1024
+BODY_SECONDS: Final = 10.0
+WRITE_SECONDS: Final = 60.0
+"""Seconds after which a caller that reads nothing is disconnected."""
+MAX_REQUESTS: Final = 64
+"""Requests in progress. Further requests get status 429."""
+
+SECURITY_HEADERS: Final = {
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+    ),
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+    "Cache-Control": "no-store",
+}
+_HOST: Final = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9._-]+))(?::[0-9]{1,5})?")
+
+
+class ApiProblem(msgspec.Struct, frozen=True):
+    """The reason why a request failed, and the remedy."""
+
+    kind: str
+    reason: str
+    next_step: str
+
+
+class ApiFailure(msgspec.Struct, frozen=True):
+    """The body of a response with a status of 400 or above."""
+
+    error: ApiProblem
+
+
+class ApiError(Exception):
+    """Ends a request with an HTTP error status."""
+
+    def __init__(self, status: int, kind: str, reason: str, next_step: str) -> None:
+        super().__init__(reason)
+        self.status = status
+        self.problem = ApiProblem(kind, reason, next_step)
+        self.headers = dict(SECURITY_HEADERS)
+
+    def response(self) -> web.Response:
+        """The ApiFailure in ASCII, since a reason may quote any input."""
+        body = msgspec.to_builtins(ApiFailure(self.problem))
+        response = web.json_response(body, status=self.status, headers=self.headers)
+        response.text = f"{response.text}\n"
+        return response
+
+
+class AccessRules(msgspec.Struct, frozen=True):
+    """The allowed callers and host names. Errors name the settings that widen these rules.
+
+    `localhost` and IP addresses are always allowed as Host: DNS rebinding needs a name of the other site.
+    """
+
+    networks: tuple[IPv4Network | IPv6Network, ...] = LOOPBACK
+    hosts: tuple[str, ...] = ()
+    networks_setting: str = "--allow-network"
+    hosts_setting: str = "--allow-host"
+
+    def check(self, request: web.BaseRequest) -> None:
+        """Raise ApiError for a caller or a host name that is not allowed, and for another site's page."""
+        if not self.allows_caller(request.remote or ""):
+            reason = f"the console is closed to {request.remote}"
+            advice = f"Use an ssh tunnel, or allow the address with {self.networks_setting}."
+            raise ApiError(403, "denied", reason, advice)
+        host = request.headers.get("Host", "").lower()
+        if not self.allows_host(host):
+            reason = f"the console does not answer to the host name {host!r}"
+            advice = f"Use an IP address or localhost, or allow the name with {self.hosts_setting}."
+            raise ApiError(403, "denied", reason, advice)
+        own_origin = request.headers.get("Origin") in (None, f"http://{host}", f"https://{host}")
+        # Browsers send no Origin for images and links. A link from another site may open only the page.
+        own_site = request.headers.get("Sec-Fetch-Site") in (None, "none", "same-origin")
+        if not own_origin or not (own_site or request.path == "/"):
+            advice = "Open the console at its own address. A proxy must pass the Host header unchanged."
+            raise ApiError(403, "denied", "the request comes from a page of another origin", advice)
+
+    def allows_caller(self, caller: str) -> bool:
+        address = _address(caller)
+        return address is not None and any(address in network for network in self.networks)
+
+    def allows_host(self, host: str) -> bool:
+        found = _HOST.fullmatch(host)
+        if found is None:
+            return False
+        name = (found[1] or found[2]).removesuffix(".")
+        return name in ("localhost", *map(str.lower, self.hosts)) or _address(name) is not None
+
+
+def _address(text: str) -> IPv4Address | IPv6Address | None:
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return None
+    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
+
+
+class RequestSlots:
+    """A context manager that refuses to be entered more than `limit` times at once."""
+
+    def __init__(self, limit: int = MAX_REQUESTS, noun: str = "requests") -> None:
+        self._limit = limit
+        self._noun = noun
+        self.taken = 0
+
+    def __enter__(self) -> None:
+        if self.taken >= self._limit:
+            reason = f"the console is at its limit of {self._limit} {self._noun}"
+            raise ApiError(429, "busy", reason, "Close other pages of the console, or try again later.")
+        self.taken += 1
+
+    def __exit__(self, *_: object) -> None:
+        self.taken -= 1
+
+
+async def read_body(request: web.BaseRequest) -> bytes:
+    """Read a request's body. Raises ApiError if the body is too long, too slow or badly encoded."""
+    try:
+        async with asyncio.timeout(BODY_SECONDS):
+            await request.content.readexactly(MAX_BODY_BYTES + 1)
+    except asyncio.IncompleteReadError as end:
+        return end.partial
+    except (TimeoutError, web.RequestPayloadError):
+        raise ApiError(400, "invalid", "the body did not arrive intact", "Send the request again.") from None
+    reason = f"the body is longer than {MAX_BODY_BYTES:,} bytes"
+    raise ApiError(413, "invalid", reason, "Send long records with `kraft produce`.")
+
+
+def cut_off(request: web.BaseRequest) -> None:
+    """Abort the connection, so that the caller does not take a partial response for a complete response."""
+    if request.transport is not None:
+        request.transport.abort()

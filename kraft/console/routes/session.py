@@ -1,0 +1,74 @@
+"""Routes about the console itself: its mode, and the application of previewed plans."""
+
+from __future__ import annotations
+
+from functools import cache
+from importlib.metadata import version
+from typing import Annotated
+
+import msgspec
+
+from kraft.console.api.call import ApiCall
+from kraft.console.api.route import Name, RouteArguments, ShortText
+from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.groups.reset import ResetPlan
+from kraft.operations.records.producing import ProduceReport
+from kraft.operations.topics.changes import TopicChangePlan
+from kraft.operations.topics.removal import TopicDeletionPlan
+
+PlanOutcome = ProduceReport | ResetPlan | TopicChangePlan | TopicDeletionPlan
+
+
+class ConsoleSession(msgspec.Struct, frozen=True):
+    """The cluster's name and colour, the console's mode, and the caller."""
+
+    name: str
+    colour: str | None
+    writable: bool
+    protected: bool
+    principal: str
+    version: str
+    how_to_enable_writes: str
+
+
+class _Application(RouteArguments, frozen=True):
+    id: Name
+    confirm: Annotated[ShortText, msgspec.Meta(description="The name of a protected cluster.")] | None = None
+
+
+@cache
+def installed_version() -> str:
+    """The version of this distribution."""
+    return version("kraft-node")
+
+
+async def get_session(call: ApiCall) -> ConsoleSession:
+    """Show the cluster's name, and whether the console may write."""
+    options = call.console.options
+    return ConsoleSession(
+        call.console.name,
+        options.colour,
+        options.writable,
+        options.protected,
+        call.user.principal,
+        installed_version(),
+        options.how_to_enable_writes,
+    )
+
+
+async def apply_plan(call: ApiCall, given: _Application) -> PlanOutcome:
+    """Make exactly the previewed change.
+
+    Needs the user and the permissions of the preview. The change goes on if the caller disconnects.
+    A repeated request changes nothing, and gets the first outcome: a replay's report, or else the plan.
+    """
+    console = call.console
+    plan = console.plans.find(given.id, call.user.principal)
+    for action in plan.actions:
+        call.require(action)
+    if console.options.protected and given.confirm != console.name:
+        reason = f"cluster {console.name!r} is protected, and its name was not given"
+        raise OperationError(FailureKind.DECLINED, reason, "Give the name as `confirm`.")
+    outcome = await console.plans.apply(plan)
+    assert isinstance(outcome, PlanOutcome)
+    return outcome
