@@ -7,6 +7,7 @@ In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 from pathlib import Path
@@ -42,6 +43,8 @@ def main() -> None:
     from cli.app import app
     from kraft.usage import invoke
 
+    if isinstance(sys.stdout, io.TextIOWrapper):  # the locale may lack a character of a name
+        sys.stdout.reconfigure(errors="backslashreplace")
     program = "kraft-node" if sys.argv[0].endswith("kraft-node") else "kraft"
 
     # Added here, because the layers `cli` and `chaos` do not import each other.

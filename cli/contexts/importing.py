@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from cli.contexts.client_settings import ADDRESS, of_connections, parse_client_file, read_text
 from cli.contexts.rpk_profiles import read_rpk_profiles
 from cli.contexts.store import ClusterContext, config_home
-from kraft.operations.errors import OperationError, invalid
+from kraft.operations.errors import OperationError, invalid, translated
 from kraft.operations.target import Target
 from kraft.sdk.settings import parse_settings
 
@@ -42,7 +42,8 @@ def context_of(name: str, settings: Mapping[str, str]) -> ClusterContext:
         for key, value in sorted(settings.items())
         if key != ADDRESS and value
     }
-    return ClusterContext(name, Target(parse_settings(where, {})["bootstrap_servers"]).address, stored)
+    with translated():
+        return ClusterContext(name, Target(parse_settings(where, {})["bootstrap_servers"]).address, stored)
 
 
 def usual_files() -> list[Path]:

@@ -67,7 +67,7 @@ def read_rpk_profiles(text: str) -> list[tuple[str, dict[str, str]]]:
     """The name, which may be empty, and the settings of each profile. No error quotes the text."""
     advice = "Compare the file with `rpk profile print`."
     try:
-        file = msgspec.convert(yaml.load(text, _TextLoader), _File)
+        file = msgspec.convert(yaml.load(text, _TextLoader) or {}, _File)
     except (yaml.YAMLError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
         raise invalid(

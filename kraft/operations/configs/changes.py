@@ -78,7 +78,12 @@ async def plan_config_change(
     )
     known = {each.key: each for resource in (*brokers, *resources) for each in resource.configs}
     if not unlisted:
-        require_keys(scope, values, known, " Pass --force for the key of a plugin.")
+        require_keys(
+            scope,
+            values,
+            known,
+            "" if scope is ConfigScope.TOPIC else " Pass --force for the key of a plugin.",
+        )
     await alter_configs(target, scope, {each.name: values for each in resources}, validate_only=True)
     secret = {key: known[key].sensitive if key in known else key not in RATE_KEYS for key in values}
     changes = (

@@ -11,11 +11,12 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from kraft.operations.configs.changes import ConfigChange, ConfigPlan, apply_config_change, plan_config_change
+from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError, check, invalid
 from kraft.operations.requests import ask_controller, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import require_planned_topic, require_topic, topic_id_of, wait_for_topic
-from kraft.operations.topics.overrides import alter_overrides, fetch_overrides
 
 MAX_PARTITIONS: Final = 2**31 - 1
 MAX_REPLICATION_FACTOR: Final = 2**15 - 1
@@ -30,14 +31,6 @@ class TopicCreation(msgspec.Struct, frozen=True):
     created: bool
 
 
-class OverrideChange(msgspec.Struct, frozen=True):
-    """A key with its old and its new value."""
-
-    key: str
-    before: str | None
-    after: str | None
-
-
 class TopicChangePlan(msgspec.Struct, frozen=True):
     """A change that the cluster has validated."""
 
@@ -45,7 +38,7 @@ class TopicChangePlan(msgspec.Struct, frozen=True):
     topic_id: str
     partitions_before: int
     partitions_after: int
-    configs: tuple[OverrideChange, ...]
+    configs: tuple[ConfigChange, ...]
     warnings: tuple[str, ...]
 
 
@@ -104,11 +97,7 @@ async def plan_topic_change(
             f"the partitions cannot go from {before} to {after}",
             "For fewer partitions, use `kraft copy` and a new topic.",
         )
-    values = {**(configs or {}), **dict.fromkeys(unset)}
-    current = await fetch_overrides(target, name)
-    changes = tuple(OverrideChange(key, current.get(key), value) for key, value in values.items())
-    if values:
-        await alter_overrides(target, name, values, validate_only=True)
+    changes = await _plan_configs(target, name, configs or {}, set(unset))
     warnings = []
     if after > before:
         await _add_partitions(target, name, after, validate_only=True)
@@ -119,10 +108,7 @@ async def plan_topic_change(
 async def apply_topic_change(target: Target, plan: TopicChangePlan) -> TopicChangePlan:
     """Change the configs, then add the partitions, which cannot be undone."""
     await require_planned_topic(target, plan.name, plan.topic_id)
-    if plan.configs:
-        await alter_overrides(
-            target, plan.name, {each.key: each.after for each in plan.configs}, validate_only=False
-        )
+    await apply_config_change(target, ConfigPlan(ConfigScope.TOPIC, plan.configs))
     if plan.partitions_after > plan.partitions_before:
         try:
             await _add_partitions(target, plan.name, plan.partitions_after, validate_only=False)
@@ -133,6 +119,15 @@ async def apply_topic_change(target: Target, plan: TopicChangePlan) -> TopicChan
             target, plan.name, lambda topic: topic is None or len(topic.partitions) >= plan.partitions_after
         )
     return plan
+
+
+async def _plan_configs(
+    target: Target, name: str, configs: Mapping[str, str], unset: set[str]
+) -> tuple[ConfigChange, ...]:
+    if both := unset & configs.keys():
+        raise invalid(f"{min(both)} is both set and unset", "Give each key once.")
+    values = {**configs, **dict.fromkeys(sorted(unset))}
+    return (await plan_config_change(target, ConfigScope.TOPIC, [name], values)).changes if values else ()
 
 
 async def _add_partitions(target: Target, name: str, count: int, *, validate_only: bool) -> None:

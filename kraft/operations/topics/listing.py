@@ -11,11 +11,11 @@ import msgspec
 
 from kraft.client.cluster import Partition, Topic
 from kraft.clock import SystemClock
+from kraft.operations.configs.reading import ConfigScope, describe_configs
 from kraft.operations.errors import OperationError
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topic
 from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
-from kraft.operations.topics.overrides import fetch_overrides
 from kraft.operations.topics.sizes import replica_sizes
 
 N = TypeVar("N", int, float)
@@ -110,7 +110,8 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
     topic = await require_topic(target, name)
     measures = await measure_topics(target, [topic]) if measured else TopicMeasures()
     try:
-        configs, gaps = await fetch_overrides(target, name), measures.gaps
+        (described,) = (await describe_configs(target, ConfigScope.TOPIC, [name])).resources
+        configs, gaps = described.values(ConfigScope.TOPIC), measures.gaps
     except OperationError as error:
         configs, gaps = {}, (*measures.gaps, f"the configs are unknown: {error.reason}")
     partitions = _partitions(topic, measures)

@@ -103,6 +103,14 @@ def test_a_refused_or_previewed_alteration_changes_nothing(cli: CommandRunner, n
     assert (len(described["partitions"]), described["configs"]) == (2, {"retention.ms": "5000"})
 
 
+def test_configs_are_set_and_unset(cli: CommandRunner, name: str) -> None:
+    cli("topics create -c retention.ms=5000", name)
+    assert "Did you mean 'retention.ms'?" in cli("topics alter --unset retension.ms", name, status=2).stderr
+    altered = cli("topics alter --unset retention.ms -c cleanup.policy=compact,delete", name)
+    assert "retention.ms: 5000 -> default" in altered.stdout
+    assert cli.json("topics describe", name)["configs"] == {"cleanup.policy": "compact,delete"}
+
+
 async def test_truncation_shows_a_preview_until_it_is_executed(
     cli: CommandRunner, target: Target, name: str
 ) -> None:

@@ -88,7 +88,8 @@ def test_a_node_ignores_the_variables_of_the_command_line() -> None:
 def test_a_protected_cluster_needs_its_name_on_every_way(
     cli: CommandRunner, bootstrap: str, name: str
 ) -> None:
-    first, second, _ = bootstrap.split(",")
+    first = bootstrap.partition(",")[0]
+    second = f"localhost:{first.rpartition(':')[2]}"
     cli("context add prod --protected -b", first)
     cli("context add other -b", second)
     cli("--context prod topics create", name)
