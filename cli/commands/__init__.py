@@ -17,6 +17,13 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "topics": NounEntry(
             "cli.commands.topics.topics", "List, describe, create, alter, delete and truncate topics."
         ),
+        "produce": NounEntry(
+            "cli.commands.records.produce", "Write records from arguments, stdin or a file."
+        ),
+        "consume": NounEntry("cli.commands.records.consume", "Find, decode, tail and export records."),
+        "replay": NounEntry("cli.commands.records.replay", "Send records again, such as dead letters."),
+        "copy": NounEntry("cli.commands.records.copy", "Copy topics or a cluster, with group offsets."),
+        "bench": NounEntry("cli.commands.records.bench", "Measure throughput and latency."),
     },
     "Clients and access": {
         "groups": NounEntry(

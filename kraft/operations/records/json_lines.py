@@ -20,6 +20,7 @@ from kraft.operations.records.producing import RecordDraft
 from kraft.operations.records.query import RecordQuery
 from kraft.operations.records.scanning.ranges import require_online
 from kraft.operations.records.scanning.scan import TopicScan
+from kraft.operations.safe_text import printable_json
 from kraft.operations.target import Target
 from kraft.operations.units import parse_time_ms
 
@@ -55,7 +56,7 @@ _decode_line: Final = msgspec.json.Decoder(_Line).decode
 
 
 def format_line(found: FoundRecord, stored: Record) -> bytes:
-    """Write a record, without a line end. The text of `found` must be uncut."""
+    """Write a record, safe for a terminal and without a line end. The text of `found` must be uncut."""
     line: dict[str, object] = {
         "topic": found.topic,
         "partition": found.partition,
@@ -72,7 +73,13 @@ def format_line(found: FoundRecord, stored: Record) -> bytes:
     for header, (name, data) in zip(found.headers, stored.headers, strict=True):
         shown, is_exact = _shown(header.value, data)
         headers.append({"name": name, "value": shown, **({} if is_exact else {"value_base64": data})})
-    return msgspec.json.encode(line)
+    return _inert(msgspec.json.encode(line))
+
+
+def _inert(document: bytes) -> bytes:
+    if document.isascii() and b"\x7f" not in document:
+        return document
+    return printable_json(document.decode()).encode()
 
 
 def _shown(decoded: DecodedValue, data: bytes | None) -> tuple[object, bool]:
@@ -84,7 +91,7 @@ def _shown(decoded: DecodedValue, data: bytes | None) -> tuple[object, bool]:
     document = decoded.text.encode().strip()
     if b"\n" in document or b"\r" in document:
         document = msgspec.json.format(document, indent=-1)
-    return Raw(document), document == data and document[0] in b"{["
+    return Raw(document), _inert(document) == data and document[0] in b"{["
 
 
 def parse_line(line: bytes, now_ms: int) -> RecordDraft:
@@ -113,10 +120,20 @@ def _stored(shown: Raw, exact: bytes | None) -> bytes | None:
 
 def is_exported(line: bytes) -> bool:
     """Whether a line has all the fields that `format_line` always writes."""
+    return _field_names(line) >= _EXPORTED
+
+
+def has_record_fields(line: bytes) -> bool:
+    """Whether a line has a value with a key or headers, and no field that `parse_line` refuses."""
+    names = _field_names(line)
+    return {"value"} <= names <= set(_Line.__struct_fields__) and not names.isdisjoint({"key", "headers"})
+
+
+def _field_names(line: bytes) -> set[str]:
     try:
-        return msgspec.json.decode(line, type=dict[str, Raw]).keys() >= _EXPORTED
+        return set(msgspec.json.decode(line, type=dict[str, Raw]))
     except MALFORMED:
-        return False
+        return set()
 
 
 async def export_records(target: Target, query: RecordQuery) -> AsyncGenerator[bytes, None]:

@@ -10,7 +10,6 @@ from typing import Final, Self
 import msgspec
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.producing.batches import Delivery
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.operations.errors import FAILURES, OperationError, explain_failure, invalid
@@ -61,11 +60,19 @@ def writing_options(target: Target) -> ProducerOptions:
     return producer_options({"delivery_timeout_ms": target.timeout * 1000, **target.client.runtime.settings})
 
 
-def failure_after(error: Exception, outcome: str) -> OperationError:
-    """Explain one of FAILURES, and add the `outcome` of the work before the failure."""
+def explain_write_failure(error: Exception) -> OperationError:
+    """Explain one of FAILURES, with the next step for a refused record."""
     failure = explain_failure(error)
-    advice = _ADVICE.get(failure.code or ErrorCode.NONE, failure.next_step)
-    return OperationError(failure.kind, f"{failure.reason.rstrip('.')}; {outcome}", advice, failure.code)
+    code = error.code if isinstance(error, KafkaError) else ErrorCode.NONE
+    return OperationError(failure.kind, failure.reason, _ADVICE.get(code, failure.next_step), failure.code)
+
+
+async def close_quietly(producer: IdempotentProducer) -> None:
+    """Close a producer without its log lines, for a caller that reports the failures itself."""
+    await producer.outbox.close()
+    with suppress(KafkaError):
+        await producer.flush()
+    await producer.close(wait=False)
 
 
 def records_in_words(count: int) -> str:
@@ -107,18 +114,14 @@ class TopicWriter:
                 await self._producer.flush()
         except (KafkaError, TimeoutError, asyncio.CancelledError) as failure:
             error = error or failure
-        await self._close()
+        await close_quietly(self._producer)
         if isinstance(error, FAILURES):
-            raise failure_after(error, self.outcome) from error
+            explained = explain_write_failure(error)
+            explained.reason = f"{explained.reason.rstrip('.')}; {self.outcome}"
+            raise explained from error
         if error is not None:
             error.add_note(self.outcome)
             raise error
-
-    async def _close(self) -> None:
-        await self._producer.outbox.close()
-        with suppress(KafkaError):  # takes the failures, which the producer would log otherwise
-            await self._producer.flush()
-        await self._producer.close(wait=False)
 
     @property
     def report(self) -> ProduceReport:
@@ -133,7 +136,7 @@ class TopicWriter:
         rest = f", {self._sent - count:,} not acknowledged" if self._sent > count else ""
         return f"{records_in_words(count)} written to {self._name}{rest}"
 
-    async def send(self, draft: RecordDraft) -> Delivery:
+    async def send(self, draft: RecordDraft) -> None:
         """Queue a record. Waits for the rate, and while the buffer is full."""
         if draft.partition is not None and not 0 <= draft.partition < len(self.topic.partitions):
             select_partitions(self.topic, [draft.partition])
@@ -141,7 +144,7 @@ class TopicWriter:
             raise invalid(f"the timestamp {draft.timestamp} is out of range", "Pass milliseconds since 1970.")
         if self._interval:
             await self._pace()
-        delivery = await self._producer.send(
+        await self._producer.send(
             self._name,
             draft.value,
             key=draft.key,
@@ -150,7 +153,6 @@ class TopicWriter:
             headers=list(draft.headers),
         )
         self._sent += 1
-        return delivery
 
     async def flush(self) -> None:
         """Wait for the queued records."""

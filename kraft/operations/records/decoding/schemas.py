@@ -88,7 +88,7 @@ async def local_schema(path: Path, form: ValueFormat, message: str | None) -> Sc
                 return SchemaReader(ValueFormat.PROTOBUF, messages.read_indexed, messages.read)
     except MALFORMED as error:
         raise invalid(f"cannot use {path}: {error}", "Check the schema and its format.") from error
-    raise invalid(f"the format of {path} is unclear", "Name the format: avro, protobuf or json-schema.")
+    raise invalid(f"the format of {path} is unclear", "Write avro:, protobuf: or json-schema: before it.")
 
 
 def _text_of(path: Path) -> str:

@@ -54,13 +54,17 @@ class FieldCondition:
 
     def holds(self, document: object) -> bool:
         """Whether a value at the path passes the comparison."""
+        return any(map(self._passes, self.values(document)))
+
+    def values(self, document: object) -> list[object]:
+        """The values at the path."""
         nodes = [document]
         for step in self._path:
             if isinstance(step, str):
                 nodes = [node[step] for node in nodes if isinstance(node, dict) and step in node]
             else:
                 nodes = [element for node in nodes if isinstance(node, list) for element in node[step]]
-        return any(map(self._passes, nodes))
+        return nodes
 
     def _passes(self, value: object) -> bool:
         match self._sign:

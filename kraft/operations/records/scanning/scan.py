@@ -94,6 +94,16 @@ class TopicScan:
         """The rest of the range, or None. With `last`, the cursor is exact only after the last records."""
         return format_cursor(self._merge.remaining)
 
+    @property
+    def positions(self) -> dict[int, int]:
+        """The offsets at which a forward scan continues."""
+        remaining = self._merge.remaining
+        return {
+            each: remaining[each].start if each in remaining else span.stop
+            for each, span in self.resolved.ranges.items()
+            if span
+        }
+
     async def matches(self) -> AsyncGenerator[list[Match], None]:
         """Yield lists of matches: at least one list, and about two a second. Raises OperationError."""
         query = self._query

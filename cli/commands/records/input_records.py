@@ -1,0 +1,110 @@
+"""Makes records of the lines and arguments of `kraft produce`."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from kraft.client.producing.outbox import wall_clock_ms
+from kraft.operations.errors import invalid
+from kraft.operations.records.decoding.values import MALFORMED, json_text, to_json
+from kraft.operations.records.json_lines import has_record_fields, is_exported, parse_line
+from kraft.operations.records.producing import RecordDraft
+from kraft.operations.records.scanning.fields import FieldCondition, parse_document
+
+_LIKE_JSON: Final = re.compile(rb'\s*(\{\s*("|$)|\[\s*(\{|$))')
+
+
+class InputFormat(StrEnum):
+    """The values of `--input`."""
+
+    AUTO = "auto"
+    LINES = "lines"
+    JSON = "json"
+    RECORDS = "records"
+    WHOLE = "whole"
+
+
+_ADVICE: Final = {
+    InputFormat.JSON: "Write one JSON value a line in UTF-8 (`jq -c`), or pass --input lines or whole.",
+    InputFormat.RECORDS: 'Write one record a line in UTF-8, like {"key": "a", "value": "b"}.',
+}
+
+
+class DraftMaker(msgspec.Struct):
+    """Parses input. The fields of `flags` override the input, and their headers are added.
+
+    With AUTO, the first line decides the format. Each method raises OperationError.
+    """
+
+    format: InputFormat
+    flags: RecordDraft
+    key_separator: bytes | None = None
+    key_field: FieldCondition | None = None
+    repartition: bool = False
+
+    def of_line(self, line: bytes) -> RecordDraft:
+        """The record of a line of a file or a pipe."""
+        if self.format is InputFormat.AUTO:
+            self.format = InputFormat.LINES if self.key_separator else _recognised(line)
+        return self.of_value(line)
+
+    def of_value(self, data: bytes) -> RecordDraft:
+        """The record of an argument or of a whole file."""
+        try:
+            draft = self._parsed(data)
+            key = draft.key if self.key_field is None else _field_text(self.key_field, draft.value)
+        except MALFORMED as error:
+            raise invalid(str(error), _ADVICE.get(self.format, "--key-field needs JSON values.")) from None
+        flags = self.flags
+        return RecordDraft(
+            draft.value,
+            key if flags.key is None else flags.key,
+            draft.headers + flags.headers,
+            draft.partition if flags.partition is None and not self.repartition else flags.partition,
+            draft.timestamp if flags.timestamp is None else flags.timestamp,
+        )
+
+    def _parsed(self, data: bytes) -> RecordDraft:
+        if self.format is InputFormat.RECORDS:
+            data.decode()  # the parser does not look into embedded documents
+            return parse_line(data, wall_clock_ms())
+        key = None
+        if self.key_separator:
+            key, separator, data = data.partition(self.key_separator)
+            if not separator:
+                raise invalid("the key's separator is missing", "Correct the input or --key-separator.")
+        if self.format is InputFormat.JSON:
+            json_text(data := data.strip())
+        return RecordDraft(data, key)
+
+
+def _recognised(line: bytes) -> InputFormat:
+    if b"\0" in line:
+        raise invalid(
+            "the input is not UTF-8 text", "Unpack or convert the file, or pass --input whole or lines."
+        )
+    if is_exported(line):
+        return InputFormat.RECORDS
+    if not _LIKE_JSON.match(line):
+        return InputFormat.LINES
+    if has_record_fields(line):
+        advice = "Pass --input records to use its key and value, or --input json to store the whole line."
+        raise invalid("the line may be a record or a value", advice)
+    if line.lstrip().startswith(b"["):
+        raise invalid(
+            "the input is a JSON array", "Split it with `jq -c '.[]'`, or pass --input json or whole."
+        )
+    return InputFormat.JSON
+
+
+def _field_text(field: FieldCondition, value: bytes | None) -> bytes | None:
+    match field.values(parse_document(value or b"null")):
+        case [None]:
+            return None
+        case [found]:
+            return (found if isinstance(found, str) else to_json(found)).encode()
+    raise invalid("the value has no single field for the key", "Correct the input or --key-field.")

@@ -1,0 +1,112 @@
+"""Reads files and pipes without blocking the event loop, and splits them into lines."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import os
+import stat
+from contextlib import suppress
+from io import BufferedIOBase
+from typing import Final
+
+from kraft.operations.errors import invalid
+from kraft.operations.units import format_size
+
+MAX_LINE: Final = 128 * 1024 * 1024
+_CHUNK: Final = 64 * 1024
+_MARKS: Final = {
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+_END_OF_FILE: Final = b"\x1a"
+"""The last byte of a file from the `copy` command of Windows."""
+
+
+class InputStream:
+    """A binary stream. `size` is known only for a regular file, and `position` counts the bytes read."""
+
+    def __init__(self, stream: BufferedIOBase) -> None:
+        self.position = 0
+        self.size: int | None = None
+        self._stream = stream
+        with suppress(OSError):
+            status = os.fstat(stream.fileno())
+            self.size = status.st_size if stat.S_ISREG(status.st_mode) else None
+
+    async def read(self) -> bytes:
+        """The next available bytes; empty at the end."""
+        await (self._readable() if self.size is None else asyncio.sleep(0))
+        chunk = self._stream.read1(_CHUNK)
+        self.position += len(chunk)
+        return chunk
+
+    async def read_all(self) -> bytes:
+        """All bytes, up to MAX_LINE."""
+        content = bytearray()
+        while chunk := await self.read():
+            content += chunk
+            _check_length(content, MAX_LINE)
+        return bytes(content)
+
+    async def _readable(self) -> None:
+        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        try:
+            loop.add_reader(self._stream.fileno(), ready.set)
+        except (OSError, NotImplementedError):  # memory and /dev/null cannot be watched, and never block
+            await asyncio.sleep(0)
+            return
+        try:
+            await ready.wait()
+        finally:
+            loop.remove_reader(self._stream.fileno())
+
+
+class LineSplitter:
+    """Splits at LF or CRLF, or at CR if the input has no LF.
+
+    Bytes stay as they are, unless a byte order mark names UTF-16 or UTF-32. Such text becomes UTF-8.
+    """
+
+    def __init__(self, limit: int = MAX_LINE) -> None:
+        self._limit = limit
+        self._head: bytes | None = b""
+        """The first bytes, until they tell the encoding."""
+        self._decoder: codecs.IncrementalDecoder | None = None
+        self._rest = bytearray()
+        self._has_line_feed = False
+
+    def feed(self, chunk: bytes) -> list[bytes]:
+        """The lines that this chunk completes. An empty chunk ends the input. Raises OperationError."""
+        data = self._transcoded(chunk)
+        self._rest += data
+        lines = []
+        if b"\n" in data:
+            *lines, rest = bytes(self._rest).split(b"\n")
+            self._rest, self._has_line_feed = bytearray(rest), True
+        _check_length(self._rest, self._limit)
+        if not chunk and (rest := bytes(self._rest).removesuffix(_END_OF_FILE)):
+            lines += [rest] if self._has_line_feed else rest.splitlines()
+        # Joined files have a mark at the start of each part.
+        return [line.rstrip(b"\r").removeprefix(codecs.BOM_UTF8) for line in lines]
+
+    def _transcoded(self, chunk: bytes) -> bytes:
+        data = chunk
+        if self._head is not None:
+            data = self._head = self._head + chunk
+            if chunk and any(mark.startswith(data) for mark in _MARKS):
+                return b""
+            self._head = None
+            if encoding := next((name for mark, name in _MARKS.items() if data.startswith(mark)), None):
+                self._decoder = codecs.getincrementaldecoder(encoding)()
+        try:
+            return data if self._decoder is None else self._decoder.decode(data, not chunk).encode()
+        except UnicodeDecodeError as error:
+            raise invalid(f"the input is not valid {error.encoding}", "Save the file as UTF-8.") from None
+
+
+def _check_length(content: bytearray, limit: int) -> None:
+    if len(content) > limit:
+        raise invalid(f"a record of the input exceeds {format_size(limit)}", "Split the input into lines.")

@@ -1,0 +1,107 @@
+"""The options that choose and decode records, for `consume`, `replay` and `copy`."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Final
+
+import typer
+
+from kraft.operations.errors import invalid
+from kraft.operations.records.query import Decoding, RecordFilter, ValueFormat
+
+_RANGE: Final = "Range"
+_FILTER: Final = "Filter (all conditions must hold)"
+_DECODING: Final = "Decoding"
+_FORMATS: Final = ", ".join(ValueFormat)
+
+Start = Annotated[
+    str,
+    typer.Option(
+        "--from",
+        metavar="POSITION",
+        help="beginning, end, an offset, or a time like '2h ago'",
+        rich_help_panel=_RANGE,
+    ),
+]
+Until = Annotated[
+    str | None,
+    typer.Option(
+        "--until", metavar="POSITION", help="Stop before this offset or time", rich_help_panel=_RANGE
+    ),
+]
+Last = Annotated[
+    int | None,
+    typer.Option(
+        "--last", metavar="N", help="Only the N newest matches of the topic", rich_help_panel=_RANGE
+    ),
+]
+Limit = Annotated[
+    int | None,
+    typer.Option("--limit", "-n", metavar="N", help="Stop after N matches", rich_help_panel=_RANGE),
+]
+Partitions = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--partition",
+        "-p",
+        metavar="INDEX",
+        help="Only this partition; can be repeated",
+        rich_help_panel=_RANGE,
+    ),
+]
+Key = Annotated[
+    str | None,
+    typer.Option(
+        "--key", "-k", metavar="TEXT", help="The whole key; * stands for any text", rich_help_panel=_FILTER
+    ),
+]
+Value = Annotated[
+    str | None, typer.Option("--value", metavar="TEXT", help="A part of the value", rich_help_panel=_FILTER)
+]
+Headers = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--header", "-H", metavar="NAME[=VALUE]", help="A header; can be repeated", rich_help_panel=_FILTER
+    ),
+]
+FieldConditions = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--field",
+        metavar="CONDITION",
+        help="A JSON field: status=paid, 'total>=10', 'items[].name~tea'; can be repeated",
+        rich_help_panel=_FILTER,
+    ),
+]
+Format = Annotated[
+    str,
+    typer.Option(
+        "--format",
+        metavar="FORMAT",
+        help=f"Of values: {_FORMATS}, or a schema file (.avsc, .json, .desc, .proto[:MESSAGE])",
+        rich_help_panel=_DECODING,
+    ),
+]
+KeyFormat = Annotated[
+    str,
+    typer.Option("--key-format", metavar="FORMAT", help="Of keys, as --format", rich_help_panel=_DECODING),
+]
+Rate = Annotated[float | None, typer.Option("--rate", metavar="N", help="At most N records a second")]
+
+
+def filter_of(
+    key: str | None, value: str | None, headers: list[str] | None, fields: list[str] | None
+) -> RecordFilter:
+    """The filter of the four options."""
+    return RecordFilter(key, value, tuple(headers or ()), tuple(fields or ()))
+
+
+def decoding_of(text: str) -> Decoding:
+    """Read a format's name, or `[FORMAT:]FILE[:MESSAGE]`; raises OperationError."""
+    if text.lower() in list(ValueFormat):
+        return Decoding(ValueFormat(text.lower()))
+    found = re.fullmatch(r"(?:(avro|protobuf|json-schema):|(?=.*[./]))(.+?)(?::([\w.]+))?", text)
+    if found is None:
+        raise invalid(f"{text!r} is not a format", f"Use {_FORMATS}, or a schema file.")
+    return Decoding(ValueFormat(found[1] or ValueFormat.AUTO), found[2], found[3])

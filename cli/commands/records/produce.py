@@ -1,0 +1,170 @@
+"""`kraft produce`."""
+
+from __future__ import annotations
+
+import os
+from contextlib import nullcontext
+from io import BytesIO
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cli.commands.records.input_records import DraftMaker, InputFormat
+from cli.commands.records.input_stream import InputStream, LineSplitter
+from cli.commands.records.options import Rate
+from cli.commands.records.written import counted_when_interrupted, show_written
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import TopicName
+from cli.terminal.progress import ProgressBar
+from kraft.client.producing.outbox import wall_clock_ms
+from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.operations.records.producing import RecordDraft, TopicWriter
+from kraft.operations.records.scanning.fields import FieldCondition
+from kraft.operations.units import parse_time_ms
+
+noun = Noun()
+
+_PROGRESS_STEPS: Final = 20
+"""Updates of the bar for each chunk of input, which takes long at a low rate."""
+
+_Values = Annotated[list[str] | None, typer.Argument(metavar="[VALUE]...", help="One value for each record")]
+_File = Annotated[
+    Path | None, typer.Option("--file", "-f", metavar="FILE", help="Read this file instead of stdin")
+]
+_Input = Annotated[
+    InputFormat,
+    typer.Option(
+        "--input",
+        "-i",
+        metavar="FORMAT",
+        help="lines, json (a value a line), records (as `consume -o json` writes), or whole (one record)",
+    ),
+]
+_Key = Annotated[str | None, typer.Option("--key", "-k", metavar="TEXT", help="The key of all records")]
+_Separator = Annotated[
+    str | None,
+    typer.Option(
+        "--key-separator", "-K", metavar="TEXT", help=r"Splits each line into key and value; \t is a tab"
+    ),
+]
+_KeyField = Annotated[
+    str | None, typer.Option("--key-field", metavar="PATH", help="Take the key from this JSON field")
+]
+_Headers = Annotated[
+    list[str] | None, typer.Option("--header", "-H", metavar="NAME=VALUE", help="A header; can be repeated")
+]
+_Partition = Annotated[
+    int | None, typer.Option("--partition", "-p", metavar="INDEX", help="The partition (default: by key)")
+]
+_Repartition = Annotated[bool, typer.Option("--repartition", help="Ignore the partitions in the input")]
+_Timestamp = Annotated[
+    str | None, typer.Option("--timestamp", metavar="TIME", help="A time like '2h ago', now, or ISO 8601")
+]
+_Tombstone = Annotated[
+    bool, typer.Option("--tombstone", help="Write a null value, which deletes --key in a compacted topic")
+]
+
+
+@noun.command(
+    task="produce to {topic!r}",
+    changes=True,
+    examples=[
+        """kraft produce orders '{"id": 7, "status": "new"}' --key order-7 --header source=shop""",
+        "kraft consume orders --last 5 --file five.jsonl",
+        "kraft produce orders --file five.jsonl --rate 100",
+    ],
+)
+async def produce(
+    session: Invocation,
+    topic: TopicName,
+    values: _Values = None,
+    file: _File = None,
+    form: _Input = InputFormat.AUTO,
+    key: _Key = None,
+    separator: _Separator = None,
+    key_field: _KeyField = None,
+    headers: _Headers = None,
+    partition: _Partition = None,
+    repartition: _Repartition = False,
+    timestamp: _Timestamp = None,
+    tombstone: _Tombstone = False,
+    rate: Rate = None,
+) -> None:
+    """Write records from arguments, from the lines of stdin, or from a file.
+
+    Blank lines are skipped. A bad line stops the command, after the lines before it have been written.
+    """
+    if sum(map(bool, (values, file, tombstone))) > 1:
+        raise invalid("values, --file and --tombstone exclude each other", "Pass one of them.")
+    if sum(each is not None for each in (key, separator, key_field)) > 1:
+        raise invalid("--key, --key-separator and --key-field exclude each other", "Pass one of them.")
+    if tombstone and key is None:
+        raise invalid("--tombstone needs a key", "Pass --key.")
+    time = None if timestamp is None else parse_time_ms(timestamp, wall_clock_ms())
+    key_bytes = None if key is None else os.fsencode(key)
+    flags = RecordDraft(None, key_bytes, tuple(map(_header, headers or ())), partition, time)
+    split_at = os.fsencode((separator or "").replace(r"\t", "\t"))
+    maker = DraftMaker(form, flags, split_at, FieldCondition(key_field) if key_field else None, repartition)
+    drafts = [flags] if tombstone else [maker.of_value(os.fsencode(each)) for each in values or ()]
+    if tombstone:
+        session.confirm(f"delete key {key!r} of {topic}")
+    with counted_when_interrupted(session):
+        async with TopicWriter(session.target, topic, rate) as writer:
+            for draft in drafts:
+                await writer.send(draft)
+            if not drafts:
+                await _send_input(session, writer, maker, None if file == Path("-") else file)
+    show_written(session, writer.report)
+
+
+def _header(text: str) -> tuple[str, bytes]:
+    name, equals, value = text.partition("=")
+    if not equals:
+        raise invalid(f"--header {text}: not of the form name=value", "Write it like --header source=shop.")
+    return name, os.fsencode(value)
+
+
+async def _send_input(session: Invocation, writer: TopicWriter, maker: DraftMaker, file: Path | None) -> None:
+    stream = _open(session, file)
+    is_typed = file is None and session.terminal.stdin.isatty()
+    if is_typed:
+        session.note("type one record a line; Ctrl-D ends")
+    with (
+        nullcontext(ProgressBar(None))
+        if is_typed
+        else session.progress("producing", stream.size, "bytes") as bar
+    ):
+        if maker.format is InputFormat.WHOLE:
+            await writer.send(maker.of_value(await stream.read_all()))
+        else:
+            await _send_lines(writer, maker, stream, bar)
+
+
+def _open(session: Invocation, file: Path | None) -> InputStream:
+    if file is not None:
+        return InputStream(session.resources.enter_context(file.open("rb")))
+    stdin = session.terminal.stdin
+    return InputStream(getattr(stdin, "buffer", None) or BytesIO(stdin.read().encode()))
+
+
+async def _send_lines(writer: TopicWriter, maker: DraftMaker, stream: InputStream, bar: ProgressBar) -> None:
+    splitter, number = LineSplitter(), 0
+    while True:
+        chunk = await stream.read()
+        lines = splitter.feed(chunk)
+        for index, line in enumerate(lines, 1):
+            try:
+                if line.strip():
+                    await writer.send(maker.of_line(line))
+            except OperationError as error:
+                error.reason = f"line {number + index}: {error.reason}"
+                if error.kind is FailureKind.NOT_FOUND and maker.flags.partition is None:
+                    error.next_step = "Pass --repartition, or add partitions."
+                raise
+            if not index % (len(lines) // _PROGRESS_STEPS + 1):
+                bar.update(stream.position - len(chunk) * (1 - index / len(lines)))
+        number += len(lines)
+        if not chunk:
+            return

@@ -1,0 +1,130 @@
+"""`kraft replay`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from cli.commands.records import options
+from cli.commands.records.options import decoding_of, filter_of
+from cli.commands.records.rendering import RecordLayout
+from cli.commands.records.written import counted_when_interrupted, show_written
+from cli.frame.completion import complete_topics
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute, TopicName
+from cli.terminal.tables import Block, Fields, Table
+from kraft.operations.records.producing import records_in_words
+from kraft.operations.records.query import RecordQuery, parse_position
+from kraft.operations.records.replay import ReplayPlan, apply_replay, plan_replay
+from kraft.operations.units import format_size, format_time
+
+noun = Noun()
+
+_Destination = Annotated[
+    str | None,
+    typer.Option(
+        "--to",
+        metavar="TOPIC",
+        help="The topic to write to (default: the same topic)",
+        autocompletion=complete_topics,
+    ),
+]
+_KeepPartitions = Annotated[
+    bool,
+    typer.Option("--keep-partitions", help="In another topic, keep the partitions instead of going by key"),
+]
+_KeepTimestamps = Annotated[
+    bool,
+    typer.Option("--keep-timestamps", help="Keep the timestamps; retention may then delete the records soon"),
+]
+
+
+@noun.command(
+    task="replay {topic!r}",
+    changes=True,
+    examples=[
+        "kraft replay orders --from '1h ago' --field status=paid",
+        "kraft replay orders --last 1 --execute",
+        "kraft replay orders.dead-letters --to orders --execute  # needs a topic of dead letters",
+    ],
+)
+async def replay(
+    session: Invocation,
+    topic: TopicName,
+    destination: _Destination = None,
+    start: options.Start = "beginning",
+    until: options.Until = None,
+    last: options.Last = None,
+    limit: options.Limit = None,
+    partitions: options.Partitions = None,
+    key: options.Key = None,
+    value: options.Value = None,
+    headers: options.Headers = None,
+    fields: options.FieldConditions = None,
+    value_format: options.Format = "auto",
+    key_format: options.KeyFormat = "auto",
+    keep_partitions: _KeepPartitions = False,
+    keep_timestamps: _KeepTimestamps = False,
+    rate: options.Rate = None,
+    execute: Execute = False,
+) -> None:
+    """Send records again, with the same keys, values and headers. Shows a preview without --execute."""
+    query = RecordQuery(
+        topic,
+        tuple(partitions or ()),
+        parse_position(start),
+        parse_position(until or "end"),
+        last=last,
+        limit=limit,
+        filter=filter_of(key, value, headers, fields),
+        key_decoding=decoding_of(key_format),
+        value_decoding=decoding_of(value_format),
+    )
+    with session.progress("searching") as bar:
+        plan = await plan_replay(
+            session.target,
+            query,
+            destination or topic,
+            keep_partitions=keep_partitions,
+            keep_timestamps=keep_timestamps,
+            on_progress=lambda scan: bar.update(scan.done, scan.total),
+        )
+    session.warn(*plan.notes)
+    if execute:
+        await _apply(session, plan, rate)
+    else:
+        session.show(plan, lambda: _preview(plan), [plan.destination])
+        session.note("This is a preview. Add --execute to replay." if plan.count else "No record matches.")
+
+
+async def _apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
+    session.confirm(f"replay {records_in_words(plan.count)} to {plan.destination}")
+    with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
+        report = await apply_replay(
+            session.target, plan, rate=rate, on_progress=lambda scan: bar.update(scan.matched)
+        )
+    show_written(session, report)
+
+
+def _preview(plan: ReplayPlan) -> Iterator[Block]:
+    yield Fields(
+        {
+            "records": f"{plan.count:,} ({format_size(plan.size)})",
+            "from": plan.query.topic,
+            "to": plan.destination,
+            "partitions": "kept" if plan.keep_partitions else "by key",
+            "timestamps": "kept" if plan.keep_timestamps else "new",
+        }
+    )
+    text = RecordLayout(None).value
+    rows = [
+        (format_time(each.timestamp), each.partition, each.offset, text(each.key), text(each.value))
+        for each in plan.sample
+    ]
+    if rows:
+        yield from ("", Table(("time", "partition", "offset", "key", "value"), rows))
+    if plan.count > len(rows):
+        yield f"and {plan.count - len(rows):,} more"

@@ -1,0 +1,140 @@
+"""The journal of copies: a topic on the receiving cluster, which each transaction of a copy adds an entry to.
+
+An entry has the source's positions, for resuming, and the new offsets of its records, for translating the
+offsets of groups. A group's offsets could not serve as the journal, because they expire.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from contextlib import aclosing
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kraft.client.cluster import Topic
+from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.records.query import RecordFilter, RecordPosition, RecordQuery
+from kraft.operations.records.scanning.ranges import offsets_at
+from kraft.operations.records.scanning.scan import TopicScan
+from kraft.operations.requests import repeat_until
+from kraft.operations.target import Target
+from kraft.operations.topics.changes import create_topic
+from kraft.operations.topics.lookup import fetch_topics, require_topic
+from kraft.operations.topics.offsets import LATEST
+
+JOURNAL_TOPIC: Final = "__kraft_copy"
+TRANSACTION_SECONDS: Final = 60.0
+_ABORT_SECONDS: Final = TRANSACTION_SECONDS + 20
+"""The time within which a coordinator aborts the transaction of a killed copy."""
+_CONFIGS: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+
+
+class OffsetRun(NamedTuple):
+    """Records with consecutive offsets in both topics."""
+
+    source: int
+    destination: int
+    length: int
+
+
+class CopyCheckpoint(msgspec.Struct, frozen=True):
+    """A journal's entry: by partition, the next offset to read, and the records since the previous entry."""
+
+    positions: dict[int, int]
+    runs: dict[int, list[OffsetRun]]
+
+
+def copy_id(source: Topic, destination: Topic, wanted: RecordFilter) -> str:
+    """The key of a copy's entries, and its transactional id. A recreated topic makes another copy."""
+    topics = [(each.name, each.topic_id.hex()) for each in (source, destination)]
+    identity = msgspec.json.encode(
+        [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields)]
+    )
+    return f"kraft-copy-{hashlib.sha256(identity).hexdigest()[:24]}"
+
+
+def add_to_runs(runs: list[OffsetRun], source: int, destination: int) -> None:
+    """Append the offsets of a record, unless the leader has not named the new offset."""
+    if runs and source - runs[-1].source == destination - runs[-1].destination == runs[-1].length:
+        first_source, first_destination, length = runs[-1]
+        runs[-1] = OffsetRun(first_source, first_destination, length + 1)
+    elif destination >= 0:
+        runs.append(OffsetRun(source, destination, 1))
+
+
+def translate_offset(runs: Sequence[OffsetRun], committed: int) -> int:
+    """The offset behind the copy of the last record before `committed`; 0 without such a record."""
+    index = bisect_left(runs, committed, key=lambda run: run.source)
+    if not index:
+        return 0
+    source, destination, length = runs[index - 1]
+    return destination + min(length, committed - source)
+
+
+async def wait_until_stable(target: Target, name: str, timeout: float) -> bool:
+    """Wait for the end of the transactions that have written to a topic so far. False after the timeout."""
+    topic = await require_topic(target, name)
+    highs = await offsets_at(target, topic, range(len(topic.partitions)), LATEST)
+
+    async def is_stable() -> bool:
+        stable = await offsets_at(target, topic, highs, LATEST, stable=True)
+        return all(stable[each] >= high for each, high in highs.items())
+
+    return await repeat_until(is_stable, bool, timeout)
+
+
+class CopyJournal:
+    """Reads the journal. `positions` has the latest positions of each copy that has begun."""
+
+    def __init__(self, target: Target) -> None:
+        self.positions: dict[str, dict[int, int]] = {}
+        self._target = target
+        self._offset = 0
+
+    async def create(self) -> None:
+        """Create the journal's topic, unless the topic exists."""
+        if not await fetch_topics(self._target, [JOURNAL_TOPIC]):
+            replicas = min(3, len(self._target.cluster.brokers))
+            await create_topic(
+                self._target,
+                JOURNAL_TOPIC,
+                partitions=1,
+                replication_factor=replicas,
+                configs=_CONFIGS,
+                exist_ok=True,
+            )
+
+    async def settle(self) -> None:
+        """Wait until no open transaction hides a committed entry; raises OperationError."""
+        if not await wait_until_stable(self._target, JOURNAL_TOPIC, _ABORT_SECONDS):
+            reason = f"an open transaction blocks {JOURNAL_TOPIC}"
+            raise OperationError(FailureKind.CONFLICT, reason, "See `kraft transactions hanging`.")
+
+    async def read(self, on_entry: Callable[[str, CopyCheckpoint], None] | None = None) -> None:
+        """Read the entries that have become visible since the previous call."""
+        query = RecordQuery(JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset))
+        scan = await TopicScan.prepare(self._target, query)
+        async with aclosing(scan.matches()) as steps:
+            async for matches in steps:
+                for _, record in matches:
+                    key, entry = (
+                        (record.key or b"").decode(errors="replace"),
+                        _entry(record.value, record.offset),
+                    )
+                    self.positions.setdefault(key, {}).update(entry.positions)
+                    self._offset = record.offset + 1
+                    if on_entry is not None:
+                        on_entry(key, entry)
+
+
+def _entry(value: bytes | None, offset: int) -> CopyCheckpoint:
+    try:
+        return msgspec.json.decode(value or b"", type=CopyCheckpoint)
+    except (msgspec.DecodeError, UnicodeError):
+        reason = f"offset {offset} of {JOURNAL_TOPIC} was not written by a copy"
+        raise OperationError(
+            FailureKind.CONFLICT, reason, "Delete that topic, and copy to new topics."
+        ) from None

@@ -1,0 +1,59 @@
+"""A command that runs while the test acts, and a cluster that a test has for itself."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from io import StringIO
+
+import pytest
+
+from cli.embedded import run
+from cli.terminal.streams import Terminal
+from kraft.local_cluster import ClusterPlan, NodePlan
+from kraft.operations.target import Target
+from kraft.processes import reserve_port
+from tests.admin.support import PATIENCE, until
+from tests.own_nodes import OwnNodes
+from tests.sdk.servers.apache import BROKER_SETTINGS
+from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+
+
+@pytest.fixture
+async def start(cli):
+    """Starts a command on a thread. Returns its terminal, and a task for its exit status."""
+    async with AsyncExitStack() as stack:
+
+        def start(line: str, *, out=None, err=None, stdin=None) -> tuple[Terminal, asyncio.Task[int]]:
+            terminal = Terminal(out or StringIO(), err or StringIO(), stdin or StringIO())
+            status = asyncio.create_task(asyncio.to_thread(run, line.split(), terminal))
+            stack.push_async_callback(asyncio.wait_for, status, PATIENCE)
+            stack.callback(terminal.interrupt)
+            return terminal, status
+
+        yield start
+
+
+@pytest.fixture
+async def own_cluster(tmp_path):
+    """Starts brokers on the test's event loop. Returns their target and their nodes."""
+    async with AsyncExitStack() as stack:
+
+        async def start(brokers: int = 1, **settings: str) -> tuple[Target, OwnNodes]:
+            roles = ["controller,broker", *["broker"] * (brokers - 1)]
+            plan = ClusterPlan(
+                tuple(NodePlan(n, each, reserve_port(), reserve_port()) for n, each in enumerate(roles, 1)),
+                tmp_path,
+            )
+            own = {key.replace("_", "."): value for key, value in settings.items()}
+            nodes = OwnNodes(plan, stack, tmp_path, BROKER_SETTINGS | STEADY_SETTINGS | own)
+            await nodes.start(plan.nodes)
+            target = await stack.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE))
+
+            async def knows_all_brokers() -> bool:
+                return len((await target.cluster.metadata(())).brokers) == brokers
+
+            await until(knows_all_brokers)
+            return target, nodes
+
+        yield start

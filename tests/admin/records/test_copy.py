@@ -1,0 +1,179 @@
+"""`kraft copy`, within a cluster and between kraft-node and either kind of cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+from contextlib import aclosing
+from pathlib import Path
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kafkawire.errors import KafkaError
+from kraft.client.admin import Admin
+from kraft.operations.groups.listing import describe_group
+from kraft.operations.groups.offsets import commit_offsets
+from kraft.operations.records.copying.journal import (
+    CopyCheckpoint,
+    OffsetRun,
+    add_to_runs,
+    copy_id,
+    translate_offset,
+)
+from kraft.operations.records.copying.planning import CopyOptions, plan_copy
+from kraft.operations.records.copying.running import apply_copy
+from kraft.operations.records.copying.writer import CHECKPOINT_RECORDS, CopyWriter
+from kraft.operations.records.producing import RecordDraft, produce_records
+from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.scanning.range_reader import STEP_RECORDS
+from kraft.operations.topics.lookup import fetch_topics, require_topics
+from tests.admin.records.stored import AWKWARD, contents, fill, numbered, stored
+from tests.admin.support import only_apache
+from tests.sdk.servers.apache import PASSWORD, USER
+
+SEVERAL_CHECKPOINTS = CHECKPOINT_RECORDS + STEP_RECORDS
+
+
+async def unread_keys(target, group: str, topic: str) -> list[bytes]:
+    records, offsets = await stored(target, topic), (await describe_group(target, group)).offsets
+    return [
+        record.key
+        for each in offsets
+        if each.topic == topic
+        for record in records[each.partition]
+        if record.offset >= each.committed
+    ]
+
+
+async def test_a_filtered_copy_continues_and_translates_offsets_into_earlier_runs(cli, target, name):
+    await fill(target, name, numbered(range(8)))
+    await commit_offsets(target, name, {(name, 0): 2})
+    copy = f"copy {name} --as {name}-2 --field odd=1 --group {name}"
+    assert "create, replication factor 1" in (await cli.run(copy)).stdout
+    assert await fetch_topics(target, [f"{name}-2"]) == []
+    assert "4 records copied exactly once" in (await cli.run(copy, "--execute")).stdout
+    assert await unread_keys(target, name, f"{name}-2") == [b"k3", b"k5", b"k7"]
+    await produce_records(target, name, numbered([8, 9]))
+    for committed, count in ((7, "1 record"), (0, "0 records")):  # the group is not moved back
+        await commit_offsets(target, name, {(name, 0): committed})
+        assert f"{count} copied" in (await cli.run(copy, "--execute")).stdout
+        assert await unread_keys(target, name, f"{name}-2") == [b"k7", b"k9"]
+    assert await contents(target, f"{name}-2") == [(await contents(target, name))[0][1::2]]
+
+
+async def test_a_whole_cluster_keeps_configs_partitions_timestamps_and_groups(own_cluster, cli, target, name):
+    source, _ = await own_cluster(log_retention_bytes="1234567890")
+    drafts = [RecordDraft(each, b"%d" % n, (("h", each),), 1) for n, each in enumerate(AWKWARD)]
+    await fill(source, "a", drafts, 2, message_timestamp_type="LogAppendTime", segment_ms="7777777")
+    await fill(source, "b", cleanup_policy="compact")
+    await commit_offsets(source, name, {("a", 1): 20, ("b", 0): 0})
+    output = await cli.run(
+        f"copy --all --groups --as {name}.{{topic}} -b {source.address} --to {target.address} --execute"
+    )
+    assert "becomes CreateTime" in output.stderr
+    assert "new topics: 2" in output.stdout
+    assert await contents(target, f"{name}.a") == await contents(source, "a")
+    assert await unread_keys(target, name, f"{name}.a") == await unread_keys(source, name, "a")
+    configs = await Admin(target.cluster).topic_configs(f"{name}.a")
+    assert (configs["segment.ms"], configs["retention.bytes"]) == ("7777777", "1234567890")
+    assert (await Admin(target.cluster).topic_configs(f"{name}.b"))["cleanup.policy"] == "compact"
+
+
+async def test_unfit_destinations_are_refused_and_a_weaker_guarantee_is_said(cli, target, name):
+    await fill(target, name, numbered([0]))
+    await fill(target, f"{name}-2", numbered([1]), 2)
+    assert "onto itself" in (await cli.run(f"copy {name}", status=2)).stderr
+    assert "fewer partitions" in (await cli.run(f"copy {name}-2 --as {name}", status=1)).stderr
+    assert "--append" in (await cli.run(f"copy {name} --as {name}-2", status=1)).stderr
+    output = await cli.run(f"copy {name} --as {name}-2 --append --no-transactions --execute")
+    assert "1 record copied at least once" in output.stdout
+    assert "may repeat records" in output.stderr
+
+
+async def test_a_config_that_the_destination_does_not_know_is_left_out(target, name):
+    await fill(target, name)
+    plan = await plan_copy(target, target, {f"{name}-2": RecordQuery(name)}, CopyOptions())
+    plan.topics[0].create.configs["vendor.retention.ms"] = "1"
+    (note,) = (await apply_copy(target, target, plan)).notes
+    assert "vendor.retention.ms is left out" in note
+
+
+async def test_neither_an_earlier_run_nor_an_earlier_plan_repeats_records(target, name):
+    await fill(target, name, numbered(range(3)))
+    await fill(target, f"{name}-2")
+    plan = await plan_copy(target, target, {f"{name}-2": RecordQuery(name)}, CopyOptions())
+    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordFilter())
+    async with aclosing(CopyWriter(target, f"{name}-2", key)) as earlier:
+        await earlier.use_transactions()
+        await earlier.send([(0, record) for record in (await stored(target, name))[0]])
+        await apply_copy(target, target, plan)
+        with pytest.raises(KafkaError):
+            await earlier.commit({0: 3})
+    await apply_copy(target, target, plan)
+    assert await contents(target, f"{name}-2") == await contents(target, name)
+
+
+async def killed(line: str, function: str) -> None:
+    program = [sys.executable, "-m", "tests.admin.records.killed_copy", str(SEVERAL_CHECKPOINTS), function]
+    process = await asyncio.create_subprocess_exec(*program, *line.split(), cwd=Path(__file__).parents[3])
+    assert await process.wait() == -signal.SIGKILL
+
+
+@pytest.mark.long
+@pytest.mark.cluster
+@pytest.mark.parametrize("inbound", [True, False])
+async def test_a_copy_is_exactly_once_across_a_kill_before_a_commit(own_cluster, cli, target, name, inbound):
+    own, _ = await own_cluster()
+    source, receiver = (own, target) if inbound else (target, own)
+    await fill(source, name, numbered(range(SEVERAL_CHECKPOINTS), 2), 2)
+    await commit_offsets(source, name, {(name, 0): 10, (name, 1): SEVERAL_CHECKPOINTS // 2 - 10})
+    copy = f"copy {name} --group {name} -b {source.address} --to {receiver.address} --execute"
+    await killed(copy, "end_request")
+    assert 0 < (await cli.run_json(copy))["records"][name] < SEVERAL_CHECKPOINTS
+    assert await contents(receiver, name) == await contents(source, name)
+    assert await unread_keys(receiver, name, name) == await unread_keys(source, name, name)
+
+
+@pytest.mark.long
+@pytest.mark.cluster
+async def test_a_killed_copy_without_transactions_loses_nothing(cli, target, name):
+    await fill(target, name, numbered(range(SEVERAL_CHECKPOINTS)))
+    copy = f"copy {name} --as {name}-2 --no-transactions --execute"
+    await killed(copy, "add_to_runs")
+    await cli.run(copy)
+    (copied,) = await stored(target, f"{name}-2")
+    assert len({each.key for each in copied}) == SEVERAL_CHECKPOINTS < len(copied) < 2 * SEVERAL_CHECKPOINTS
+
+
+@only_apache
+async def test_a_login_without_the_right_to_transactions_copies_at_least_once(
+    cli, target, name, apache_kafka
+):
+    await fill(target, name, numbered(range(3)))
+    await fill(target, f"{name}-2")
+    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordFilter())
+    await cli.run(f"acls create --deny --principal User:{USER} --operation all --transactional-id {key}")
+    login = f"-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username={USER}"
+    login += f" -X sasl.password={PASSWORD} -b {apache_kafka.addresses['SASL_PLAINTEXT']}"
+    output = await cli.run(f"copy {name} --as {name}-2 --execute {login}")
+    assert "refuses transactions (TRANSACTIONAL_ID_AUTHORIZATION_FAILED)" in output.stderr
+    assert "3 records copied at least once" in output.stdout
+
+
+@settings(max_examples=50)
+@given(st.sets(st.integers(0, 12)), st.sets(st.integers(0, 12)), st.integers(0, 13))
+def test_a_translated_offset_leaves_the_same_records_unread(sources, destinations, committed):
+    pairs, runs = list(zip(sorted(sources), sorted(destinations), strict=False)), []
+    for pair in pairs:
+        add_to_runs(runs, *pair)
+    translated = translate_offset(runs, committed)
+    assert all((source >= committed) == (destination >= translated) for source, destination in pairs)
+
+
+def test_the_journal_keeps_its_stored_form():
+    entry = b'{"positions":{"0":9},"runs":{"0":[[5,0,2]]}}'
+    assert msgspec.json.encode(CopyCheckpoint({0: 9}, {0: [OffsetRun(5, 0, 2)]})) == entry

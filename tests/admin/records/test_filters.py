@@ -1,0 +1,97 @@
+"""Filters, and the merge of partitions, without a cluster."""
+
+from __future__ import annotations
+
+import json
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kafkawire.records import Record
+from kraft.operations.errors import OperationError
+from kraft.operations.records.decoding.decoders import RecordDecoder
+from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.scanning.fields import FieldCondition
+from kraft.operations.records.scanning.matching import RecordMatcher
+from kraft.operations.records.scanning.merge import TimestampMerge
+from kraft.operations.target import Target
+
+ORDER = rb"""{"id":4.2e1,"ref":"42","paid":true,"note":null,"a.b":1,"big":12345678901234567890123,
+"ci\u0074y":"K\u00f6ln","url":"a\/b","huge":1e999,"items":[{"name":"green tea","price":3},{"price":12}]}"""
+
+
+async def passes(
+    wanted: RecordFilter, value: bytes | None = None, key: bytes | None = None, headers=()
+) -> bool:
+    decoder = await RecordDecoder.load(Target("never-opened:1"), RecordQuery("t", filter=wanted))
+    return bool(await RecordMatcher(decoder).matches([Record(0, 0, key, value, list(headers))]))
+
+
+async def test_conditions_on_fields():
+    holding = """id=42 ref=42 ref="42" .id==42 $.id!=1 id>=42 ref>9 paid=true note note=null "a.b"=1 city=Köln
+        url=a/b city<L items[].price>10 items[-1].price=12 items[*].name~tea big=12345678901234567890123"""
+    failing = """id="42" paid=1 paid>0 missing missing!=1 a.b=1 items[0].price>10 items[5] city>1 id.x city[0]
+        big=12345678901234567890124"""
+    conditions = holding.split() + failing.split()
+    assert [
+        each for each in conditions if await passes(RecordFilter(fields=(each,)), ORDER)
+    ] == holding.split()
+
+
+async def test_fields_are_found_in_decoded_values_and_never_in_broken_values():
+    wanted = RecordFilter(fields=("id=42",))
+    assert await passes(wanted, b'{"id":4.2e1}')
+    assert await passes(wanted, msgspec.msgpack.encode({"id": 42}))
+    for value in (None, b"", b'{"id":42', b"\xffid", b'{"id":' * 100_000):
+        assert not await passes(wanted, value)
+
+
+@pytest.mark.parametrize("text", ["", "=1", "a[", "a[x]=1", "a b", "a" * 10_000 + "!"], ids=len)
+def test_a_malformed_condition_is_refused(text):
+    with pytest.raises(OperationError, match="is not a condition"):
+        FieldCondition(text)
+
+
+@settings(max_examples=40)
+@given(st.lists(st.tuples(st.sampled_from('a/"\\\nö😀'), st.booleans()), min_size=1))
+async def test_no_escape_hides_a_string(characters):
+    def spelled(character: str, is_escaped: bool) -> str:
+        units = character.encode("utf-16-be").hex(" ", 2).split()
+        return (
+            "".join(f"\\u{each}" for each in units)
+            if is_escaped
+            else json.dumps(character, ensure_ascii=False)[1:-1]
+        )
+
+    text = "".join(character for character, _ in characters)
+    document = f'{{"x":"{"".join(spelled(*each) for each in characters)}"}}'.encode()
+    assert await passes(RecordFilter(value=text, fields=(f"x={json.dumps(text)}",)), document)
+
+
+async def test_keys_and_headers_match_as_a_whole():
+    keys = [None, b"", b"k1", b"k10", b"k*", b"[k]?\n", b"\0\xff", "größe".encode()]
+    expected = {"k1": [2], "k1*": [2, 3], "": [1], r"k\*": [4], "[k]?*": [5], "0x00ff": [6], "*öß*": [7]}
+    for pattern, indexes in expected.items():
+        assert [n for n, key in enumerate(keys) if await passes(RecordFilter(pattern), key=key)] == indexes
+    headers = [("a", b"1"), ("a", b"x=2"), ("b", None)]
+    assert await passes(RecordFilter(headers=("a=1", "a=x=*", "b")), headers=headers)
+    assert not await passes(RecordFilter(headers=("a=1", "b=")), headers=headers)
+    assert not await passes(RecordFilter("*a" * 30 + "b"), key=b"a" * 1000)
+
+
+@settings(max_examples=40)
+@given(st.lists(st.lists(st.integers(0, 9), max_size=6), max_size=4), st.booleans(), st.randoms())
+def test_the_merge_keeps_each_partition_in_order_and_its_rest_in_the_cursor(logs, backward, random):
+    merge = TimestampMerge({each: range(len(log)) for each, log in enumerate(logs)}, backward=backward)
+    left = {each: list(offsets) for each, offsets in merge.unread.items()}
+    while merge.remaining:
+        if unread := [each for each, offsets in merge.unread.items() if offsets]:
+            each = random.choice(unread)
+            offset = merge.unread[each][-backward]
+            record = Record(offset, logs[each][offset], None, None, [])
+            merge.add(each, range(offset, offset + 1), [record], record.timestamp)
+        for each, record in merge.release(2):
+            assert left[each].pop(-backward) == record.offset
+        assert {each: list(merge.remaining.get(each, ())) for each in left} == left
