@@ -38,6 +38,7 @@ MEASURED = (
     "clients",
 )
 ADMIN = (
+    "record_filter",
     "command_start",
     "large_cluster",
 )

@@ -19,7 +19,7 @@ from kraft.operations.units import format_size, format_time
 SCREEN_TEXT: Final = 2000
 """Characters of a value that a screen shows, unless the user asks for whole values."""
 _TOKEN: Final = re.compile(
-    r'("(?:[^"\\]|\\.)*+")(?=\s*:)|("(?:[^"\\]|\\.)*+"?)|(-?[0-9][0-9.eE+-]*)|(true|false|null)'
+    r'("[^"\\]*(?:\\.[^"\\]*)*")(?=\s*:)|("[^"\\]*(?:\\.[^"\\]*)*"?)|(-?[0-9][0-9.eE+-]*)|(true|false|null)'
 )
 _TOKEN_STYLES: Final = ("", "blue", "green", "cyan", "magenta")
 
@@ -87,6 +87,6 @@ class RecordLayout(NamedTuple):
 
 def _yaml_item(line: bytes) -> str:
     try:
-        return as_yaml([msgspec.Raw(line)])
+        return as_yaml([msgspec.json.decode(line)])
     except MALFORMED:  # too deep, or a number out of range; JSON is YAML too
         return f"- {line.decode()}\n"

@@ -5,20 +5,15 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-from io import StringIO
 
 import pytest
 import yaml
 
 from kraft.operations.records.producing import RecordDraft, produce_records
 from kraft.operations.topics.lookup import require_topic
+from tests.admin.frame.screen import Screen
 from tests.admin.records.stored import EPOCH, fill, has_records, numbered
 from tests.admin.support import eventually, until
-
-
-class Screen(StringIO):
-    def isatty(self) -> bool:
-        return True
 
 
 def numbers(output) -> list[int]:

@@ -14,7 +14,7 @@ from kraft.operations.records.decoding.values import MALFORMED, to_json
 
 _STEP: Final = r'\.?(?:"([^"]*)"|([^\s."\[\]=!<>~]++)|\[(-?[0-9]{1,9}|\*?)\])'
 _CONDITION: Final = re.compile(
-    rf"(?:\$(?=[.\[]))?(?P<path>(?:{_STEP})++)\s*(?:(?P<sign>[=!<>]=|[=<>~])\s*(?P<operand>.*))?", re.DOTALL
+    rf"(?:\$(?=[.\[]))?(?P<path>(?:{_STEP})+)\s*(?:(?P<sign>[=!<>]=|[=<>~])\s*(?P<operand>.*))?", re.DOTALL
 )
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "<": operator.lt,
