@@ -16,8 +16,8 @@ from kraft.operations.target import Target
 
 MAX_SEARCHES: Final = 8
 MAX_EXAMINATIONS: Final = 8
-SAMPLING_LINGER: Final = 60.0
-"""Seconds for which sampling goes on after a page has last asked."""
+SAMPLING_LINGER: Final = 90.0
+"""Seconds for which sampling goes on after a page has last asked. A page pauses for up to a minute."""
 
 
 class ConsoleOptions(msgspec.Struct, frozen=True, kw_only=True):

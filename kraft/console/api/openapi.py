@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from kraft.console.api.coding import MAX_SAFE_INTEGER
 from kraft.console.api.route import ApiRoute
 from kraft.console.guard import JSON, ApiFailure
 
@@ -28,10 +29,13 @@ def describe_routes(routes: Sequence[ApiRoute], version: str) -> dict[str, objec
     )
     schemas = dict(zip(types, references, strict=True))
     arguments = {each: components.pop(each.__name__) for each in {route.arguments for route in routes}}
+    failure = {
+        "description": "A failure. Malformed HTTP and an overlong URL get plain text.",
+        "content": {JSON: {"schema": schemas[ApiFailure]}, "text/plain": {"schema": {"type": "string"}}},
+    }
     paths: dict[str, _Schema] = {}
     for route in routes:
         summary, _, description = route.documentation.partition("\n\n")
-        failure = {"description": "A failure.", "content": {JSON: {"schema": schemas[ApiFailure]}}}
         content = {
             media_type: {"schema": _any_of([schemas[each] for each in results])}
             for media_type, results in route.results.items()
@@ -48,7 +52,7 @@ def describe_routes(routes: Sequence[ApiRoute], version: str) -> dict[str, objec
     return {
         "openapi": "3.1.0",
         "info": {"title": "kraft console", "version": version},
-        "paths": paths,
+        "paths": _widened(paths),
         "components": {"schemas": {**{k: _widened(v) for k, v in components.items()}, "Int64": _INT64}},
     }
 
@@ -82,9 +86,12 @@ def _inputs(route: ApiRoute, arguments: Mapping[str, Any]) -> _Schema:
 
 
 def _widened(schema: object) -> object:
-    """The schema with Int64 for each integer without bounds."""
+    """The schema with Int64 for each integer that may exceed MAX_SAFE_INTEGER."""
     match schema:
-        case {"type": "integer", **rest} if "maximum" not in rest:
+        case {"type": "integer", "maximum": int(maximum)} if maximum <= MAX_SAFE_INTEGER:
+            return schema
+        case {"type": "integer", **rest}:
+            rest.pop("maximum", None)
             return {"$ref": _REFERENCE.format(name="Int64"), **rest}
         case dict():
             return {key: _widened(each) for key, each in schema.items()}

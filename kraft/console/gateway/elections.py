@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from typing import Final
+
+from msgspec.structs import replace
 
 from kraft.console.gateway.handover import MAX_ELECTIONS, NAMED_PARTITIONS, RememberedElection
 from metadata.image import TopicsImage
+
+MERGE_MS: Final = 1000
+"""Time within which moves count as one election. A large failover comes in many batches of metadata."""
 
 
 class ElectionMemory:
@@ -23,14 +29,22 @@ class ElectionMemory:
                 self.elections.append(RememberedElection(now_ms, self._controller, controller))
             for (previous, leader), moved in sorted(self._moves(topics).items()):
                 named = tuple(moved[:NAMED_PARTITIONS])
-                self.elections.append(RememberedElection(now_ms, previous, leader, len(moved), named))
+                self._merge(RememberedElection(now_ms, previous, leader, len(moved), named))
         self._topics = topics
         if controller is not None:
             self._controller = controller
 
+    def _merge(self, new: RememberedElection) -> None:
+        for position, old in enumerate(self.elections):
+            is_same_move = old.partitions and (old.previous, old.leader) == (new.previous, new.leader)
+            if is_same_move and 0 <= new.time_ms - old.time_ms < MERGE_MS:
+                self.elections[position] = replace(old, count=old.count + new.count)
+                return
+        self.elections.append(new)
+
     def _moves(self, topics: TopicsImage) -> dict[tuple[int, int], list[tuple[str, int, int]]]:
         moves = defaultdict(list)
-        for topic in topics:
+        for topic in () if topics is self._topics else topics:
             was = self._topics.get(topic.name)
             if was is None or was is topic or was.topic_id != topic.topic_id:
                 continue

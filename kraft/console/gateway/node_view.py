@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from typing import Final
 
 from kraft.broker.broker import BrokerServer
@@ -10,10 +11,12 @@ from kraft.clock import Clock
 from kraft.config import Address
 from kraft.console.gateway.elections import ElectionMemory
 from kraft.controller.quorum_member import QuorumMember
-from metadata.image import MetadataImage
+from metadata.image import MetadataImage, TopicsImage
 
 COMPARISON_DELAY: Final = 0.25
 """Seconds between a change and the comparison of images, which must not prolong a failover."""
+MAX_PENDING: Final = 8
+"""Images that wait for the comparison. In a longer burst, the earliest changes are compared as a whole."""
 
 
 class LocalClusterView:
@@ -23,7 +26,7 @@ class LocalClusterView:
         self.memory = ElectionMemory()
         self._role = role
         self._clock = clock
-        self._is_due = False
+        self._pending: deque[tuple[TopicsImage, int | None, int]] = deque(maxlen=MAX_PENDING)
         if isinstance(role, QuorumMember):
             role.service.observe(self._changed)
         else:
@@ -42,11 +45,12 @@ class LocalClusterView:
         return self._role.metadata.image, self._role.controller.leader_id
 
     def _changed(self) -> None:
-        if not self._is_due:
-            self._is_due = True
-            asyncio.get_running_loop().call_later(COMPARISON_DELAY, self._compare, self._clock.wall_ms())
-
-    def _compare(self, changed_ms: int) -> None:
-        self._is_due = False
+        if not self._pending:
+            asyncio.get_running_loop().call_later(COMPARISON_DELAY, self._compare)
         image, controller = self._state()
-        self.memory.take(image.topics, controller, changed_ms)
+        self._pending.append((image.topics, controller, self._clock.wall_ms()))
+
+    def _compare(self) -> None:
+        self.memory.take(*self._pending.popleft())
+        if self._pending:
+            asyncio.get_running_loop().call_later(COMPARISON_DELAY / MAX_PENDING, self._compare)
