@@ -55,7 +55,7 @@ class LogStyle(StrEnum):
     JSON = "json"
 
 
-@app.command(cls=HelpedCommand, epilog="kraft run --node-id 1 --log-dirs data  # needs ports 9092 and 9093")
+@app.command(cls=HelpedCommand, epilog="kraft run --node-id 1 --log-dirs data")
 def run(
     role: Annotated[
         str | None, typer.Option(help="broker, controller, or both (default: broker,controller)")
@@ -111,7 +111,7 @@ def run(
     raise typer.Exit(run_node(options))
 
 
-@app.command(cls=HelpedCommand, epilog="kraft dev --brokers 3  # needs ports 9092 to 9094")
+@app.command(cls=HelpedCommand, epilog="kraft dev --brokers 3")
 def dev(
     controllers: Annotated[int, typer.Option(help="Number of controllers")] = 1,
     brokers: Annotated[int, typer.Option(help="Number of brokers")] = 1,

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
 from cli.frame.invocation import Invocation
 from cli.output import discard_output
+from cli.terminal.streams import current_terminal
 from kraft.complaints import FAILURE, MISUSE, complaint
 from kraft.operations.errors import FAILURES, FailureKind, explain_failure
+from kraft.operations.safe_text import shortened
 
 DEGRADED: Final = 3
 UNAVAILABLE: Final = 4
 INTERRUPTED: Final = 130
+_LONGEST_TASK: Final = 300
 _STATUSES: Final = {
     FailureKind.INVALID: MISUSE,
     FailureKind.DENIED: 5,
@@ -28,7 +30,7 @@ def execute(
     session: Invocation, task: str, work: Callable[[], Awaitable[int | None]], *, changes: bool = False
 ) -> int:
     """Run `work` and return the exit status. `task` completes "cannot …" in an error."""
-    terminal = session.terminal
+    terminal, task = session.terminal, shortened(task, _LONGEST_TASK)
     try:
         return asyncio.run(_interruptible(session, work)) or 0
     except (KeyboardInterrupt, asyncio.CancelledError):
@@ -70,7 +72,7 @@ def _finished(session: Invocation) -> str:
 def _drop_unwritable_output() -> None:
     """Keep Python from reporting the failed output again when it exits."""
     try:
-        sys.stdout.flush()
+        current_terminal().out.flush()
     except OSError:
         with suppress(OSError):
             discard_output()

@@ -125,7 +125,7 @@ class Invocation:
 
     def note(self, text: str) -> None:
         """Print a remark on stderr."""
-        self.terminal.note(Styled(text, "dim"))
+        self.terminal.note(text)
 
     def warn(self, *reasons: str) -> None:
         """Print a warning on stderr for each reason, such as the gaps of a result."""

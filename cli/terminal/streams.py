@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 import signal
@@ -118,8 +119,9 @@ _CURRENT: Final[ContextVar[Terminal | None]] = ContextVar("terminal", default=No
 
 
 def current_terminal() -> Terminal:
-    """The substituted terminal, or else the standard streams."""
-    return _CURRENT.get() or Terminal(sys.stdout, sys.stderr, sys.stdin)
+    """The substituted terminal, or else the standard streams. A closed stream counts as empty."""
+    out, err, stdin = (each or io.TextIOWrapper(io.BytesIO()) for each in (sys.stdout, sys.stderr, sys.stdin))
+    return _CURRENT.get() or Terminal(out, err, stdin)
 
 
 @contextmanager

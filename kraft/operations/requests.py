@@ -16,7 +16,8 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.client.connections import CONNECTION_FAILURES, Connection, failure_reason
-from kraft.operations.errors import FailureKind, OperationError, translated
+from kraft.operations.errors import FailureKind, OperationError, invalid, translated
+from kraft.operations.safe_text import shortened
 from kraft.operations.target import Target
 
 R = TypeVar("R")
@@ -34,6 +35,7 @@ TRANSIENT: Final = frozenset(
 
 _GRACE: Final = 1.0
 """Seconds to wait beyond the timeout for the broker's own timeout error."""
+_MAX_STRING_BYTES: Final = 2**15 - 1
 _FIRST_PAUSE: Final = 0.01
 _LONGEST_PAUSE: Final = 0.25
 _READS: Final = ("DESCRIBE", "LIST", "FETCH", "FIND", "METADATA", "API_VERSIONS")
@@ -54,6 +56,13 @@ class BrokerResponses(msgspec.Struct, Generic[R], frozen=True):
 def timeout_ms(target: Target) -> int:
     """The value for a request's `timeout_ms`."""
     return int(target.timeout * 1000)
+
+
+def check_lengths(texts: Iterable[str]) -> None:
+    """Raise OperationError for text that no request can hold. A broker would just close the connection."""
+    for text in texts:
+        if len(text.encode(errors="replace")) > _MAX_STRING_BYTES:
+            raise invalid(f"{shortened(text, 20)} is too long", f"Use at most {_MAX_STRING_BYTES:,} bytes.")
 
 
 async def repeat_until(
@@ -160,10 +169,7 @@ async def ask_any(
     async def attempt() -> R:
         if since:
             _require((await _reachable(target, key))[1], key, since)
-        with translated():
-            result = await target.cluster.call_any(key, request)
-        assert isinstance(result, response)
-        return result
+        return await _ask_in_turn(target, key, request, response, None)
 
     return await repeat_until(attempt, lambda result: _is_settled(result, codes), target.timeout)
 
@@ -177,12 +183,18 @@ async def ask_controller(
     since: int = 0,
     codes: Codes[R] | None = None,
 ) -> R:
-    """Ask the active controller through a broker. A request whose outcome is unknown is not sent again."""
+    """Ask the active controller through a broker. A broker's silence is reported as an unknown outcome."""
 
     async def attempt() -> R:
         with translated():  # with ZooKeeper, only the broker that the metadata name accepts the request
             await target.cluster.metadata(())
-        broker_id, _ = await _reachable(target, key)
+        try:
+            broker_id, _ = await _reachable(target, key)
+        except OperationError:
+            if since:
+                raise
+            # Behind a forwarded port, only the bootstrap address leads to a broker.
+            return await _ask_in_turn(target, key, request, response, target.timeout + _GRACE)
         return await ask_broker(target, broker_id, key, request, response, since=since)
 
     return await repeat_until(attempt, lambda result: _is_settled(result, codes), target.timeout)
@@ -207,6 +219,15 @@ async def api_version(target: Target, key: ApiKey) -> int:
     """The version in which an API's requests are sent; -1 if the cluster does not serve the API."""
     _, connection = await _reachable(target, ApiKey.API_VERSIONS)
     return connection.version(key) if connection.supports(key) else -1
+
+
+async def _ask_in_turn(
+    target: Target, key: ApiKey, request: object, response: type[R], timeout: float | None
+) -> R:
+    with translated():
+        result = await target.cluster.call_any(key, request, timeout)
+    assert isinstance(result, response)
+    return result
 
 
 def _is_settled(result: R, codes: Codes[R] | None) -> bool:

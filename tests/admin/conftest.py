@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -10,12 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from kraft.client.cluster import Cluster, ClusterOptions
-from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan
 from kraft.operations.target import Target
 from kraft.processes import reserve_port
-from tests.admin.support import APACHE, KRAFT, PATIENCE, CommandRunner, until
+from tests.admin.support import APACHE, KRAFT, PATIENCE, CommandRunner, isolate, settled
 from tests.sdk.servers.apache import BROKER_SETTINGS, ApacheKafka
 from tests.sdk.servers.apache_cluster import BROKER_IDS, STEADY_SETTINGS, running_cluster
 from tests.sdk.servers.entering import entered, shared
@@ -32,21 +29,6 @@ async def three_brokers(directory: Path) -> AsyncIterator[ClusterPlan]:
         for address in cluster.plan.bootstrap.split(","):
             await settled(address)
         yield cluster.plan
-
-
-async def settled(address: str) -> None:
-    """Wait until a broker knows the other brokers and the internal topics."""
-
-    async def knows_all_brokers() -> bool:
-        return len((await client.metadata([])).brokers) == len(BROKER_IDS)
-
-    async with (
-        asyncio.timeout(PATIENCE),
-        Cluster(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
-    ):
-        await until(knows_all_brokers)
-        for coordinator_type in CoordinatorType:
-            await Coordinator(client, coordinator_type, "first").connection()
 
 
 @pytest.fixture(scope="session")
@@ -96,18 +78,7 @@ def name() -> str:
 @pytest.fixture
 def offline_cli(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> CommandRunner:
     """Runs commands without the developer's contexts and terminal settings."""
-    monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / ".config"))
-    monkeypatch.setenv("COLUMNS", "120")
-    for variable in (
-        "FORCE_COLOR",
-        "NO_COLOR",
-        "TTY_COMPATIBLE",
-        "KRAFT_BOOTSTRAP",
-        "KRAFT_CONTEXT",
-        "KRAFT_TIMEOUT",
-    ):
-        monkeypatch.delenv(variable, raising=False)
+    isolate(monkeypatch, tmp_path)
     return CommandRunner()
 
 

@@ -7,12 +7,16 @@ import json
 import shlex
 import time
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 import pytest
 from typer.testing import CliRunner
 
 from cli.app import app
+from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.coordinators import Coordinator, CoordinatorType
+from tests.sdk.servers.apache_cluster import BROKER_IDS
 
 T = TypeVar("T")
 
@@ -76,3 +80,34 @@ async def until(condition: Callable[[], Awaitable[T]]) -> T:
             if result := await condition():
                 return result
             await asyncio.sleep(_POLL_INTERVAL)
+
+
+async def settled(address: str) -> None:
+    """Wait until a broker knows the other brokers and the internal topics."""
+
+    async def knows_all_brokers() -> bool:
+        return len((await client.metadata([])).brokers) == len(BROKER_IDS)
+
+    async with (
+        asyncio.timeout(PATIENCE),
+        Cluster(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
+    ):
+        await until(knows_all_brokers)
+        for coordinator_type in CoordinatorType:
+            await Coordinator(client, coordinator_type, "first").connection()
+
+
+def isolate(monkeypatch: pytest.MonkeyPatch, home: Path) -> None:
+    """Hide the developer's contexts and terminal settings from commands."""
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(home / ".config"))
+    monkeypatch.setenv("COLUMNS", "120")
+    for variable in (
+        "FORCE_COLOR",
+        "NO_COLOR",
+        "TTY_COMPATIBLE",
+        "KRAFT_BOOTSTRAP",
+        "KRAFT_CONTEXT",
+        "KRAFT_TIMEOUT",
+    ):
+        monkeypatch.delenv(variable, raising=False)

@@ -291,7 +291,7 @@ async def truncate(
         )
         for cut in plan.partitions
     )
-    table = Table(("partition", "start", "new start", "deleted", "kept"), rows)
+    table = Table(("partition", "start", "new start", "deleted" if execute else "to delete", "kept"), rows)
     session.show(plan, lambda: [table, *session.finished.values()], [name])
     if not execute:
         session.note(f"This is a preview. Add --execute to delete {loss}.")

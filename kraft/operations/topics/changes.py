@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -14,7 +15,7 @@ from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateT
 from kraft.operations.configs.changes import ConfigChange, ConfigPlan, apply_config_change, plan_config_change
 from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError, check, invalid
-from kraft.operations.requests import ask_controller, timeout_ms
+from kraft.operations.requests import ask_controller, check_lengths, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import require_planned_topic, require_topic, topic_id_of, wait_for_topic
 
@@ -54,6 +55,7 @@ async def create_topic(
     """Create a topic, and wait until the brokers know the topic. -1 is the cluster's default."""
     if not (-1 <= partitions <= MAX_PARTITIONS and -1 <= replication_factor <= MAX_REPLICATION_FACTOR):
         raise invalid("a count is out of range", "Correct the partitions or the replication factor.")
+    check_lengths(chain([name], *(configs or {}).items()))
     topic_class = CreateTopicsRequest.CreatableTopic
     values = [
         topic_class.CreatableTopicConfig(name=key, value=value) for key, value in (configs or {}).items()

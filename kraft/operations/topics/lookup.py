@@ -10,7 +10,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kraft.client.cluster import Topic, describe_topics
 from kraft.operations.errors import FailureKind, OperationError, check, suggestion, translated
-from kraft.operations.requests import wait_until_visible
+from kraft.operations.requests import check_lengths, wait_until_visible
 from kraft.operations.target import Target
 
 PartitionKey = tuple[str, int]
@@ -78,5 +78,6 @@ async def wait_for_topic(target: Target, name: str, shows: Callable[[Topic | Non
 
 
 async def _metadata(target: Target, names: Sequence[str] | None) -> MetadataResponse:
+    check_lengths(names or ())
     with translated():
         return await target.cluster.metadata(names)

@@ -157,3 +157,10 @@ def test_a_name_that_is_no_text_is_not_blamed_on_the_servers(cli: CommandRunner)
     assert (
         "'utf-8' codec can't encode character '\\udcff'" in cli("topics describe", "\udcff", status=2).stderr
     )
+
+
+def test_text_that_no_request_can_hold_is_not_blamed_on_the_servers(cli: CommandRunner, name: str) -> None:
+    for command in ("describe", "create", f"create {name} -c"):
+        error = cli(f"topics {command}", "k=" + "v" * 40_000, status=2).stderr
+        assert "is too long" in error
+        assert len(error) < 500

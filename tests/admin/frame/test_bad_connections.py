@@ -125,3 +125,25 @@ async def test_a_cluster_that_starts_late_then_loses_a_broker_and_its_quorum(
             with pytest.raises(OperationError, match=r"may still take effect.*quorum") as failure:
                 await create_topic(target, "late")
         assert failure.value.kind is FailureKind.UNAVAILABLE
+
+
+async def test_topics_are_managed_through_a_forwarded_port(
+    offline_cli: CommandRunner, tmp_path: Path
+) -> None:
+    """The advertised address leads nowhere, as from outside a container."""
+    plan, nowhere = plan_cluster(1, 1, tmp_path), f"127.0.0.1:{reserve_port()}"
+    topics = f"-b {plan.bootstrap} --timeout {PATIENCE} topics"
+
+    async def is_listed() -> bool:
+        return (await offline_cli.run(f"{topics} list")).stdout == "t\n"
+
+    async with AsyncExitStack() as stack:
+        await OwnNodes(plan, stack, tmp_path, {"advertised.listeners": f"PLAINTEXT://{nowhere}"}).start(
+            plan.nodes
+        )
+        await offline_cli.run(f"{topics} create t")
+        await until(is_listed)
+        assert (
+            f"{nowhere} does not respond" in (await offline_cli.run(f"{topics} describe t -o table")).stderr
+        )
+        await offline_cli.run(f"{topics} delete t")

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import pty
-import select
-import subprocess
 import sys
 from pathlib import Path
 
@@ -16,6 +13,7 @@ from cli.embedded import complete
 from kraft.operations.groups.offsets import commit_offsets
 from kraft.operations.target import Target
 from kraft.processes import reserve_port
+from tests.admin.frame.keyboard import on_terminal
 from tests.admin.support import PATIENCE, CommandRunner
 
 
@@ -47,36 +45,12 @@ def test_the_tab_key_in_bash(
     """Bash splits the address at its colons before the program sees the words."""
     offline_cli(f"topics create {name}-whole --timeout {PATIENCE} -b {kraft_bootstrap}")
     (tmp_path / "rc").write_text('eval "$(kraft --show-completion)"; PS1="ready> "')
-    environment = os.environ | {
+    environment = {
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "KRAFT_BOOTSTRAP": f"127.0.0.1:{reserve_port()}",
         "TERM": "dumb",
     }
-    ours, theirs = pty.openpty()
-
-    def expect(text: str) -> None:
-        seen = b""
-        while text.encode() not in seen:
-            assert select.select([screen], [], [], PATIENCE)[0], seen
-            seen += screen.read(4096)
-
-    with (
-        open(ours, "r+b", buffering=0) as screen,
-        open(theirs, "r+b", buffering=0) as tty,
-        subprocess.Popen(
-            ["bash", "--rcfile", tmp_path / "rc", "-i"],
-            stdin=tty,
-            stdout=tty,
-            stderr=tty,
-            env=environment,
-            start_new_session=True,
-        ) as bash,
-    ):
-        try:
-            expect("ready> ")
-            screen.write(
-                f"kraft topi\tdesc\t--timeout={PATIENCE} -b {kraft_bootstrap} {name}\t-o json\n".encode()
-            )
-            expect(f'"name": "{name}-whole"')
-        finally:
-            bash.kill()
+    with on_terminal(["bash", "--rcfile", tmp_path / "rc", "-i"], environment) as bash:
+        bash.expect("ready> ")
+        bash.type(f"kraft topi\tdesc\t--timeout={PATIENCE} -b {kraft_bootstrap} {name}\t-o json\n")
+        bash.expect(f'"name": "{name}-whole"')
