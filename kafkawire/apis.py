@@ -71,6 +71,8 @@ class ApiKey(IntEnum):
     LIST_TRANSACTIONS = 66
     CONSUMER_GROUP_HEARTBEAT = 68
     CONSUMER_GROUP_DESCRIBE = 69
+    GET_TELEMETRY_SUBSCRIPTIONS = 71
+    PUSH_TELEMETRY = 72
     LIST_CONFIG_RESOURCES = 74
     DESCRIBE_TOPIC_PARTITIONS = 75
     SHARE_GROUP_DESCRIBE = 77
@@ -180,6 +182,8 @@ _TABLE = (
     _api(ApiKey.LIST_TRANSACTIONS, "transactions", _versions(0, 2), 0),
     _api(ApiKey.CONSUMER_GROUP_HEARTBEAT, "groups", _versions(0, 1), 0),
     _api(ApiKey.CONSUMER_GROUP_DESCRIBE, "groups", _versions(0, 1), 0),
+    _api(ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, "telemetry", _versions(0, 0), 0),
+    _api(ApiKey.PUSH_TELEMETRY, "telemetry", _versions(0, 0), 0),
     _api(ApiKey.LIST_CONFIG_RESOURCES, "configs", _versions(0, 1), 0),
     _api(ApiKey.DESCRIBE_TOPIC_PARTITIONS, "topics", _versions(0, 0), 0),
 )

@@ -18,7 +18,8 @@ _INTRODUCTION = """\
 The requests that a broker answers, and the versions that ApiVersions advertises. A request with another key
 closes the connection, as does another version of any request but ApiVersions. *Flexible from* is the first
 version with compact lengths and tagged fields (KIP-482). *Forwarded* requests are decided by the active
-controller; the broker sends them on.
+controller; the broker sends them on. Keys 71 and 72 are advertised only while the cluster has a
+[client metrics subscription](admin/monitoring.md#collect-the-metrics-of-clients).
 
 | Key | Request | Versions | Flexible from | Forwarded |
 |---:|---|---|---:|---|
@@ -40,7 +41,6 @@ _NOT_SERVED = (
     ("62, 63", "BrokerRegistration, BrokerHeartbeat", "quorum controller (KIP-631); runs on node links"),
     ("67", "AllocateProducerIds", "producer id blocks (KIP-730); runs on node links"),
     ("70, 94", "ControllerRegistration, UnregisterController", "controller registration (KIP-919)"),
-    ("71, 72", "GetTelemetrySubscriptions, PushTelemetry", "client metrics (KIP-714)"),
     ("73", "AssignReplicasToDirs", "JBOD in KRaft (KIP-858)"),
     ("76 to 79", "ShareGroupHeartbeat, ShareGroupDescribe, ShareFetch, ShareAcknowledge", "queues (KIP-932)"),
     ("80 to 82", "Add, Remove and UpdateRaftVoter", "controller membership changes (KIP-853)"),

@@ -91,16 +91,16 @@ def derived_cluster_id(secret: Secret) -> str:
     The id is public, so a slow password hash protects the secret.
     """
     digest = hashlib.scrypt(secret.reveal(), salt=b"kraft cluster.id", n=1 << 14, r=8, p=1, dklen=16)
-    return _text(digest)
+    return id_text(digest)
 
 
-def _text(id_bytes: bytes) -> str:
+def id_text(id_bytes: bytes) -> str:
     """Format a 16-byte id as Kafka does."""
     return base64.urlsafe_b64encode(id_bytes).decode().rstrip("=")
 
 
 def _uuid(text: str) -> uuid.UUID:
-    """The inverse of `_text`. Also maps a hand-written id to a UUID."""
+    """The inverse of `id_text`. Also maps a hand-written id to a UUID."""
     try:
         return uuid.UUID(bytes=base64.urlsafe_b64decode(text + "=="))
     except ValueError:
@@ -118,7 +118,7 @@ def _read(storage: Storage, directory: str) -> MetaProperties | None:
 
 
 def _format(storage: Storage, directory: str, cluster_id: str, node_id: int) -> str:
-    directory_id = _text(uuid.uuid4().bytes)
+    directory_id = id_text(uuid.uuid4().bytes)
     try:
         write_meta_properties(storage, directory, MetaProperties(node_id, cluster_id, directory_id))
     except StorageError as error:

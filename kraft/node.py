@@ -34,7 +34,7 @@ from kraft.process.signals import stop_signals
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.storage.disk import ThreadDiskWorker
 from kraft.readiness import NodeAddresses, announce_ready
-from kraft.status import add_status_routes
+from kraft.status import add_metrics_route, add_status_routes
 from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.server.server import NodeServer
 from logstore.disk.storage import LocalStorage, Storage, StorageError, StorageFullError
@@ -114,6 +114,7 @@ class Node:
                     next(role for role in (member, broker) if role is not None), self._clock
                 )
                 ConsoleGateway(config, self._identity.cluster_id, view).mount(server.app)
+            add_metrics_route(server.app, config, self._identity.cluster_id, member, broker, watch)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)
             self._spawn(stack, ports.check_advertised())

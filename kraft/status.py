@@ -1,14 +1,17 @@
-"""A node's HTTP routes for operators: `/health` for probes, `/status` as JSON."""
+"""A node's HTTP routes for operators: `/health` for probes, `/status` as JSON, `/metrics` for Prometheus."""
 
 from __future__ import annotations
 
 import asyncio
+import importlib
 from typing import Any, Final
 
 import msgspec
 from aiohttp import web
+from aiohttp.typedefs import Handler
 
 from kraft.broker.broker import BrokerServer
+from kraft.config import NodeConfig
 from kraft.controller.quorum_member import QuorumMember
 from kraft.process.loop_watch import LoopWatch
 from replication.follower import FollowerRole, OfflineRole
@@ -46,6 +49,31 @@ def add_status_routes(
 
     app.router.add_get("/health", health)
     app.router.add_get("/status", status)
+
+
+def add_metrics_route(
+    app: web.Application,
+    config: NodeConfig,
+    cluster_id: str,
+    member: QuorumMember | None,
+    broker: BrokerServer | None,
+    watch: LoopWatch,
+) -> None:
+    """Add `/metrics`. The first scrape imports the exporter, on a thread."""
+    exporter: Handler | None = None
+    loading = asyncio.Lock()
+
+    async def metrics(request: web.Request) -> web.StreamResponse:
+        nonlocal exporter
+        async with loading:
+            if exporter is None:
+                await asyncio.to_thread(importlib.import_module, "kraft.metrics.exporter")
+                from kraft.metrics.exporter import Exporter
+
+                exporter = Exporter(config, cluster_id, member, broker, watch)
+        return await exporter(request)
+
+    app.router.add_get("/metrics", metrics)
 
 
 def _loop(watch: LoopWatch) -> dict[str, Any]:

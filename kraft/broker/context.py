@@ -12,6 +12,7 @@ from kraft.broker.coordination.internal_topics import InternalTopics
 from kraft.broker.coordination.transaction_wiring import Transactions
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.disks.stalls import StallDetector
+from kraft.broker.monitoring.client_instances import ClientInstances
 from kraft.broker.monitoring.traffic import BrokerTraffic
 from kraft.broker.network.turns import Turns
 from kraft.broker.peers.controller_channel import ControllerChannel
@@ -40,3 +41,4 @@ class BrokerContext(msgspec.Struct, frozen=True):
     turns: Turns
     traffic: BrokerTraffic
     on_storage_failure: Callable[[BaseException], None]
+    telemetry: ClientInstances = msgspec.field(default_factory=ClientInstances)

@@ -10,7 +10,14 @@ from msgspec.structs import replace
 
 from metadata.configs.group_keys import GROUPS
 from metadata.configs.network_keys import NETWORK
-from metadata.configs.node_keys import CONSOLE, FAILURE_DETECTION, PLACE, broker_setting, controller_setting
+from metadata.configs.node_keys import (
+    CONSOLE,
+    FAILURE_DETECTION,
+    METRICS,
+    PLACE,
+    broker_setting,
+    controller_setting,
+)
 from metadata.configs.topic_keys import RECORDS, REPLICATION, RETENTION, SEGMENTS, UNUSED
 from metadata.configs.types import (
     INT_MAX,
@@ -366,6 +373,7 @@ _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     ("Threads", THREADS),
     ("Producers and transactions", PRODUCERS),
     ("Groups", GROUPS),
+    ("Metrics", METRICS),
 )
 
 NODE_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (

@@ -1,4 +1,4 @@
-"""Keys of client metrics subscriptions (KIP-714). They are stored and shown; no metrics are collected."""
+"""Keys of client metrics subscriptions (KIP-714)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Final
 import msgspec
 
 from metadata.configs.types import (
-    NO_EFFECT,
     Anything,
     Between,
     ConfigKey,
@@ -38,15 +37,13 @@ class ClientSelectors(msgspec.Struct, frozen=True):
 
 
 def _key(name: str, kind: ConfigType, default: ConfigValue, doc: str, limits: Validator) -> ConfigKey:
-    return ConfigKey(
-        name, kind, default, f"{doc} {NO_EFFECT}", limits, Scope.CLIENT_METRICS, Update.CLUSTER_WIDE
-    )
+    return ConfigKey(name, kind, default, doc, limits, Scope.CLIENT_METRICS, Update.CLUSTER_WIDE)
 
 
 CLIENT_METRICS_KEYS: Final = {
     key.name: key
     for key in (
-        _key("metrics", ConfigType.LIST, (), "Prefixes of the metrics to collect.", Anything()),
+        _key("metrics", ConfigType.LIST, (), "Prefixes of the metrics to collect, or `*`.", Anything()),
         _key("interval.ms", ConfigType.INT, 300_000, "Interval between pushes.", Between(100, 3_600_000)),
         _key("match", ConfigType.LIST, (), "Clients that the subscription applies to.", ClientSelectors()),
     )

@@ -98,7 +98,7 @@ Clients are never authenticated. Keys that ask for TLS, SASL or ACLs are refused
 | `groups` | every group key, even before the group exists |
 | `brokers` | keys not marked "at start". Unknown keys are stored, and shown without their values |
 | `broker-loggers` | log levels of one broker, until it restarts |
-| `client-metrics` | subscriptions, which are stored and shown. Clients are not asked to push metrics |
+| `client-metrics` | subscriptions to [the metrics of clients](admin/monitoring.md) |
 
 `listeners` and `listener.security.protocol.map` of one broker add and remove up to 16 listeners. As in Kafka,
 the advertised listeners are fixed at start: the file's listeners must stay, and Metadata responses on an

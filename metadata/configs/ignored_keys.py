@@ -157,14 +157,13 @@ IGNORED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
         KafkaKey("socket.send.buffer.bytes", ConfigType.INT, 102_400),
         KafkaKey("transaction.state.log.load.buffer.size", ConfigType.INT, 5_242_880),
     ),
-    "Tunes Kafka's metrics, which are not collected.": (
+    "Tunes Kafka's metrics library; `/metrics` has fixed windows.": (
         KafkaKey("controller.performance.always.log.threshold.ms", ConfigType.LONG, 2000),
         KafkaKey("controller.performance.sample.period.ms", ConfigType.LONG, 60_000),
         KafkaKey("kafka.metrics.polling.interval.secs", ConfigType.INT, 10),
         KafkaKey("metrics.num.samples", ConfigType.INT, 2),
         KafkaKey("metrics.recording.level", ConfigType.STRING, "INFO"),
         KafkaKey("metrics.sample.window.ms", ConfigType.LONG, 30_000),
-        KafkaKey("telemetry.max.bytes", ConfigType.INT, 1_048_576),
     ),
     "Tunes Kafka's metadata log; this log is trimmed by snapshots.": (
         KafkaKey("internal.metadata.delete.delay.millis", ConfigType.LONG, 60_000),

@@ -18,6 +18,7 @@ from metadata.configs.types import (
     ConfigValue,
     IpNetworks,
     NotEmpty,
+    OneOf,
     Scope,
     SomeOf,
     Update,
@@ -269,5 +270,23 @@ FAILURE_DETECTION: Final = (
         20_971_520,
         "Bytes of metadata records between snapshots. A snapshot is also taken after 10,000 records.",
         _POSITIVE,
+    ),
+)
+
+METRICS: Final = (
+    node_setting(
+        "metrics.names",
+        _STRING,
+        "strimzi",
+        "Ours. The exporter rules whose names `/metrics` uses: `strimzi` gives `…_messagesin_total`, and "
+        "`confluent` gives `…_messagesinpersec`.",
+        OneOf(("strimzi", "confluent")),
+    ),
+    broker_setting(
+        "telemetry.max.bytes",
+        _INT,
+        1_048_576,
+        "Largest push of a client's metrics (KIP-714), before and after decompression.",
+        Between(1, INT_MAX),
     ),
 )

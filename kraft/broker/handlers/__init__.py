@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from kafkawire.apis import ApiKey
 from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.producer_ids import ProducerIds
-from kraft.broker.handlers import cluster, configs, groups, records, security, topics, transactions
+from kraft.broker.handlers import cluster, configs, groups, records, security, telemetry, topics, transactions
 from kraft.broker.handlers.records.fetch import FetchHandler
 from kraft.broker.network.dispatch import FrameHandler, MessageHandler
 
@@ -31,4 +31,5 @@ def message_handlers(context: BrokerContext, producer_ids: ProducerIds) -> Mappi
         **configs.message_handlers(context),
         **cluster.message_handlers(context),
         **security.message_handlers(context),
+        **telemetry.message_handlers(context),
     }

@@ -3,6 +3,9 @@
 A connection may send it twice. From version 3 the client names its software; an invalid name gets
 INVALID_REQUEST (KIP-511). From version 5 the client may name the cluster and broker that it expects; any
 other broker responds with REBOOTSTRAP_REQUIRED (KIP-1242).
+
+Kafka advertises the telemetry requests (KIP-714) only with a receiving plugin. This broker advertises them
+only while a subscription exists.
 """
 
 from __future__ import annotations
@@ -34,7 +37,8 @@ def api_versions(context: BrokerContext, request: Request) -> Sequence[bytes]:
         ]
     if message.client_software_name and message.client_software_version:
         request.connection.client_software = (message.client_software_name, message.client_software_version)
-    frame = bytearray(_table(request.version))
+    subscriptions = context.telemetry.subscriptions.of(context.metadata.image.configs)
+    frame = bytearray(_table(request.version, with_telemetry=bool(subscriptions)))
     frame[_CORRELATION] = correlation_id.to_bytes(4, "big", signed=True)
     return [bytes(frame)]
 
@@ -51,12 +55,13 @@ def _error(context: BrokerContext, message: ApiVersionsRequest) -> ErrorCode:
 
 
 @cache
-def _table(version: int) -> bytes:
+def _table(version: int, *, with_telemetry: bool) -> bytes:
     """The encoded response of one version, cached because every connection asks for it."""
     response = ApiVersionsResponse
     keys = [
         response.ApiVersion(api_key=api.key, min_version=api.advertised_min, max_version=api.max_version)
         for api in APIS.values()
+        if with_telemetry or api.subject != "telemetry"
     ]
     supported = [
         response.SupportedFeatureKey(

@@ -82,8 +82,8 @@ class BatchAppender:
 
         `now` is monotonic seconds. Raises LongPreparation: continue with `append_prepared`.
         """
-        topic, index, records = part
-        records = records or b""
+        topic, index, given = part
+        records = given or b""
         size = len(records)
         flags = records[FLAGS_AT] if size >= BATCH_OVERHEAD else 0
         codec = flags & COMPRESSION_MASK

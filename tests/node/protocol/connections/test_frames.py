@@ -141,7 +141,8 @@ def test_api_versions_says_what_the_table_says(wire: Any) -> None:
             **({"client_software_name": "a", "client_software_version": "1"} if version > 2 else {}),
         )
         ranges = {each.api_key: (each.min_version, each.max_version) for each in told.api_keys}
-        assert ranges == {key: (api.advertised_min, api.max_version) for key, api in APIS.items()}
+        unsubscribed = [api for api in APIS.values() if api.subject != "telemetry"]
+        assert ranges == {api.key: (api.advertised_min, api.max_version) for api in unsubscribed}
 
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)

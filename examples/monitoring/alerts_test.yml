@@ -1,0 +1,169 @@
+# promtool test rules alerts_test.yml
+# Each alert is silent in minute 20, and fires in minute 60.
+rule_files:
+  - alerts.yml
+
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="kafka",instance="a"}
+        values: 1x20 0x40
+    alert_rule_test:
+      - {alertname: KafkaNodeDown, eval_time: 20m}
+      - alertname: KafkaNodeDown
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka, instance: a}
+            exp_annotations:
+              summary: "a does not answer. Check its process and its log."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_activecontrollercount{job="kafka",instance="a"}
+        values: 1x20 stale
+      - series: kraft_node_info{job="kafka",instance="a"}
+        values: 1x60
+    alert_rule_test:
+      - {alertname: KafkaNoActiveController, eval_time: 20m}
+      - alertname: KafkaNoActiveController
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka}
+            exp_annotations:
+              summary: "The cluster lacks a single active controller. Start a majority of the controllers."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_quorum_connected_voters{job="kafka",instance="a"}
+        values: 3x20 2x40
+      - series: kraft_quorum_voters{job="kafka",instance="a"}
+        values: 3x60
+    alert_rule_test:
+      - {alertname: KafkaQuorumDegraded, eval_time: 20m}
+      - alertname: KafkaQuorumDegraded
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, instance: a}
+            exp_annotations:
+              summary: "a cannot reach every controller. Run kraft doctor."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_quorum_elections_total{job="kafka",instance="a"}
+        values: 0x10 1x9 2+1x40
+    alert_rule_test:
+      - {alertname: KafkaQuorumUnstable, eval_time: 20m}
+      - alertname: KafkaQuorumUnstable
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka}
+            exp_annotations:
+              summary: "The active controller keeps changing. Check the controllers' disks and network."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_offlinepartitionscount{job="kafka",instance="a"}
+        values: 0x20 2x40
+    alert_rule_test:
+      - {alertname: KafkaOfflinePartitions, eval_time: 20m}
+      - alertname: KafkaOfflinePartitions
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka}
+            exp_annotations:
+              summary: "Partitions have no leader. Run kraft topics list --offline."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underminisrpartitioncount{job="kafka",instance="a"}
+        values: 0x20 2x40
+    alert_rule_test:
+      - {alertname: KafkaUnderMinIsr, eval_time: 20m}
+      - alertname: KafkaUnderMinIsr
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka}
+            exp_annotations:
+              summary: "Partitions refuse writes with acks=all. Run kraft doctor."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underreplicatedpartitions{job="kafka",instance="a"}
+        values: 0x18 2x42
+    alert_rule_test:
+      - {alertname: KafkaUnderReplicated, eval_time: 20m}
+      - alertname: KafkaUnderReplicated
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka}
+            exp_annotations:
+              summary: "Replicas are out of sync. Run kraft topics list --under-replicated."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka",instance="a"}
+        values: 0x50 1x10
+    alert_rule_test:
+      - {alertname: KafkaUncleanElection, eval_time: 20m}
+      - alertname: KafkaUncleanElection
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka}
+            exp_annotations:
+              summary: "A new leader may lack acknowledged records. Read the brokers' logs."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_log_dir_usable_bytes{job="kafka",instance="a"}
+        values: 50x20 5x40
+      - series: kraft_log_dir_size_bytes{job="kafka",instance="a"}
+        values: 100x60
+    alert_rule_test:
+      - {alertname: KafkaDiskAlmostFull, eval_time: 20m}
+      - alertname: KafkaDiskAlmostFull
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kafka, instance: a}
+            exp_annotations:
+              summary: "a stops when its disk is full. Lower the retention, or add space."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="kafka",instance="a"}
+        values: 0.5x20 0.05x40
+    alert_rule_test:
+      - {alertname: KafkaEventLoopSaturated, eval_time: 20m}
+      - alertname: KafkaEventLoopSaturated
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, instance: a}
+            exp_annotations:
+              summary: "a uses its whole core. Add brokers, or let producers batch more."
+
+  - interval: 1m
+    input_series:
+      - series: kraft_event_loop_lag_seconds{job="kafka",instance="a"}
+        values: 0.01x20 1x40
+    alert_rule_test:
+      - {alertname: KafkaEventLoopStalls, eval_time: 20m}
+      - alertname: KafkaEventLoopStalls
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, instance: a}
+            exp_annotations:
+              summary: "a stalls repeatedly. Check its disk and its CPU limit."
+
+  - interval: 1m
+    input_series:
+      - series: kafka_consumergroup_lag_sum{job="kafka",instance="a",consumergroup="billing",topic="orders"}
+        values: 50x60
+      - series: kafka_consumergroup_current_offset_sum{job="kafka",instance="a",consumergroup="billing",topic="orders"}
+        values: 0+5x20 100x40
+    alert_rule_test:
+      - {alertname: KafkaGroupStalled, eval_time: 20m}
+      - alertname: KafkaGroupStalled
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kafka, consumergroup: billing, topic: orders}
+            exp_annotations:
+              summary: "billing lags and commits nothing. Run kraft groups describe."

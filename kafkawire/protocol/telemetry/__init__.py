@@ -1,0 +1,1 @@
+"""Requests by which clients push their metrics (KIP-714)."""

@@ -1,0 +1,30 @@
+"""Identifies the sender of a telemetry request."""
+
+from __future__ import annotations
+
+from uuid import UUID
+
+from coordinator.work import in_steps
+from kraft.broker.context import BrokerContext
+from kraft.broker.monitoring.client_instances import ClientInstance
+from kraft.broker.monitoring.otlp import LONGEST_TEXT
+from kraft.broker.monitoring.subscriptions import wanted_of
+from kraft.broker.network.dispatch import Request
+from kraft.broker.network.turns import Steps
+from kraft.formatting import id_text
+
+
+def sender_of(context: BrokerContext, request: Request, instance_id: UUID) -> Steps[ClientInstance]:
+    """The client's instance, with the subscriptions that match the client at present."""
+    (software, release), (address, port) = request.connection.client_software, request.connection.peer
+    selectors = {
+        "client_instance_id": id_text(instance_id.bytes),
+        "client_id": (request.header.client_id or "")[:LONGEST_TEXT],
+        "client_software_name": software[:LONGEST_TEXT],
+        "client_software_version": release[:LONGEST_TEXT],
+        "client_source_address": address,
+        "client_source_port": str(port),
+    }
+    subscriptions = context.telemetry.subscriptions.of(context.metadata.image.configs)
+    wanted = yield from in_steps(wanted_of(selectors, subscriptions))
+    return context.telemetry.seen(instance_id, selectors, wanted, context.clock.monotonic())

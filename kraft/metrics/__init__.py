@@ -1,0 +1,1 @@
+"""A node's `/metrics`. The node imports this package at the first scrape."""

@@ -1,0 +1,1 @@
+"""Collectors read a node's state into an `Exposition`."""

@@ -1,0 +1,125 @@
+"""The names, scopes and limits of `/metrics`."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from kraft.metrics import exporter, exposition
+from kraft.metrics.catalogue import SECTIONS, ClusterMetrics, metrics_of
+from kraft.metrics.collectors.requests import MAX_SAMPLES, RequestTimes
+from kraft.metrics.exposition import CHUNK, Exposition
+from kraft.metrics.rates import WINDOW, RecentRatio
+from kraft.metrics.reference_page import render
+from kraft.metrics.scopes import MetricsScope
+from tests.metrics.scraping import Samples
+
+HERE = Path(__file__).parent
+CATALOGUE = [metric for section in SECTIONS for metric in metrics_of(section).values()]
+
+
+def test_the_page_lists_the_catalogue() -> None:
+    page = (HERE.parents[1] / "docs/admin/metrics.md").read_text(encoding="utf-8")
+    assert page == render(), "run python -m kraft.metrics.reference_page > docs/admin/metrics.md"
+
+
+def test_the_catalogue_has_the_names_that_dashboards_query() -> None:
+    lines = (HERE / "strimzi_names.txt").read_text().splitlines()
+    assert {line for line in lines if line[0] != "#"} <= {metric.strimzi.name for metric in CATALOGUE}
+    assert {
+        "kafka_server_brokertopicmetrics_messagesinpersec",
+        "kafka_network_socketserver_networkprocessoravgidlepercent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_total",
+        "kafka_server_socketservermetrics_connection_count",
+    } <= {metric.confluent.name for metric in CATALOGUE}
+
+
+@pytest.mark.parametrize("family", ["strimzi", "confluent"])
+async def test_a_node_serves_exactly_the_catalogue(start, family) -> None:
+    cluster = await start(metrics_names=family)
+    await cluster.create("orders", [1])
+    await cluster.produce(1, "orders")
+    await cluster.commit("billing", "orders", 0)
+    samples = await cluster.shows("kafka_consumergroup_lag", [5])
+    spellings = [metric.spelling(family) for metric in CATALOGUE]
+    assert {each.name: set(each.labels) for each in samples.all} == {
+        each.name: set(each.labels) for each in spellings
+    }
+    types = [line for line in (await cluster.text(1)).splitlines() if line.startswith("# TYPE")]
+    assert sorted(types) == sorted(f"# TYPE {each.name} {each.type}" for each in spellings)
+    for name in ("append_records_rate", "commit_latency_avg", "current_vote", "high_watermark"):
+        assert samples(f"kafka_server_raftmetrics_{name}")[0] > 0
+    for scope in ("node", "partitions", "groups"):
+        sections = [each for each in SECTIONS if f"Scope `{scope}`" in each.__doc__]
+        documented = {it.spelling(family).name for each in sections for it in metrics_of(each).values()}
+        assert (await cluster.scrape(f"?scope={scope}&scope={scope}")).names == documented
+
+
+async def test_encodings_and_an_unknown_scope(start) -> None:
+    url = (await start()).urls[1]
+    async with aiohttp.ClientSession() as session:
+        assert (await session.head(url)).status == 200
+        for encoding in ("gzip", "identity"):
+            response = await session.get(url, headers={"Accept-Encoding": encoding})
+            assert response.headers.get("Content-Encoding", "identity") == encoding
+            assert Samples(await response.text())("kraft_node_info", node_id=1) == [1]
+        response = await session.get(url + "?scope=nodes")
+        assert response.status == 400
+        assert await response.text() == "Unknown scope. Choose from: node, partitions, groups, clients.\n"
+
+
+async def test_scrapes_beyond_the_limit_are_refused(start, monkeypatch) -> None:
+    monkeypatch.setattr(exporter, "MAX_SCRAPES", 0)
+    async with aiohttp.request("GET", (await start()).urls[1]) as response:
+        assert response.status == 503
+
+
+@pytest.mark.long
+@pytest.mark.cluster
+def test_a_node_starts_without_the_exporter() -> None:
+    check = "import sys, kraft.node; assert not {'kraft.metrics', 'prometheus_client'} & set(sys.modules)"
+    subprocess.run([sys.executable, "-c", check], check=True)
+
+
+async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
+    monkeypatch.setattr(exposition, "SLICE", 0)
+    out = Exposition("strimzi", max_bytes=1)
+    rows = ((f'topic="{number}"', [number]) for number in range(10 * CHUNK))
+    adding, passes = asyncio.create_task(out.add_rows([ClusterMetrics.PARTITIONS], rows)), 0
+    while not adding.done():
+        await asyncio.sleep(0)
+        passes += 1
+    assert passes >= 10
+    assert Samples(b"".join(await out.finish()).decode())("kafka_topic_partitions") == list(range(CHUNK))
+    assert out.dropped == 9 * CHUNK
+
+
+async def test_a_scope_serves_its_cached_text() -> None:
+    scope = MetricsScope("strimzi")
+    assert await scope.text() is await scope.text()
+
+
+def test_a_sample_stays_small_and_even_and_expires() -> None:
+    times, timed = RequestTimes(), 0
+    for number in range(100_000):
+        if not number % times.stride:
+            times.add(number)
+            timed += 1
+    assert timed < 5 * MAX_SAMPLES
+    times.begin_window()
+    assert times.quantiles()["0.75"] == pytest.approx(75_000, rel=0.01)
+    times.begin_window()
+    assert not times.quantiles()
+
+
+def test_a_rate_forgets_old_windows() -> None:
+    rate = RecentRatio()
+    assert rate.per_second(100, 0) is None
+    assert rate.per_second(160, 10) == 6
+    assert rate.per_second(160, WINDOW) == 60 / WINDOW
+    assert rate.per_second(160, 2 * WINDOW) == 0
