@@ -41,6 +41,7 @@ ADMIN = (
     "record_filter",
     "command_start",
     "large_cluster",
+    "scrapes",
 )
 NAMES = MEASURED + ADMIN
 """Modules of `measured` and `admin` with a coroutine function `measure`, in the order they run."""

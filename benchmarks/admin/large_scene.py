@@ -31,17 +31,22 @@ LAST_VERSION_WITH_NAMES = 9
 async def large_cluster(bench: Bench) -> AsyncIterator[LocalCluster]:
     """One controller and three brokers, with one replica of each partition."""
     async with bench.cluster(1, 3) as cluster:
-        bench.say(f"{len(TOPICS)} topics of {PARTITIONS} partitions, {len(GROUPS)} groups")
-        async with Cluster(cluster.plan.bootstrap) as connections:
-            for first in range(0, len(TOPICS), TOPICS_AT_ONCE):
-                await _create(connections, TOPICS[first : first + TOPICS_AT_ONCE])
-            for number, group in enumerate(GROUPS):
-                await _commit_zero(connections, group, TOPICS[2 * number : 2 * number + 2])
-        async with kraft.connect(cluster.plan.bootstrap) as client:
-            values = [b'{"number": %d}' % number for number in range(RECORDS)]
-            for name in TOPICS[::20]:
-                await client.topic(name).send_many(values)
+        await fill(bench, cluster)
         yield cluster
+
+
+async def fill(bench: Bench, cluster: LocalCluster) -> None:
+    """Create the topics, groups and records."""
+    bench.say(f"{len(TOPICS)} topics of {PARTITIONS} partitions, {len(GROUPS)} groups")
+    async with Cluster(cluster.plan.bootstrap) as connections:
+        for first in range(0, len(TOPICS), TOPICS_AT_ONCE):
+            await _create(connections, TOPICS[first : first + TOPICS_AT_ONCE])
+        for number, group in enumerate(GROUPS):
+            await _commit_zero(connections, group, TOPICS[2 * number : 2 * number + 2])
+    async with kraft.connect(cluster.plan.bootstrap) as client:
+        values = [b'{"number": %d}' % number for number in range(RECORDS)]
+        for name in TOPICS[::20]:
+            await client.topic(name).send_many(values)
 
 
 async def _create(connections: Cluster, names: list[str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Callable
 
 import aiohttp
@@ -27,7 +28,7 @@ SETTINGS = {
     "offsets.topic.num.partitions": "2",
     "group.initial.rebalance.delay.ms": "0",
 }
-BATCH = build_batch([(0, None, b"value")] * 5)
+BATCH = build_batch([(time.time_ns() // 10**6, None, b"value")] * 5)
 
 
 class Samples:

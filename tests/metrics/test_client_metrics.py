@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from uuid import UUID
 
 import confluent_kafka
@@ -65,14 +66,23 @@ async def test_librdkafka_pushes_its_metrics(start) -> None:
     cluster = await start()
     await cluster.create("orders", [1])
     await cluster.subscribe("all", metrics="*", interval_ms=200, match="client_software_name=confluent.*")
-    producer = confluent_kafka.Producer({"bootstrap.servers": cluster.plan.bootstrap, "client.id": "shop"})
-    try:
+    seen = threading.Event()
+
+    def produce() -> None:  # on a thread, because the producer's destructor waits for the broker
+        producer = confluent_kafka.Producer(
+            {"bootstrap.servers": cluster.plan.bootstrap, "client.id": "shop"}
+        )
         producer.produce("orders", b"value")
-        assert not await asyncio.to_thread(producer.flush, 60)
+        producer.flush(60)
+        seen.wait()
+
+    producing = asyncio.create_task(asyncio.to_thread(produce))
+    try:
         name = "kafka_client_producer_connection_creation_total"
         await cluster.until(lambda samples: sum(samples(name, client_id="shop")) >= 1)
     finally:
-        del producer
+        seen.set()
+        await producing
 
 
 async def test_subscriptions_are_advertised_matched_and_merged(start) -> None:

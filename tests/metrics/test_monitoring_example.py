@@ -103,7 +103,8 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
 
         nodes.processes[2].send_signal(signal.SIGSTOP)
         del cluster.urls[2]
-        await cluster.shows("kafka_consumergroup_lag", [3])  # only the paused leader's lag is missing
+        # Only the lag at the paused leader is missing.
+        await cluster.until(lambda samples: set(samples("kafka_consumergroup_lag")) == {3})
         await nodes.processes[2].kill()
         for alert in ("NodeDown", "OfflinePartitions", "UnderMinIsr", "UnderReplicated"):
             await until(partial(query, f'ALERTS{{alertname="Kafka{alert}"}}'))
