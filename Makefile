@@ -13,7 +13,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 INSTALL := $(PIP) --constraint $(LOCK)
 
 SELECTED := -m 'not long and not tools'
-APACHE_TESTS := tests/sdk tests/docs
+APACHE_TESTS := tests/sdk tests/docs tests/metrics
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
 .PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import subprocess
 import threading
 from uuid import UUID
 
@@ -14,6 +15,7 @@ from hypothesis import strategies as st
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 
 from coordinator.work import without_pause
+from interop.jvm import SHORT_LIVED, java
 from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression, compress
 from kafkawire.errors import ErrorCode, KafkaError
@@ -23,6 +25,7 @@ from kraft.broker.monitoring.otlp import LONGEST_TEXT, MAX_ATTRIBUTES, MAX_FIELD
 from kraft.broker.monitoring.subscriptions import WantedMetrics, wanted_of
 from kraft.local_cluster import HOST
 from kraft.metrics.collectors import clients
+from tests.sdk.servers.apache import jars_of
 
 GET = ApiKey.GET_TELEMETRY_SUBSCRIPTIONS
 
@@ -83,6 +86,27 @@ async def test_librdkafka_pushes_its_metrics(start) -> None:
     finally:
         seen.set()
         await producing
+
+
+@pytest.mark.apache
+async def test_the_java_producer_pushes_cumulative_counts(start) -> None:
+    jars, cluster = await jars_of(4), await start()
+    await cluster.create("orders", [1])
+    await cluster.subscribe("producers", metrics="org.apache.kafka.producer.", interval_ms=200)
+    arguments = ("--bootstrap-server", cluster.plan.bootstrap, "--topic", "orders")
+    command = java(jars, "org.apache.kafka.tools.ConsoleProducer", *arguments, options=SHORT_LIVED)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0) as producer:
+        try:
+            for total in (3, 6):
+                producer.stdin.write(b"a\nb\nc\n")
+                samples = await cluster.shows(
+                    "kafka_client_producer_topic_record_send_total", [total], topic="orders"
+                )
+            assert samples(
+                "kafka_client_producer_request_latency_avg", client_software_name="apache-kafka-java"
+            )
+        finally:
+            producer.kill()
 
 
 async def test_subscriptions_are_advertised_matched_and_merged(start) -> None:
