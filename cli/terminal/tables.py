@@ -108,10 +108,11 @@ def render(blocks: Iterable[Block], *, styled: bool) -> str:
 
 
 def _line(parts: Iterable[Cell], styled: bool) -> str:
-    return "".join(paint(text, style) if styled else text for text, style, _ in map(_escaped, parts))
+    return "".join(paint(text, style) if styled else text for text, style, _ in map(escaped, parts))
 
 
-def _escaped(cell: Cell) -> tuple[str, str, bool]:
+def escaped(cell: Cell) -> tuple[str, str, bool]:
+    """The printable text of a cell, its style, and whether the cell is a quantity."""
     if isinstance(cell, Styled):
         return printable(cell.text), cell.style, cell.is_quantity
     if isinstance(cell, bool):
@@ -122,7 +123,7 @@ def _escaped(cell: Cell) -> tuple[str, str, bool]:
 def _aligned(rows: Sequence[Sequence[Cell]], styled: bool, has_quantities: bool = True) -> Iterator[str]:
     columns = []
     for column in zip(*rows, strict=True):
-        texts, styles, quantities = zip(*map(_escaped, column), strict=True)
+        texts, styles, quantities = zip(*map(escaped, column), strict=True)
         widths = list(map(_width, texts))
         widest, is_right = max(widths), has_quantities and any(quantities)
         shown = map(paint, texts, styles) if styled else texts

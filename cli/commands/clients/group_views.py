@@ -20,9 +20,9 @@ def list_view(groups: Iterable[GroupDetails]) -> Iterator[Block]:
         (
             each.group_id,
             each.type,
-            _state(each),
-            _member_count(each),
-            _total_lag(each),
+            state_cell(each),
+            members_cell(each),
+            lag_cell(each),
             ",".join(each.topics) or None,
         )
         for each in groups
@@ -36,12 +36,12 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
         "Group": group.group_id,
         "Type": group.type,
         "Protocol": group.protocol_type if group.protocol_type not in ("", "consumer", group.type) else None,
-        "State": _state(group),
+        "State": state_cell(group),
         "Coordinator": f"broker {group.coordinator}",
         "Assignor": group.assignor or None,
         "Epoch": group.epoch,
-        "Members": _member_count(group),
-        "Lag": _total_lag(group),
+        "Members": members_cell(group),
+        "Lag": lag_cell(group),
     }
     yield Fields({label: value for label, value in fields.items() if value is not None})
     yield Heading("Partitions")
@@ -87,15 +87,17 @@ def partitions_cell(partitions: Mapping[str, Sequence[int]]) -> Cell:
     )
 
 
-def _state(group: GroupDetails) -> Styled:
+def state_cell(group: GroupDetails) -> Styled:
+    """A group's state; yellow during a rebalance."""
     return Styled(group.state, _STATE_STYLES.get(group.state, "yellow"))
 
 
-def _member_count(group: GroupDetails) -> Styled:
+def members_cell(group: GroupDetails) -> Styled:
+    """The number of members, or a dash if the members are unknown."""
     return count(None if group.gaps and group.is_active and not group.members else len(group.members))
 
 
-def _total_lag(group: GroupDetails) -> Styled:
+def lag_cell(group: GroupDetails) -> Styled:
     """A sum that lacks partitions is marked as a lower bound."""
     if group.gaps and group.lag is not None and any(each.end is None for each in group.offsets):
         return Styled(f">={group.lag:,}", "yellow", is_quantity=True)

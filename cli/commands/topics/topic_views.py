@@ -24,7 +24,7 @@ def topic_table(topics: Iterable[TopicSummary]) -> Table:
             size(each.size),
             count(each.rate),
             _leaders(each),
-            _health(each),
+            health_cell(each),
         )
         for each in topics
     )
@@ -41,7 +41,7 @@ def topic_page(topic: TopicDetail) -> Iterator[Block]:
         f"{count(summary.records).text} records, {size(summary.size).text} "
         f"({size(summary.disk_size).text} on all disks)  "
     )
-    yield [Styled(summary.name, "bold cyan"), totals, _health(summary)]
+    yield [Styled(summary.name, "bold cyan"), totals, health_cell(summary)]
     yield from _configs(topic)
     yield ""
     rows = (
@@ -88,7 +88,8 @@ def _leaders(topic: TopicSummary) -> Cell:
     return counted(len(topic.leaders), "broker") if len(topic.leaders) > _MOST_LEADERS else ids(topic.leaders)
 
 
-def _health(topic: TopicSummary) -> Styled:
+def health_cell(topic: TopicSummary) -> Styled:
+    """The worst state among a topic's partitions."""
     if topic.offline:
         return Styled(f"{topic.offline} offline", "bold red")
     if topic.under_replicated:
