@@ -17,7 +17,7 @@ from kraft.operations.cluster.quorum import QuorumOverview
 from kraft.operations.safe_text import counted
 
 STATUSES: Final = {Health.HEALTHY: 0, Health.DEGRADED: DEGRADED, Health.UNAVAILABLE: UNAVAILABLE}
-_COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Health.UNAVAILABLE: "red"}
+HEALTH_COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Health.UNAVAILABLE: "red"}
 
 noun = Noun()
 
@@ -74,7 +74,7 @@ def broker_table(overview: ClusterOverview) -> Table:
 
 
 def _label(health: Health) -> Styled:
-    return Styled(health.value, f"bold {_COLOURS[health]}")
+    return Styled(health.value, f"bold {HEALTH_COLOURS[health]}")
 
 
 def _controller_rows(quorum: QuorumOverview) -> Iterator[tuple[Cell, ...]]:
