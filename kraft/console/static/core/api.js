@@ -1,0 +1,76 @@
+/** Calls the console's JSON API. The types in `Api` are generated from its OpenAPI description. */
+
+/** A failed call or a refused input, with the step that the user can take. */
+export class Problem extends Error {
+  /** @param {string} reason */
+  constructor(reason, nextStep = "", status = 0) {
+    super(reason);
+    this.nextStep = nextStep;
+    this.status = status;
+  }
+}
+
+/**
+ * Returns a caught `Problem`. Any other error is a bug, and is thrown again.
+ * @param {unknown} error
+ */
+export function asProblem(error) {
+  if (error instanceof Problem) return error;
+  throw error;
+}
+
+/**
+ * Returns the relative URL of a route. The segments may hold any character.
+ * @param {(string | number)[]} segments
+ */
+export function apiUrl(...segments) {
+  return ["api", ...segments].map(encodeURIComponent).join("/");
+}
+
+/** @type {(url: string, signal?: AbortSignal) => Promise<string>} */
+export async function getText(url, signal) {
+  return (await request(url, { signal })).text().catch(disconnected);
+}
+
+/** @type {<Reply>(url: string, body: object, signal?: AbortSignal) => Promise<Reply>} */
+export async function post(url, body, signal) {
+  const headers = { "Content-Type": "application/json" };
+  const response = await request(url, { method: "POST", headers, body: JSON.stringify(body), signal });
+  return response.json().catch(disconnected);
+}
+
+/**
+ * Yields the JSON lines of a response, as many at once as have arrived.
+ * @template Line
+ * @param {string} url
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<Line[]>}
+ */
+export async function* getLines(url, signal) {
+  const reader = (await request(url, { signal })).body?.pipeThrough(new TextDecoderStream()).getReader();
+  let unfinished = "";
+  while (reader) {
+    const { value, done } = await reader.read().catch(disconnected);
+    if (done) return;
+    const lines = (unfinished + value).split("\n");
+    unfinished = lines.pop() ?? "";
+    yield lines.filter(Boolean).map((line) => JSON.parse(line));
+  }
+}
+
+/** @type {(url: string, options: RequestInit) => Promise<Response>} */
+async function request(url, options) {
+  const response = await fetch(url, options).catch(disconnected);
+  if (response.ok) return response;
+  const { error } = await response.json().catch(() => ({}));
+  const reason = error?.reason ?? `The console's server answered with HTTP status ${response.status}`;
+  throw new Problem(reason, error?.next_step, response.status);
+}
+
+/** @returns {never} */
+function disconnected() {
+  throw new Problem(
+    "The console's server does not answer",
+    "Check that the node or `kraft console` is running",
+  );
+}

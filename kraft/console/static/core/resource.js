@@ -1,0 +1,114 @@
+/** Loads the data that the page asks for, and refreshes that data while the tab is visible. */
+
+/** @import { Problem } from "./api.js" */
+import { asProblem, getText } from "./api.js";
+import { keep, redraw } from "./render.js";
+
+const RETRY_MS = 5000;
+/** Large answers are refreshed less often, which bounds the cost of an open page for browser and server. */
+const CHARACTERS_PER_MS = 10;
+const LONGEST_PAUSE_MS = 60_000;
+const REMEMBERED_ANSWERS = 12;
+
+let reloads = 0;
+const changes = new EventTarget();
+/**
+ * The latest answers by URL. Back shows them at once, so the browser can restore the scroll position.
+ * @type {Map<string, string>}
+ */
+const remembered = new Map();
+
+/** @template Data */
+export class Resource {
+  /**
+   * The latest answer, which outlasts a failed refresh.
+   * @type {Data | null}
+   */
+  data = null;
+  /** @type {Problem | null} */
+  problem = null;
+  refreshing = false;
+  #text = "";
+  #timer = 0;
+  #due = false;
+  #attempt = new AbortController();
+
+  /**
+   * @param {string} url
+   * @param {number | null} everyMs
+   * @param {AbortSignal} signal ends the refreshing
+   */
+  constructor(url, everyMs, signal) {
+    this.url = url;
+    this.everyMs = everyMs;
+    this.#accept(remembered.get(url) ?? "");
+    document.addEventListener("visibilitychange", () => this.#due && this.#loadIfVisible(), { signal });
+    changes.addEventListener("change", () => this.#load(), { signal });
+    signal.addEventListener("abort", () => this.#cancel());
+    this.#load();
+  }
+
+  /** Loads at once, and lets the page show that a load is running. */
+  refresh(query = "") {
+    this.refreshing = true;
+    this.#load(query);
+    redraw();
+  }
+
+  async #load(query = "") {
+    this.#cancel();
+    const { signal } = this.#attempt;
+    const answer = await getText(this.url + query, signal).catch(asProblem);
+    if (signal.aborted) return;
+    if (this.refreshing || this.problem || answer !== this.#text) redraw();
+    this.refreshing = false;
+    this.problem = typeof answer === "string" ? null : answer;
+    if (typeof answer === "string") this.#accept(answer);
+    else if (answer.status === 404) this.#accept("");
+    this.#schedule();
+  }
+
+  /** @param {string} text */
+  #accept(text) {
+    if (text !== this.#text) this.data = text ? JSON.parse(text) : null;
+    this.#text = text;
+    remembered.delete(this.url);
+    if (this.everyMs) remembered.set(this.url, text);
+    if (remembered.size > REMEMBERED_ANSWERS) remembered.delete([...remembered.keys()][0]);
+  }
+
+  #schedule() {
+    const bySize = Math.min(this.#text.length / CHARACTERS_PER_MS, LONGEST_PAUSE_MS);
+    const pauseMs = this.problem ? RETRY_MS : this.everyMs && Math.max(this.everyMs, bySize);
+    if (pauseMs) this.#timer = setTimeout(() => this.#loadIfVisible(), pauseMs);
+  }
+
+  #loadIfVisible() {
+    if (document.hidden) this.#due = true;
+    else this.#load();
+  }
+
+  #cancel() {
+    clearTimeout(this.#timer);
+    this.#due = false;
+    this.#attempt.abort();
+    this.#attempt = new AbortController();
+  }
+}
+
+/** @type {<Data>(url: string, everyMs?: number | null) => Resource<Data>} */
+export function resource(url, everyMs = null) {
+  return keep(`${url} every ${everyMs}`, (signal) => new Resource(url, everyMs, signal));
+}
+
+/** Returns the number of calls of `reloadAll`. State with this number in its name is renewed by each call. */
+export function reloadCount() {
+  return reloads;
+}
+
+/** Reloads everything on the page, after a change to the cluster. */
+export function reloadAll() {
+  reloads += 1;
+  remembered.clear();
+  changes.dispatchEvent(new Event("change"));
+}

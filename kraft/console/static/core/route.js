@@ -1,0 +1,94 @@
+/** Keeps the view in the URL's fragment, such as `#/topics?filter=orders&sort=-size`. */
+
+import { redraw } from "./render.js";
+
+/** @typedef {Record<string, Value | Value[]>} Params Empty values are omitted, and a list repeats its name. */
+/** @typedef {string | number | boolean | null | undefined} Value */
+
+let current = parse(location.hash);
+
+addEventListener("popstate", follow);
+addEventListener("click", (event) => {
+  const href = event.target instanceof Element && event.target.closest("a[href^='#']")?.getAttribute("href");
+  if (!href || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  event.preventDefault();
+  go(href);
+});
+
+/** Returns the topic, group or broker that the view is about, or "". */
+export function subject() {
+  return param("group") || param("topic") || param("broker");
+}
+
+/** Returns a text that stays the same while only filters, order and tabs change. */
+export function pageIdentity() {
+  return `${current.screen} ${subject()}`;
+}
+
+/** Returns the name of the current screen. */
+export function screenName() {
+  return current.screen;
+}
+
+/**
+ * Returns a parameter of the current view, or "".
+ * @param {string} name
+ */
+export function param(name) {
+  return current.params[name] ?? "";
+}
+
+/** @type {(screen: string, params?: Params) => string} */
+export function link(screen, params = {}) {
+  return `#/${screen}${queryString(params)}`;
+}
+
+/**
+ * Returns the link to the current view with some parameters changed.
+ * @param {Params} changes
+ */
+export function linkWith(changes) {
+  return link(current.screen, { ...current.params, ...changes });
+}
+
+/**
+ * Opens a view as a new entry of the browser's history.
+ * @param {string} href
+ */
+export function go(href) {
+  if (href !== location.hash) history.pushState(null, "", href);
+  const before = pageIdentity();
+  follow();
+  if (pageIdentity() !== before) scrollTo(0, 0);
+}
+
+/**
+ * Changes the view without a new entry in the history, as for each letter of a filter.
+ * @param {Params} changes
+ */
+export function amend(changes) {
+  history.replaceState(null, "", linkWith(changes));
+  follow();
+}
+
+/** @type {(params: Params) => string} */
+export function queryString(params) {
+  const given = Object.entries(params).flatMap(([name, values]) =>
+    [values]
+      .flat()
+      .filter((value) => value || value === 0)
+      .map((value) => [name, String(value)]),
+  );
+  return given.length ? `?${new URLSearchParams(given)}` : "";
+}
+
+function follow() {
+  current = parse(location.hash);
+  redraw();
+}
+
+/** @param {string} fragment */
+function parse(fragment) {
+  const [path, ...query] = fragment.replace(/^#?\/?/, "").split("?");
+  return { screen: path || "cluster", params: Object.fromEntries(new URLSearchParams(query.join("?"))) };
+}

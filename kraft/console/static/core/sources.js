@@ -1,0 +1,38 @@
+/** The API's resources with their types and refresh intervals. */
+
+/** @import { Resource } from "./resource.js" */
+import { apiUrl } from "./api.js";
+import { resource } from "./resource.js";
+import { queryString } from "./route.js";
+
+const OFTEN_MS = 3000;
+const SELDOM_MS = 60_000;
+/** For requests that examine every topic. */
+const RARELY_MS = 600_000;
+
+/** @type {() => Resource<Api.ConsoleSession>} */
+export const session = () => resource(apiUrl("session"), SELDOM_MS);
+
+/** @type {() => Resource<Api.ClusterView>} */
+export const clusterView = () => resource(apiUrl("cluster"), OFTEN_MS);
+
+/** @type {() => Resource<Api.DoctorReport>} */
+export const doctorReport = () => resource(apiUrl("doctor"), RARELY_MS);
+
+/** @type {() => Resource<Api.TopicsPage>} */
+export const topicList = () => resource(apiUrl("topics"), OFTEN_MS);
+
+/** @type {(topic: string) => Resource<Api.TopicPage>} */
+export const topicPage = (topic) => resource(apiUrl("topics", topic), OFTEN_MS);
+
+/** @type {() => Resource<Api.GroupsPage>} */
+export const groupList = () => resource(apiUrl("groups"), OFTEN_MS);
+
+/** @type {(group: string) => Resource<Api.GroupPage>} */
+export const groupPage = (group) => resource(apiUrl("groups", group), OFTEN_MS);
+
+/** @type {(type: Api.ConfigScope) => Resource<Api.ConfigComparison>} */
+export const configComparison = (type) => resource(apiUrl("configs") + queryString({ type }), RARELY_MS);
+
+/** @type {(type: Api.ConfigScope, name: string) => Resource<Api.ResourceConfigs>} */
+export const configsOf = (type, name) => resource(apiUrl("configs", type, name), SELDOM_MS);

@@ -1,0 +1,15 @@
+/** The five screens, in the order of the navigation. */
+
+import { clusterScreen } from "../screens/cluster/screen.js";
+import { configurationScreen } from "../screens/configuration/screen.js";
+import { groupsScreen } from "../screens/groups/screen.js";
+import { messagesScreen } from "../screens/messages/screen.js";
+import { topicsScreen } from "../screens/topics/screen.js";
+
+export const SCREENS = /** @type {const} */ ([
+  { name: "cluster", title: "Cluster", view: clusterScreen },
+  { name: "topics", title: "Topics", view: topicsScreen },
+  { name: "messages", title: "Messages", view: messagesScreen },
+  { name: "groups", title: "Groups", view: groupsScreen },
+  { name: "configuration", title: "Configuration", view: configurationScreen },
+]);

@@ -1,0 +1,56 @@
+/** The top bar: navigation, the cluster's name, the read-only mark, and the theme. */
+
+import { h } from "../core/dom.js";
+import { prefer, preference } from "../core/preferences.js";
+import { link, screenName } from "../core/route.js";
+import { session } from "../core/sources.js";
+import { readOnlyNotice } from "../parts/change.js";
+import { button, iconButton } from "../parts/controls.js";
+import { openDialog } from "../parts/dialog.js";
+import { icon } from "../parts/icons.js";
+import { badge } from "../parts/page.js";
+import { openFinder } from "./finder.js";
+import { SCREENS } from "./screens.js";
+import { openShortcuts } from "./shortcuts.js";
+
+applyTheme();
+
+export function topBar() {
+  const about = session().data;
+  const links = SCREENS.map(({ name, title }) =>
+    h("a", { href: link(name), "aria-current": name === screenName() && "page" }, icon(name), title),
+  );
+  const explain = () => openDialog("Read-only", readOnlyNotice);
+  return h(
+    "header.top-bar",
+    {
+      key: about?.colour,
+      mounted: (bar) => about?.colour && bar.style.setProperty("--context", about.colour),
+    },
+    button("Skip to content", focusHeading, { class: "spoken" }),
+    h("span.brand", {}, h("img", { src: "static/icon.svg", alt: "", width: 22, height: 22 }), "kraft"),
+    h("nav.screens", { "aria-label": "Screens" }, links),
+    h("span.cluster-name", {}, about?.name),
+    about?.writable === false
+      ? button([icon("lock"), "Read-only"], explain, { class: "small" })
+      : about?.protected && badge("Protected", "warn"),
+    iconButton("search", "Go to a topic or group", openFinder),
+    iconButton("theme", "Switch between light and dark", switchTheme),
+    iconButton("keyboard", "Keyboard shortcuts", openShortcuts, { class: "needs-keyboard" }),
+  );
+}
+
+export function focusHeading() {
+  document.querySelector("h1")?.focus({ preventScroll: true });
+}
+
+/** Switches the theme. A return to the system's theme makes the page follow the system again. */
+function switchTheme() {
+  const opposite = matchMedia("(prefers-color-scheme: dark)").matches ? "light" : "dark";
+  prefer("theme", preference("theme") === opposite ? "system" : opposite);
+  applyTheme();
+}
+
+function applyTheme() {
+  document.documentElement.dataset.theme = preference("theme") ?? "system";
+}

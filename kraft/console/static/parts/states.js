@@ -1,0 +1,61 @@
+/** Shows data that is loading, unavailable, out of date or incomplete. */
+
+/** @import { Problem } from "../core/api.js" */
+/** @import { Content } from "../core/dom.js" */
+/** @import { Resource } from "../core/resource.js" */
+import { h } from "../core/dom.js";
+import { clock } from "../core/format.js";
+import { button, iconButton } from "./controls.js";
+import { notice, prose } from "./page.js";
+
+const SHOWN_GAPS = 3;
+
+/** @type {<Data>(source: Resource<Data>, view: (data: Data) => Content) => Content} */
+export function loaded(source, view) {
+  const { data, problem } = source;
+  const stale = data !== null && h("p", {}, "The data below may be out of date.");
+  return [
+    problem &&
+      problemNotice(
+        problem,
+        stale,
+        button("Try again", () => source.refresh()),
+      ),
+    data === null ? !problem && loading() : view(data),
+  ];
+}
+
+export function loading(text = "Loading…") {
+  return h("p.loading", { role: "status" }, text);
+}
+
+/** @type {(problem: Problem, ...more: Content[]) => Content} */
+export function problemNotice({ message, nextStep }, ...more) {
+  return notice("bad", h("strong", {}, prose(message)), nextStep && h("p", {}, prose(nextStep)), more);
+}
+
+/**
+ * Names the details that the cluster did not provide.
+ * @param {string[]} gaps
+ */
+export function gapNotice(gaps) {
+  if (!gaps.length) return null;
+  return notice(
+    "warn",
+    h("strong", {}, "Some details are missing."),
+    gaps.slice(0, SHOWN_GAPS).map((gap) => h("p", {}, prose(gap))),
+    gaps.length > SHOWN_GAPS && h("p", {}, `And ${gaps.length - SHOWN_GAPS} more.`),
+  );
+}
+
+/**
+ * The time of a sample, and the button that takes a new sample.
+ * @type {<Data extends { measured_ms: number | null }>(source: Resource<Data>) => Content}
+ */
+export function sampleAge(source) {
+  const measured = source.data?.measured_ms;
+  return [
+    measured && h("small", {}, source.refreshing ? "Measuring…" : `Measured ${clock(measured)}`),
+    iconButton("replay", "Measure again", () => source.refresh("?fresh=true")),
+  ];
+}

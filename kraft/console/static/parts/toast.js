@@ -1,0 +1,21 @@
+/** Announces the outcome of an action, to the eye and to screen readers. */
+
+import { h } from "../core/dom.js";
+import { redraw } from "../core/render.js";
+
+const SHOWN_MS = 8000;
+
+let message = "";
+let timer = 0;
+
+/** @param {string} text */
+export function toast(text) {
+  message = text;
+  clearTimeout(timer);
+  if (text) timer = setTimeout(() => toast(""), SHOWN_MS);
+  redraw();
+}
+
+export function toastView() {
+  return h("div.toast", { role: "status" }, message && h("p", {}, message));
+}

@@ -1,0 +1,126 @@
+/** The picture of the cluster: the controllers, their links to the brokers, and each broker's replicas. */
+
+/** @import { View } from "../../core/dom.js" */
+import { h } from "../../core/dom.js";
+import { count, plural, rate, size } from "../../core/format.js";
+import { link } from "../../core/route.js";
+import { badge, panel } from "../../parts/page.js";
+
+const MAX_SQUARES = 100;
+const SQUARES_IN_A_ROW = 20;
+/** More brokers stand in several rows, without links. */
+const MAX_LINKED_BROKERS = 4;
+const REPLICA_KINDS = /** @type {const} */ (["leading", "following", "lagging"]);
+
+/** @param {Api.ClusterView} view */
+export function nodesPanel({ overview: { nodes, quorum }, broker_rates }) {
+  const controllers = nodes.filter((node) => node.roles.includes("controller"));
+  const brokers = nodes.filter((node) => node.roles.includes("broker"));
+  const scale = Math.ceil(Math.max(...brokers.map((node) => node.replicas), 1) / MAX_SQUARES);
+  const linked = brokers.length <= MAX_LINKED_BROKERS;
+  return panel(
+    "Nodes",
+    h("small", {}, `One square is ${plural(scale, "replica")}`),
+    h(
+      "div.picture",
+      { class: linked && "linked" },
+      h(
+        "ul.controllers",
+        { "aria-label": "Controllers" },
+        controllers.map((node) => controllerCard(node, quorum)),
+      ),
+      linked && links(controllers, brokers),
+      h(
+        "ul.brokers",
+        { "aria-label": "Brokers" },
+        brokers.map((node) => brokerCard(node, broker_rates[node.node_id], scale)),
+      ),
+    ),
+  );
+}
+
+/** @type {(node: Api.NodeOverview, quorum: Api.QuorumOverview | null) => View} */
+function controllerCard({ node_id, state, active_controller }, quorum) {
+  const lag = quorum?.voters.find((voter) => voter.node_id === node_id)?.lag;
+  const standby = lag ? `${count(lag)} behind` : "standby";
+  const role = active_controller ? `active, epoch ${count(quorum?.epoch)}` : standby;
+  const card = h(
+    "div.node",
+    { class: state === "up" ? active_controller && "active" : "bad" },
+    h("strong", {}, `Controller ${node_id}`),
+    h("small", {}, state === "up" ? role : state),
+  );
+  return h("li", { key: node_id }, card);
+}
+
+/**
+ * The metadata feed from the active controller to each broker.
+ * @type {(controllers: Api.NodeOverview[], brokers: Api.NodeOverview[]) => View | null}
+ */
+function links(controllers, brokers) {
+  if (!controllers.length) return null;
+  const active = controllers.findIndex((node) => node.active_controller);
+  const from = (100 * (active + 0.5)) / controllers.length;
+  const paths = brokers.map((node, index) => {
+    const to = (100 * (index + 0.5)) / brokers.length;
+    return h("path", { class: node.state !== "up" && "bad", d: `M${from} 0C${from} 9 ${to} 1 ${to} 10` });
+  });
+  return h(
+    "svg.links",
+    { viewBox: "0 0 100 10", preserveAspectRatio: "none", "aria-hidden": "true" },
+    active >= 0 && paths,
+  );
+}
+
+/** @type {(node: Api.NodeOverview, written: Api.RatePoint | undefined, scale: number) => View} */
+function brokerCard(node, written, scale) {
+  const up = node.state === "up";
+  const [leading, inSync] = up ? [node.leaders, node.in_sync] : [0, 0];
+  const counts = [leading, Math.max(inSync - leading, 0), node.replicas - inSync];
+  const name = `Broker ${node.node_id}`;
+  return h(
+    "li.node",
+    { key: node.node_id, class: !up && "bad" },
+    h(
+      "div.node-head",
+      {},
+      h("h3", {}, up ? h("a", { href: link("configuration", { broker: node.node_id }) }, name) : name),
+      badge(node.state, up ? "good" : "bad"),
+    ),
+    h("small", {}, node.address ?? "address unknown", node.rack && ` · rack ${node.rack}`),
+    squares(counts.map((amount) => Math.ceil(amount / scale))),
+    h(
+      "p.legend",
+      {},
+      REPLICA_KINDS.map(
+        (kind, index) => counts[index] > 0 && h("span", { class: kind }, `${count(counts[index])} ${kind}`),
+      ),
+    ),
+    up &&
+      written &&
+      h(
+        "p.node-rate",
+        {},
+        h("strong", {}, rate(written.records_per_second)),
+        h("small", {}, `${size(written.bytes_per_second)}/s`),
+      ),
+  );
+}
+
+/** @param {number[]} counts of squares, in the order of REPLICA_KINDS */
+function squares(counts) {
+  let drawn = 0;
+  const nextSquare = () => {
+    const place = drawn++;
+    return `M${(place % SQUARES_IN_A_ROW) * 10 + 1} ${Math.floor(place / SQUARES_IN_A_ROW) * 10 + 1}h7v7h-7z`;
+  };
+  const paths = counts.map((length, index) =>
+    h("path", { class: REPLICA_KINDS[index], d: Array.from({ length }, nextSquare).join("") }),
+  );
+  const rows = Math.max(Math.ceil(drawn / SQUARES_IN_A_ROW), 1);
+  return h(
+    "svg.squares",
+    { viewBox: `0 0 ${SQUARES_IN_A_ROW * 10} ${rows * 10}`, "aria-hidden": "true" },
+    paths,
+  );
+}

@@ -1,0 +1,109 @@
+/** The cluster screen: health, the picture of the nodes, rates, elections and findings. */
+
+/** @import { Column } from "../../parts/table.js" */
+import { h } from "../../core/dom.js";
+import { clock, count } from "../../core/format.js";
+import { link } from "../../core/route.js";
+import { clusterView } from "../../core/sources.js";
+import { icon } from "../../parts/icons.js";
+import { ratePanel, replicaMarks, topicLink } from "../../parts/kafka.js";
+import { badge, figures, heading, notice, panel, prose } from "../../parts/page.js";
+import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
+import { table } from "../../parts/table.js";
+import { findingsPanel } from "./findings.js";
+import { nodesPanel } from "./nodes.js";
+import { timelinePanel } from "./timeline.js";
+
+const TONES = /** @type {const} */ ({
+  healthy: "good",
+  degraded: "warn",
+  unavailable: "bad",
+  unknown: "bad",
+});
+
+/** @type {Column<Api.LaggingPartition>[]} */
+const LAGGING_COLUMNS = [
+  { title: "Topic", class: "name", value: (row) => row.topic, cell: (row) => topicLink(row.topic) },
+  { title: "Partition", numeric: true, value: (row) => row.partition },
+  { title: "Replicas", cell: (row) => replicaMarks(row.replicas, row.leader, row.lagging) },
+  {
+    title: "State",
+    value: (row) => row.state,
+    cell: (row) => badge(row.state, row.state === "under-replicated" ? "warn" : "bad"),
+  },
+];
+
+export function clusterScreen() {
+  const source = clusterView();
+  const health = source.problem || source.data?.error ? "unknown" : source.data?.overview.health;
+  const beside = h(
+    "span.inline",
+    { role: "status" },
+    health && badge([icon(TONES[health]), health], TONES[health]),
+  );
+  return [
+    heading("Cluster", { beside, actions: sampleAge(source) }),
+    loaded(source, (view) => [
+      trouble(view),
+      totals(view.overview),
+      h(
+        "div.columns",
+        { class: health === "unknown" && "stale" },
+        h("div.stack", {}, nodesPanel(view), timelinePanel(view), laggingPanel(view.overview)),
+        h("div.stack", {}, ratePanel(view.rates), findingsPanel(view.overview)),
+      ),
+    ]),
+  ];
+}
+
+/** @param {Api.ClusterView} view */
+function trouble({ error, time_ms, overview, gaps }) {
+  if (error) {
+    const title = `The cluster does not answer. This is its state at ${clock(time_ms)}.`;
+    return notice("bad", h("strong", {}, title), h("p", {}, prose(error)));
+  }
+  if (!overview.symptoms.length) return gapNotice(gaps);
+  return notice(
+    TONES[overview.health],
+    overview.symptoms.map(({ text }) => h("p", {}, prose(text))),
+  );
+}
+
+/** @param {Api.ClusterOverview} overview */
+function totals({ nodes, topics, partitions, under_replicated, offline }) {
+  /** @type {(label: string, role: "broker" | "controller") => Parameters<typeof figures>[0]} */
+  const running = (label, role) => {
+    const all = nodes.filter((node) => node.roles.includes(role));
+    const up = all.filter((node) => node.state === "up");
+    return [
+      label,
+      all.length ? `${up.length} of ${all.length}` : count(null),
+      up.length < all.length && "warn",
+    ];
+  };
+  return figures(
+    running("Brokers up", "broker"),
+    running("Controllers up", "controller"),
+    ["Topics", count(topics)],
+    ["Partitions", count(partitions)],
+    ["Under-replicated", count(under_replicated), under_replicated > 0 && "warn"],
+    ["Offline", count(offline), offline > 0 && "bad"],
+  );
+}
+
+/** @param {Api.ClusterOverview} overview */
+function laggingPanel({ lagging }) {
+  if (!lagging.length) return null;
+  const label = "Lagging replicas";
+  const rows = table(lagging, {
+    label,
+    columns: LAGGING_COLUMNS,
+    key: (row) => `${row.topic} ${row.partition}`,
+    pageSize: 10,
+  });
+  return panel(
+    label,
+    h("a", { href: link("topics", { unhealthy: true, internal: true }) }, "By topic"),
+    rows,
+  );
+}

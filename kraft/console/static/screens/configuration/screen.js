@@ -1,0 +1,121 @@
+/** The configuration screen: the keys that differ from the default, or between brokers or topics. */
+
+/** @import { Content } from "../../core/dom.js" */
+/** @import { Column } from "../../parts/table.js" */
+import { h } from "../../core/dom.js";
+import { plural } from "../../core/format.js";
+import { link, param } from "../../core/route.js";
+import { configComparison } from "../../core/sources.js";
+import { iconButton } from "../../parts/controls.js";
+import { filterBox, filtered, tabs, toggle } from "../../parts/filters.js";
+import { configValue } from "../../parts/kafka.js";
+import { badge, empty, firstOf, heading, muted } from "../../parts/page.js";
+import { gapNotice, loaded } from "../../parts/states.js";
+import { table } from "../../parts/table.js";
+import { allKeys } from "./all_keys.js";
+
+const SHOWN_NAMES = 6;
+const SHOWN_VARIANTS = 20;
+
+export function configurationScreen() {
+  if (param("topic")) return allKeys("topic", param("topic"));
+  if (param("broker")) return allKeys("broker", param("broker"));
+  const source = configComparison(param("tab") === "topics" ? "topic" : "broker");
+  return [
+    heading("Configuration", {
+      beside: tabs({ "": "Brokers", topics: "Topics" }),
+      actions: iconButton("replay", "Compare again", () => source.refresh()),
+    }),
+    loaded(source, comparisonView),
+  ];
+}
+
+/** @param {Api.ConfigComparison} comparison */
+function comparisonView(comparison) {
+  const { scope, names, differences, gaps } = comparison;
+  const rows = filtered(differences, (row) => [row.key, ...row.variants.map((each) => each.value)].join(" "))
+    .filter((row) => !param("unequal") || isUnequal(row))
+    .sort(
+      (a, b) => Number(isUnequal(b)) - Number(isUnequal(a)) || Number(a.is_identity) - Number(b.is_identity),
+    );
+  /** @type {Column<Api.ConfigDifference>[]} */
+  const columns = [
+    {
+      title: "Key",
+      class: "name",
+      value: (row) => row.key,
+      cell: (row) =>
+        h(
+          "span.inline",
+          {},
+          h("code", {}, row.key),
+          isUnequal(row) && badge("differs", scope === "broker" ? "warn" : "plain"),
+        ),
+    },
+    {
+      title: "Default",
+      class: "name",
+      minor: true,
+      cell: (row) => (row.default === null ? muted("–") : configValue(row.key, row.default)),
+    },
+    {
+      title: `Values by ${scope}`,
+      class: "name links-in-text",
+      cell: (row) => variantsView(row, comparison),
+    },
+  ];
+  const toolbar = h(
+    "div.toolbar",
+    {},
+    filterBox("Filter keys and values"),
+    toggle("unequal", `Only differences between ${scope}s`),
+    h("span.tally", { role: "status" }, `${plural(rows.length, "key")} of ${plural(names.length, scope)}`),
+  );
+  const none = differences.length
+    ? empty("No key matches", "This table omits keys that have their default everywhere.")
+    : empty("No differences", `Every ${scope} has the default of every key.`);
+  return [
+    gapNotice(gaps),
+    h(
+      "div.panel.configs",
+      {},
+      toolbar,
+      table(rows, { label: "Differences", columns, key: (row) => row.key, empty: none }),
+    ),
+  ];
+}
+
+/**
+ * Keys such as `node.id` must differ, and do not count.
+ * @param {Api.ConfigDifference} difference
+ */
+function isUnequal({ variants, is_identity }) {
+  return variants.length > 1 && !is_identity;
+}
+
+/** @type {(difference: Api.ConfigDifference, comparison: Api.ConfigComparison) => Content} */
+function variantsView({ key, variants, sensitive }, { scope }) {
+  /** @param {string} name */
+  const owner = (name) =>
+    h("a", { href: link("configuration", { [scope]: name }) }, scope === "broker" ? `broker ${name}` : name);
+  const lines = variants
+    .slice(0, SHOWN_VARIANTS)
+    .map(({ value, names, is_default }) =>
+      h(
+        "div.variant",
+        {},
+        h(
+          "span",
+          { class: is_default && "muted" },
+          configValue(key, value, sensitive),
+          is_default && h("small", {}, " default"),
+        ),
+        h("span", {}, firstOf(names, SHOWN_NAMES, owner)),
+      ),
+    );
+  return [
+    lines,
+    variants.length > SHOWN_VARIANTS &&
+      muted(`and ${plural(variants.length - SHOWN_VARIANTS, "other value")}`),
+  ];
+}

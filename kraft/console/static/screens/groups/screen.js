@@ -1,0 +1,62 @@
+/** The groups screen: the list of all groups, or one group. */
+
+/** @import { Column } from "../../parts/table.js" */
+import { h } from "../../core/dom.js";
+import { plural } from "../../core/format.js";
+import { link, param } from "../../core/route.js";
+import { groupList } from "../../core/sources.js";
+import { sparkline } from "../../parts/chart.js";
+import { filterBox, filtered, toggle } from "../../parts/filters.js";
+import { groupLink, groupState, topicLink } from "../../parts/kafka.js";
+import { empty, firstOf, heading } from "../../parts/page.js";
+import { gapNotice, loaded, sampleAge } from "../../parts/states.js";
+import { numbers, table } from "../../parts/table.js";
+import { groupDetail } from "./detail.js";
+
+export function groupsScreen() {
+  if (param("group")) return groupDetail(param("group"));
+  const source = groupList();
+  return [heading("Groups", { actions: sampleAge(source) }), loaded(source, groupTable)];
+}
+
+/** @param {Api.GroupsPage} page */
+function groupTable({ groups, gaps }) {
+  const named = filtered(groups, (group) => [group.group_id, group.state, ...group.topics].join(" "));
+  const rows = named.filter((group) => !param("lagging") || group.lag);
+  const toolbar = h(
+    "div.toolbar",
+    {},
+    filterBox("Filter by group, topic or state"),
+    toggle("lagging", "With lag only"),
+    h("span.tally", { role: "status" }, plural(rows.length, "group")),
+  );
+  const none = groups.length
+    ? empty("No group matches", h("a", { href: link("groups") }, "Clear the filters"))
+    : empty("No groups yet", "A group appears when a consumer joins or commits an offset.");
+  const content = table(rows, {
+    label: "Groups",
+    columns: columns(rows),
+    key: (row) => row.group_id,
+    sort: "group",
+    empty: none,
+  });
+  return [gapNotice(gaps), h("div.panel", {}, toolbar, content)];
+}
+
+/** @type {(rows: Api.GroupLine[]) => Column<Api.GroupLine>[]} */
+function columns(rows) {
+  return [
+    { title: "Group", class: "name", value: (row) => row.group_id, cell: (row) => groupLink(row.group_id) },
+    { title: "State", value: (row) => row.state, cell: (row) => groupState(row.state) },
+    { title: "Type", minor: true, value: (row) => row.type },
+    {
+      title: "Topics",
+      class: "name links-in-text",
+      minor: true,
+      cell: (row) => firstOf(row.topics, 3, topicLink),
+    },
+    numbers("Members", (row) => row.members, { minor: true }),
+    numbers("Lag", (row) => row.lag, { barAmong: rows }),
+    { title: "Trend", class: "trend", minor: true, cell: (row) => sparkline(row.trend) },
+  ];
+}

@@ -1,0 +1,103 @@
+/** The search form. Its fields are parameters of the link. */
+
+/** @import { Props, View } from "../../core/dom.js" */
+import { h } from "../../core/dom.js";
+import { keep, redraw } from "../../core/render.js";
+import { reloadAll } from "../../core/resource.js";
+import { go, link, param } from "../../core/route.js";
+import { withZone } from "../../core/typed_text.js";
+import { button, checkbox, field, formValues, input, select } from "../../parts/controls.js";
+import { icon } from "../../parts/icons.js";
+import { prose } from "../../parts/page.js";
+
+/** @type {Record<Exclude<Api.ValueFormat, "auto">, string>} */
+const FORMATS = {
+  text: "Text",
+  json: "JSON",
+  msgpack: "MessagePack",
+  avro: "Avro",
+  protobuf: "Protobuf",
+  "json-schema": "JSON Schema",
+  int: "Integer",
+  hex: "Hex",
+};
+const RARE_FIELDS = ["header", "partition", "until", "order", "key_format", "value_format", "uncommitted"];
+const SYNTAX =
+  "A JSON field is a path such as `items[0].price`, then one of `=` `!=` `<` `<=` `>` `>=` `~` and a value. " +
+  "Join several fields or headers with ` && `. Times are in your time zone.";
+
+export function searchForm() {
+  const state = keep("search form", () => ({ expanded: /** @type {boolean | null} */ (null) }));
+  const expanded = state.expanded ?? RARE_FIELDS.some(param);
+  const toggle = () => {
+    state.expanded = !expanded;
+    redraw();
+  };
+  const ranged = { disabled: Boolean(param("live")) };
+  return h(
+    "form.panel.search-form",
+    { role: "search", onsubmit },
+    h(
+      "div.fields",
+      {},
+      text("Key", "key", "Whole key, or order-*"),
+      text("Value contains", "value", "Any text"),
+      text("JSON field", "field", "total>=100"),
+      text("From", "start", "2h ago, 14:30, offset", ranged),
+      h(
+        "div.actions",
+        {},
+        button("More", toggle, { "aria-expanded": String(expanded) }),
+        h("button.button.primary", {}, icon("search"), "Search"),
+      ),
+    ),
+    h(
+      "div.fields",
+      { hidden: !expanded },
+      text("Header", "header", "name=value"),
+      text("Partitions", "partition", "All, or 0, 2", { pattern: "[0-9, ]*" }),
+      text("Until", "until", "Time or offset", ranged),
+      choice("Order", "order", { newest: "Newest first", oldest: "Oldest first" }, ranged),
+      choice("Key format", "key_format", FORMATS),
+      choice("Value format", "value_format", FORMATS),
+      h(
+        "div.form-foot",
+        {},
+        checkbox("Include open and aborted transactions", {
+          name: "uncommitted",
+          checked: Boolean(param("uncommitted")),
+        }),
+        h("small", {}, prose(SYNTAX)),
+      ),
+    ),
+  );
+}
+
+/** @param {SubmitEvent & { target: HTMLFormElement }} event */
+function onsubmit(event) {
+  event.preventDefault();
+  const { start = "", until = "", ...values } = formValues(event.target);
+  go(
+    link("messages", {
+      topic: param("topic"),
+      ...values,
+      start: withZone(start),
+      until: withZone(until),
+      live: param("live"),
+    }),
+  );
+  reloadAll(); // An unchanged search runs again.
+}
+
+/** @type {(label: string, name: string, placeholder: string, props?: Props) => View} */
+function text(label, name, placeholder, props) {
+  return field(label, input(name, { type: "search", value: param(name), placeholder, ...props }));
+}
+
+/** @type {(label: string, name: string, options: Record<string, string>, props?: Props) => View} */
+function choice(label, name, options, props) {
+  return field(
+    label,
+    select(name, [["", "Automatic"], ...Object.entries(options)], { value: param(name), ...props }),
+  );
+}

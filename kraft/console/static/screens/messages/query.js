@@ -1,0 +1,56 @@
+/** Translates the link of the messages screen into the API's arguments. */
+
+import { param } from "../../core/route.js";
+
+/** Returns the formats in which keys and values are decoded. */
+export function formats() {
+  return { key_format: given("key_format"), value_format: given("value_format") };
+}
+
+/** Returns the range and the conditions, which search, download and replay share. */
+export function selection() {
+  const partitions = param("partition")
+    .split(/[\s,]+/)
+    .filter(Boolean);
+  return {
+    ...formats(),
+    key: given("key"),
+    value: given("value"),
+    field: conditions("field"),
+    header: conditions("header"),
+    partition: partitions.map((text) => (/^\d+$/.test(text) ? Number(text) : text)),
+    start: given("start"),
+    until: given("until"),
+    uncommitted: Boolean(param("uncommitted")),
+  };
+}
+
+export function hasConditions() {
+  return ["key", "value", "field", "header"].some(param);
+}
+
+/** By default, a search runs forwards from a given start, and otherwise backwards from the end. */
+export function isNewestFirst() {
+  return param("order") ? param("order") === "newest" : !param("start");
+}
+
+/**
+ * Returns a record's value of the parameter `record`.
+ * @param {Api.FoundRecord} record
+ */
+export function recordId({ partition, offset }) {
+  return `${partition}-${offset}`;
+}
+
+/** @param {string} name */
+function given(name) {
+  return param(name) || undefined;
+}
+
+/** @param {string} name */
+function conditions(name) {
+  return param(name)
+    .split(" && ")
+    .map((text) => text.trim())
+    .filter(Boolean);
+}

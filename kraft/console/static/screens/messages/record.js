@@ -1,0 +1,112 @@
+/** The open record, whole: key, value and headers. */
+
+/** @import { Content } from "../../core/dom.js" */
+import { apiUrl } from "../../core/api.js";
+import { h } from "../../core/dom.js";
+import { count, size, timestamp } from "../../core/format.js";
+import { keep } from "../../core/render.js";
+import { resource } from "../../core/resource.js";
+import { go, link, linkWith, queryString } from "../../core/route.js";
+import { button, iconButton } from "../../parts/controls.js";
+import { facts, notice } from "../../parts/page.js";
+import { loaded } from "../../parts/states.js";
+import { toast } from "../../parts/toast.js";
+import { formats } from "./query.js";
+import { openReplay } from "./replay.js";
+import { valueText } from "./values.js";
+
+const SHOWN_CHARACTERS = 100_000;
+
+/** @type {(topic: string, id: string) => Content} */
+export function recordPanel(topic, id) {
+  const [partition, offset = ""] = id.split("-");
+  const url = apiUrl("topics", topic, "records", partition, offset) + queryString(formats());
+  return h(
+    "section.panel.record",
+    { "aria-label": "Record", tabindex: -1, mounted: (section) => section.focus({ preventScroll: true }) },
+    h(
+      "div.panel-head",
+      {},
+      h("h2", {}, `Partition ${partition}, offset ${offset}`),
+      iconButton("close", "Close the record", close, { "aria-keyshortcuts": "Escape" }),
+    ),
+    // A record never changes, so a large value is formatted once.
+    loaded(resource(url), (record) => keep(`view of ${url}`, () => recordView(record))),
+  );
+}
+
+function close() {
+  const row = document.querySelector("tr[aria-current] a");
+  go(linkWith({ record: null }));
+  queueMicrotask(() => row instanceof HTMLElement && row.focus()); // A phone shows the list only after the rendering.
+}
+
+/** @param {Api.FoundRecord} record */
+function recordView({ topic, partition, offset, key, value, headers, timestamp: time }) {
+  const alone = {
+    ...formats(),
+    partition: [partition],
+    start: `${offset}`,
+    until: `${BigInt(offset) + 1n}`,
+    uncommitted: true,
+  };
+  const download = apiUrl("topics", topic, "records") + queryString({ ...alone, format: "jsonl" });
+  return h(
+    "div.stack.padded",
+    {},
+    h(
+      "div.inline",
+      {},
+      button("Replay", () => openReplay(topic, alone), { class: "small" }),
+      key.text &&
+        h("a.button.small", { href: link("messages", { topic, key: key.text, ...formats() }) }, "Same key"),
+      h("a.button.small", { href: download, download: true }, "Download"),
+      h("small.tally", {}, timestamp(time)),
+    ),
+    part("Key", key),
+    part("Value", value),
+    headers.length > 0 &&
+      h(
+        "div",
+        {},
+        h("h3", {}, "Headers"),
+        h("div.value-block.mono", {}, facts(headers.map((header) => [header.name, valueText(header.value)]))),
+      ),
+  );
+}
+
+/** @type {(title: string, value: Api.DecodedValue) => Content} */
+function part(title, value) {
+  const { format, text, problem, schema_id } = value;
+  const about = [format, schema_id !== null && `schema ${schema_id}`, size(value.size)]
+    .filter(Boolean)
+    .join(" · ");
+  const hidden = text.length - SHOWN_CHARACTERS;
+  // Browsers offer the clipboard only on localhost and over HTTPS.
+  const copy = () =>
+    navigator.clipboard.writeText(text).then(
+      () => toast(`${title} copied.`),
+      () => toast("The browser has refused to copy."),
+    );
+  return h(
+    "div",
+    {},
+    h(
+      "div.inline",
+      {},
+      h("h3", {}, title),
+      h("small", {}, about),
+      h(
+        "div.actions",
+        {},
+        text &&
+          isSecureContext &&
+          button("Copy", copy, { class: "small bare", "aria-label": `Copy ${title}` }),
+      ),
+    ),
+    problem && notice("warn", problem),
+    hidden > 0 &&
+      notice("plain", `The last ${count(hidden)} characters are not shown. Download has them all.`),
+    h("pre.value-block", {}, valueText({ ...value, text: text.slice(0, SHOWN_CHARACTERS) })),
+  );
+}

@@ -1,0 +1,160 @@
+/** The list of found records, with the progress of the search or the state of the tail. */
+
+/** @import { Content } from "../../core/dom.js" */
+/** @import { Column } from "../../parts/table.js" */
+import { apiUrl } from "../../core/api.js";
+import { h } from "../../core/dom.js";
+import { count, plural, timestamp } from "../../core/format.js";
+import { keep, redraw } from "../../core/render.js";
+import { reloadCount } from "../../core/resource.js";
+import { go, link, linkWith, param, queryString } from "../../core/route.js";
+import { bar } from "../../parts/chart.js";
+import { button } from "../../parts/controls.js";
+import { icon } from "../../parts/icons.js";
+import { badge, empty, muted } from "../../parts/page.js";
+import { gapNotice, loading, problemNotice } from "../../parts/states.js";
+import { table } from "../../parts/table.js";
+import { hasConditions, isNewestFirst, recordId, selection } from "./query.js";
+import { openReplay } from "./replay.js";
+import { LISTED_CHARACTERS, PAGE_RECORDS, Search } from "./search.js";
+import { isReading, Tail } from "./tail.js";
+import { valueLine } from "./values.js";
+
+/** @type {Column<Api.FoundRecord>[]} */
+const COLUMNS = [
+  {
+    title: "Time",
+    class: "time",
+    cell: (row) => h("a", { href: linkWith({ record: recordId(row) }) }, timestamp(row.timestamp)),
+  },
+  { title: "Partition", numeric: true, minor: true, cell: (row) => row.partition },
+  { title: "Offset", numeric: true, minor: true, cell: (row) => row.offset },
+  { title: "Key", class: "record-key", cell: (row) => valueLine(row.key) },
+  { title: "Value", class: "record-value", cell: (row) => valueLine(row.value, param("value")) },
+];
+
+/** @param {string} topic */
+export function searchResults(topic) {
+  const page = {
+    newest_first: isNewestFirst(),
+    cursor: param("cursor"),
+    limit: PAGE_RECORDS,
+    max_text: LISTED_CHARACTERS,
+  };
+  const url = apiUrl("topics", topic, "search") + queryString({ ...selection(), ...page });
+  const search = keep(`${url} ${reloadCount()}`, (signal) => {
+    const started = new Search(url, redraw);
+    signal.addEventListener("abort", () => started.stop());
+    return started;
+  });
+  const { records, progress, problem, running } = search;
+  const stop = [
+    progress && bar(progress.done, progress.total),
+    button("Stop", () => search.stop(), { class: "small" }),
+  ];
+  return [
+    h(
+      "div.toolbar",
+      {},
+      h("span.muted", { role: "status", "aria-busy": String(running) }, summary(search)),
+      running ? stop : records.length > 0 && matchActions(topic),
+    ),
+    problem && problemNotice(problem),
+    gapNotice(progress?.notes ?? []),
+    recordTable(records, running ? loading("Searching…") : progress?.type === "end" && nothingFound(topic)),
+    pager(search),
+  ];
+}
+
+/** @param {string} topic */
+export function tailResults(topic) {
+  const tail = keep(`tail ${topic}${queryString(selection())}`, (signal) => new Tail(topic, signal));
+  const { problem, progress } = tail.search;
+  const state = tail.paused
+    ? badge("paused")
+    : problem
+      ? badge("reconnecting", "warn")
+      : badge("live", "good");
+  const pause = button(
+    tail.paused ? [icon("play"), "Resume"] : [icon("pause"), "Pause"],
+    () => tail.togglePause(),
+    { class: "small" },
+  );
+  const note = isReading() ? "The rows stand still while you read." : `The newest ${PAGE_RECORDS} records.`;
+  return [
+    h("div.toolbar", {}, h("span", { role: "status" }, state), muted(note), h("div.actions", {}, pause)),
+    problem && problemNotice(problem),
+    gapNotice(progress?.notes ?? []),
+    recordTable(
+      tail.records,
+      !problem && empty("Waiting for records", "New records appear here as they are written."),
+    ),
+  ];
+}
+
+/** @type {(records: Api.FoundRecord[], none: Content) => Content} */
+function recordTable(records, none) {
+  return table(records, {
+    label: "Records",
+    columns: COLUMNS,
+    key: recordId,
+    empty: none,
+    rowProps: (row) => ({
+      "aria-current": recordId(row) === param("record") && "true",
+      onclick(event) {
+        if (!event.target.closest("a") && getSelection()?.isCollapsed)
+          go(linkWith({ record: recordId(row) }));
+      },
+    }),
+  });
+}
+
+/** @param {Search} search */
+function summary({ records, progress, running }) {
+  const found = `${plural(records.length, "record")}, ${isNewestFirst() ? "newest" : "oldest"} first`;
+  if (!progress) return running ? "Starting…" : "No records";
+  const stopped = !running && progress.type !== "end" ? ", then stopped" : "";
+  return hasConditions()
+    ? `${found} · searched ${count(progress.done)} of ${count(progress.total)}${stopped}`
+    : found;
+}
+
+/** @param {string} topic */
+function matchActions(topic) {
+  const downloads = Object.entries({ csv: "CSV", jsonl: "JSON lines" }).map(([format, label]) => {
+    const href = apiUrl("topics", topic, "records") + queryString({ ...selection(), format });
+    return h(
+      "a.button.small",
+      { href, download: true, title: "Download all matches" },
+      icon("download"),
+      label,
+    );
+  });
+  return h(
+    "div.actions",
+    {},
+    downloads,
+    button([icon("replay"), "Replay matches"], () => openReplay(topic, selection()), { class: "small" }),
+  );
+}
+
+/** @param {string} topic */
+function nothingFound(topic) {
+  if (param("cursor")) return empty("No further records");
+  if (!queryString(selection())) return empty("The topic is empty", "Live shows records as they arrive.");
+  const hint = param("key") && "A key must match as a whole, and * stands for any text. ";
+  return empty("No record matches", hint, h("a", { href: link("messages", { topic }) }, "Clear the search"));
+}
+
+/** @param {Search} search */
+function pager({ progress, running }) {
+  const cursor = !running && progress?.cursor;
+  if (!cursor && !param("cursor")) return null;
+  const onward = isNewestFirst() ? "Older records" : "Newer records";
+  return h(
+    "div.pager",
+    {},
+    param("cursor") && h("a.button", { href: linkWith({ cursor: null, record: null }) }, "First page"),
+    cursor && h("a.button", { href: linkWith({ cursor, record: null }) }, onward),
+  );
+}

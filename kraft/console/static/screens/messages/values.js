@@ -1,0 +1,45 @@
+/** Shows a decoded key or value as text: highlighted, with hidden characters and failures marked. */
+
+/** @import { Content } from "../../core/dom.js" */
+import { h } from "../../core/dom.js";
+import { HIDDEN } from "../../core/hidden_characters.js";
+import { jsonTokens } from "../../core/json_text.js";
+import { badge, muted } from "../../parts/page.js";
+
+/** Formats that the server decodes to JSON. */
+const STRUCTURED = new Set(["json", "msgpack", "avro", "protobuf", "json-schema"]);
+/** Longer text gets no colours, because each token is an element. */
+const MAX_HIGHLIGHTED = 20_000;
+
+/**
+ * A value in one line of a table, in which the text `sought` is marked.
+ * @type {(value: Api.DecodedValue, sought?: string) => Content}
+ */
+export function valueLine({ format, text, problem, truncated }, sought = "") {
+  const mark = problem ? badge("broken", "warn") : format === "binary" && badge("binary");
+  const parts = (sought ? text.split(sought) : [text]).map((part, index) => [
+    index > 0 && h("mark", {}, sought),
+    marked(part),
+  ]);
+  return h("div.value-line", {}, mark, text ? parts : absence(format), truncated && "…");
+}
+
+/** @type {(value: Api.DecodedValue) => Content} */
+export function valueText({ format, text }) {
+  if (!text) return absence(format);
+  const plain = text.length > MAX_HIGHLIGHTED;
+  if (!STRUCTURED.has(format)) return plain ? text : marked(text);
+  const tokens = jsonTokens(text);
+  if (plain) return tokens.map((token) => token.text).join("");
+  return tokens.map((token) => h("span", { class: `json-${token.kind}` }, marked(token.text)));
+}
+
+/** @param {string} format */
+function absence(format) {
+  return muted(h("i", {}, format === "null" ? "null" : "empty"));
+}
+
+/** @param {string} text */
+function marked(text) {
+  return text.split(HIDDEN).map((part, index) => (index % 2 ? h("span.escape", {}, part) : part));
+}

@@ -1,0 +1,79 @@
+/** The table of all topics. */
+
+/** @import { Column } from "../../parts/table.js" */
+import { h } from "../../core/dom.js";
+import { count, plural, rate, size } from "../../core/format.js";
+import { link, param } from "../../core/route.js";
+import { topicList } from "../../core/sources.js";
+import { sparkline } from "../../parts/chart.js";
+import { filterBox, filtered, toggle } from "../../parts/filters.js";
+import { badge, empty, prose } from "../../parts/page.js";
+import { gapNotice, loaded } from "../../parts/states.js";
+import { numbers, table } from "../../parts/table.js";
+
+/** @param {"topics" | "messages"} screen to which the names lead */
+export function topicTable(screen) {
+  return loaded(topicList(), (page) => {
+    const listed = page.topics.filter((topic) => param("internal") || !topic.internal);
+    const rows = filtered(listed, (topic) => topic.name).filter(
+      (topic) => !param("unhealthy") || topic.offline || topic.under_replicated,
+    );
+    const partitions = rows.reduce((sum, topic) => sum + topic.partitions, 0);
+    const toolbar = h(
+      "div.toolbar",
+      {},
+      filterBox("Filter topics"),
+      toggle("unhealthy", "Unhealthy only"),
+      toggle("internal", "Internal topics"),
+      h(
+        "span.tally",
+        { role: "status" },
+        `${plural(rows.length, "topic")}, ${plural(partitions, "partition")}`,
+      ),
+    );
+    const none = listed.length
+      ? empty("No topic matches", h("a", { href: link(screen) }, "Clear the filters"))
+      : empty("No topics yet", prose("`kraft topics create NAME` creates a topic."));
+    const content = table(rows, {
+      label: "Topics",
+      columns: columns(screen, rows, page.trends),
+      key: (row) => row.name,
+      sort: "name",
+      empty: none,
+    });
+    return [gapNotice(page.gaps), h("div.panel", {}, toolbar, content)];
+  });
+}
+
+/** @param {Api.TopicSummary} topic */
+export function topicBadges({ internal, offline, under_replicated }) {
+  return [
+    internal && badge("internal"),
+    offline > 0 && badge(`${count(offline)} offline`, "bad"),
+    under_replicated > 0 && badge(`${count(under_replicated)} under-replicated`, "warn"),
+  ];
+}
+
+/** @type {(screen: string, rows: Api.TopicSummary[], trends: Api.TopicsPage["trends"]) => Column<Api.TopicSummary>[]} */
+function columns(screen, rows, trends) {
+  return [
+    {
+      title: "Name",
+      class: "name",
+      value: (row) => row.name,
+      cell: (row) =>
+        h("span.inline", {}, h("a", { href: link(screen, { topic: row.name }) }, row.name), topicBadges(row)),
+    },
+    numbers("Partitions", (row) => row.partitions, { minor: true }),
+    numbers("Replicas", (row) => row.replication_factor, { minor: true }),
+    numbers("Records", (row) => row.records, { minor: true }),
+    numbers("Size", (row) => row.size, { format: size, barAmong: rows }),
+    numbers("Rate", (row) => row.rate, { format: rate }),
+    {
+      title: "Trend",
+      class: "trend",
+      minor: true,
+      cell: (row) => Object.hasOwn(trends, row.name) && sparkline(trends[row.name]),
+    },
+  ];
+}
