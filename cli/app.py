@@ -5,7 +5,6 @@ Commands import what they run only when they run it, so that `--help` and a node
 
 from __future__ import annotations
 
-import os
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -14,7 +13,6 @@ import typer
 
 from cli.frame.help import HelpedCommand
 from cli.frame.root import RootGroup
-from cli.options import ConfigFile, ConfigOverrides, OfTopic
 from cli.terminal.streams import current_terminal
 
 app = typer.Typer(
@@ -24,10 +22,6 @@ app = typer.Typer(
     context_settings={"help_option_names": ["--help", "-h"]},
     pretty_exceptions_enable=False,
 )
-configs_app = typer.Typer(
-    help="Check and show a configuration without starting a node.", no_args_is_help=True
-)
-app.add_typer(configs_app, name="configs")
 
 
 def _show_version(asked: bool) -> None:
@@ -133,19 +127,3 @@ def dev(
     from cli.dev import DevOptions, run_dev
 
     raise typer.Exit(run_dev(DevOptions(controllers, brokers, data_dir, port, tuple(set_ or ()))))
-
-
-@configs_app.command("check")
-def check_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: OfTopic = False) -> None:
-    """List all mistakes in the file and the environment. Exit status 2 if there are any."""
-    from cli.configs import ConfigsOptions, check
-
-    raise typer.Exit(check(ConfigsOptions(file, os.environ, set_ or (), topic)))
-
-
-@configs_app.command("show")
-def show_configs(file: ConfigFile = None, set_: ConfigOverrides = None, topic: OfTopic = False) -> None:
-    """Show the effective value of each key, and its origin."""
-    from cli.configs import ConfigsOptions, show
-
-    raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))

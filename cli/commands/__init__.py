@@ -40,6 +40,18 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "cluster": NounEntry(
             "cli.commands.cluster.cluster", "Show the nodes, and whether the cluster works."
         ),
+        "doctor": NounEntry(
+            "cli.commands.cluster.doctor", "Find problems and risks, each with its next step."
+        ),
+        "brokers": NounEntry("cli.commands.cluster.brokers", "List, describe and unregister brokers."),
+        "configs": NounEntry("cli.commands.cluster.configs", "Get, set and compare configs; check files."),
+        "reassign": NounEntry(
+            "cli.commands.cluster.reassign", "Move replicas: balance, drain, change the replication factor."
+        ),
+        "elect": NounEntry("cli.commands.cluster.elect", "Elect preferred or unclean leaders."),
+        "log-dirs": NounEntry("cli.commands.cluster.log_dirs", "Show the size and free space of disks."),
+        "quorum": NounEntry("cli.commands.cluster.quorum", "Show the controllers and their lag."),
+        "features": NounEntry("cli.commands.cluster.features", "List and change feature levels."),
     },
     "Views and contexts": {
         "console": NounEntry("cli.commands.console", "Serve the console for a browser, and its JSON API."),

@@ -1,0 +1,92 @@
+"""`kraft brokers`: list, describe and unregister."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from cli.commands.cluster.cluster import broker_table
+from cli.commands.cluster.config_views import config_table
+from cli.commands.cluster.log_dirs import directory_table
+from cli.commands.cluster.options import BrokerId
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute
+from cli.terminal.tables import Block, Fields, Heading, Styled
+from kraft.operations.cluster.brokers import (
+    BrokerDetail,
+    apply_unregistration,
+    describe_broker,
+    plan_unregistration,
+)
+from kraft.operations.cluster.overview import describe_cluster
+from kraft.operations.safe_text import counted
+
+noun = Noun()
+
+
+@noun.command("list", task="list the brokers", examples=["kraft brokers list"])
+async def list_brokers(session: Invocation) -> None:
+    """List the brokers with their state, address, rack and share of the partitions."""
+    overview = await describe_cluster(session.target)
+    session.show(
+        {"brokers": overview.brokers},
+        lambda: [broker_table(overview)],
+        [each.node_id for each in overview.brokers],
+    )
+
+
+@noun.command("describe", task="describe broker {broker}", examples=["kraft brokers describe 1"])
+async def describe(session: Invocation, broker: BrokerId) -> None:
+    """Show a broker's partitions, disks, and the configs that differ from the default."""
+    detail = await describe_broker(session.target, broker)
+    session.show(detail, lambda: _view(detail), [broker])
+    session.warn(*detail.gaps)
+
+
+@noun.command(
+    "unregister",
+    task="unregister broker {broker}",
+    changes=True,
+    examples=["kraft brokers unregister 4 --execute  # needs a stopped broker"],
+)
+async def unregister(
+    session: Invocation,
+    broker: BrokerId,
+    force: Annotated[bool, typer.Option("--force", help="Even if the broker still has replicas")] = False,
+    execute: Execute = False,
+) -> None:
+    """Remove a stopped broker from the cluster for good.
+
+    Shows a preview unless --execute is given.
+    """
+    node = await plan_unregistration(session.target, broker, force=force)
+    line = f"Broker {broker} is down, and has {counted(node.replicas, 'replica')}."
+    if execute:
+        session.confirm(f"unregister broker {broker}")
+        await apply_unregistration(session.target, node)
+        session.done(f"unregistered broker {broker}")
+        line = f"Unregistered broker {broker}."
+    session.show(node, lambda: [line], [broker])
+    if not execute:
+        session.note("This is a preview. Add --execute to unregister the broker.")
+
+
+def _view(detail: BrokerDetail) -> Iterator[Block]:
+    node = detail.node
+    yield Fields(
+        {
+            "broker": node.node_id,
+            "state": Styled(node.state, "green" if node.state == "up" else "bold red"),
+            "roles": ", ".join(node.roles) + " (active)" * node.active_controller,
+            "address": node.address,
+            "rack": node.rack,
+            "leads": f"{node.leaders} (preferred for {node.preferred})",
+            "replicas": f"{node.replicas} ({node.in_sync} in sync)",
+        }
+    )
+    if not detail.gaps:
+        yield from (Heading("Log directories"), directory_table(detail.directories))
+        yield from (Heading("Configs"), config_table(detail.configs))

@@ -1,0 +1,93 @@
+"""The tables of `kraft configs`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from cli.terminal.tables import Block, Cell, Heading, Styled, Table
+from kraft.operations.configs.changes import HIDDEN, ConfigPlan
+from kraft.operations.configs.comparison import ConfigComparison
+from kraft.operations.configs.reading import ConfigList, DescribedConfig
+from kraft.operations.units import format_duration, format_size
+
+_LISTED_HOLDERS: Final = 3
+"""Resources that are named for the most common value of a key."""
+
+
+def config_table(configs: Iterable[DescribedConfig]) -> Table:
+    """A row for each key. Values come last, because a value may be very long."""
+    rows = (
+        (
+            each.key,
+            Styled(each.source, "dim" if each.is_default else ""),
+            _value(each.key, each.value, each.sensitive),
+        )
+        for each in configs
+    )
+    return Table(("key", "source", "value"), rows, "No keys. Add --all to see the defaults.")
+
+
+def configs_view(found: ConfigList) -> Iterator[Block]:
+    """A section for each resource, with the documentation that was asked for."""
+    if not found.resources:
+        yield f"No {found.scope} has configs."
+    for resource in found.resources:
+        yield Heading(found.scope.label(resource.name))
+        yield config_table(resource.configs)
+        for each in resource.configs:
+            if each.documentation:
+                yield Heading(each.key + " (read-only)" * each.read_only)
+                yield " ".join(each.documentation.split())
+
+
+def comparison_table(comparison: ConfigComparison) -> Table:
+    """A row for each value of each key, and for a default that no resource has."""
+    rows: list[tuple[Cell, ...]] = []
+    for each in comparison.differences:
+        key = Styled(each.key, "yellow" if len(each.variants) > 1 and not each.is_identity else "")
+        for variant in each.variants:
+            value = _value(each.key, variant.value, each.sensitive)
+            if variant.is_default:
+                value = Styled(f"{value.text}, the default", "dim")
+            if len(variant.names) == len(comparison.names) > 1:
+                holders: Sequence[str] = ["(all)"]
+            elif variant is each.variants[0] and len(variant.names) > _LISTED_HOLDERS:
+                holders = [f"({len(variant.names):,} others)"]
+            else:
+                holders = variant.names
+            rows += ((key, holder or None, value) for holder in holders)
+        if each.default and not any(variant.is_default for variant in each.variants):
+            rows.append(
+                (
+                    Styled(each.key, "dim"),
+                    Styled("(default)", "dim"),
+                    Styled(_value(each.key, each.default).text, "dim"),
+                )
+            )
+    return Table(("key", comparison.scope.value, "value"), rows, "No differences.")
+
+
+def change_table(plan: ConfigPlan) -> Table:
+    """A row for each changed key."""
+    rows = (
+        (
+            plan.scope.label(each.name),
+            each.key,
+            _value(each.key, each.before, each.sensitive),
+            Styled("(inherited)", "dim")
+            if each.after is None
+            else _value(each.key, each.after, each.sensitive),
+        )
+        for each in plan.changes
+    )
+    return Table(("resource", "key", "before", "after"), rows)
+
+
+def _value(key: str, value: str | None, sensitive: bool = False) -> Styled:
+    """A value, with a large number also as a duration or a size."""
+    if sensitive or not value:
+        return Styled(HIDDEN if sensitive else "-", "dim")
+    if value.isdecimal() and 4 < len(value) < 16 and key.endswith((".ms", ".bytes")):
+        return Styled(f"{value} ({(format_duration if key.endswith('.ms') else format_size)(int(value))})")
+    return Styled(value)

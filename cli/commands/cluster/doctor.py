@@ -1,0 +1,84 @@
+"""`kraft doctor`: findings, each with its next step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Final
+
+import typer
+
+from cli.frame.execution import DEGRADED, UNAVAILABLE
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.terminal.tables import Block, Styled
+from kraft.operations.doctor.examination import DoctorReport, examine_cluster
+from kraft.operations.doctor.findings import DoctorLimits
+from kraft.operations.safe_text import counted
+from kraft.operations.units import format_duration, parse_duration_ms
+
+_SHOWN_SUBJECTS: Final = 8
+_COLOURS: Final = {"critical": "red", "warning": "yellow", "note": "cyan"}
+_USUAL: Final = DoctorLimits()
+_OBSERVATION: Final = format_duration(_USUAL.observe_ms)
+_TRANSACTION_AGE: Final = format_duration(_USUAL.transaction_age_ms)
+
+noun = Noun()
+
+
+@noun.command(
+    task="examine the cluster", examples=["kraft doctor", "kraft doctor --max-lag 500000 --output json"]
+)
+async def doctor(
+    session: Invocation,
+    *,
+    observe: Annotated[
+        str, typer.Option(metavar="DURATION", help="Time to watch groups for rebalances")
+    ] = _OBSERVATION,
+    max_lag: Annotated[
+        int, typer.Option(metavar="RECORDS", min=0, help="Acceptable lag of a group")
+    ] = _USUAL.max_lag,
+    max_disk: Annotated[
+        int, typer.Option(metavar="PERCENT", min=0, max=100, help="Acceptable use of a disk")
+    ] = _USUAL.max_disk_percent,
+    transaction_age: Annotated[
+        str, typer.Option(metavar="DURATION", help="Age from which a transaction may hang")
+    ] = _TRANSACTION_AGE,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Exit with status 3 after any finding or incomplete check")
+    ] = False,
+) -> int:
+    """Look for problems and risks, and give the next step for each. Changes nothing.
+
+    Exit status: 0 no finding or only notes, 3 a warning, 4 a critical finding.
+    """
+    limits = DoctorLimits(max_lag, max_disk, parse_duration_ms(transaction_age), parse_duration_ms(observe))
+    report = await examine_cluster(session.target, limits)
+    session.show(report, lambda: _view(report), dict.fromkeys(each.rule for each in report.findings))
+    session.warn(*(f"a check is incomplete: {gap}" for gap in report.gaps))
+    severities = {each.severity for each in report.findings}
+    if "critical" in severities:
+        return UNAVAILABLE
+    return DEGRADED if "warning" in severities or (strict and (severities or report.gaps)) else 0
+
+
+def _view(report: DoctorReport) -> Iterator[Block]:
+    indent = " " * 10
+    for each in report.findings:
+        yield [
+            Styled(each.severity.ljust(len(indent)), f"bold {_COLOURS[each.severity]}"),
+            Styled(each.summary, "bold"),
+        ]
+        if each.subjects:
+            rest = len(each.subjects) - _SHOWN_SUBJECTS
+            yield (
+                indent
+                + ", ".join(each.subjects[:_SHOWN_SUBJECTS])
+                + (f", and {rest:,} more" if rest > 0 else "")
+            )
+        yield indent + each.advice
+        yield [Styled(f"{indent}$ ", "dim"), Styled(each.command, "green")]
+        yield ""
+    if report.findings:
+        yield f"{counted(len(report.findings), 'finding')} in {len(report.checked)} checks."
+    else:
+        yield [Styled("No findings. ", "bold green"), Styled(f"Checked: {', '.join(report.checked)}.", "dim")]

@@ -1,0 +1,71 @@
+"""`kraft elect`: preferred and unclean leader elections."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from cli.commands.cluster.options import ChosenTopics
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute
+from cli.terminal.tables import Cell, Styled, Table
+from kraft.operations.cluster.elections import ElectionPlan, apply_elections, plan_elections
+from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.safe_text import counted
+
+noun = Noun()
+
+
+@noun.command(
+    task="elect leaders",
+    changes=True,
+    examples=[
+        "kraft elect",
+        "kraft elect --topic orders --execute",
+        "kraft elect --unclean --topic orders --partition 0",
+    ],
+)
+async def elect(
+    session: Invocation,
+    topics: ChosenTopics = None,
+    partitions: Annotated[
+        list[int] | None, typer.Option("--partition", metavar="N", help="A partition; can be repeated")
+    ] = None,
+    unclean: Annotated[
+        bool,
+        typer.Option("--unclean", help="Let any live replica lead an offline partition; may lose records"),
+    ] = False,
+    execute: Execute = False,
+) -> None:
+    """Give partitions back to their preferred leader, by default in all topics.
+
+    Shows a preview unless --execute is given.
+    """
+    plan = await plan_elections(session.target, topics or (), partitions or (), unclean=unclean)
+    if unclean and plan.possible:
+        session.warn("an unclean election loses the records that the new leader lacks")
+    if execute and plan.possible:
+        session.confirm(f"elect {counted(len(plan.possible), 'leader')}")
+        plan = await apply_elections(session.target, plan)
+        session.done(f"elected {counted(len(plan.possible), 'leader')}")
+    session.show(
+        plan, lambda: [_table(plan, execute)], [f"{each.topic}-{each.partition}" for each in plan.possible]
+    )
+    if not execute and plan.possible:
+        session.note(f"This is a preview. Add --execute to elect {counted(len(plan.possible), 'leader')}.")
+    if execute and (failed := len(plan.elections) - len(plan.possible)):
+        raise OperationError(
+            FailureKind.CONFLICT, f"{counted(failed, 'election')} failed", "See `kraft doctor`."
+        )
+
+
+def _table(plan: ElectionPlan, is_done: bool) -> Table:
+    rows: list[list[Cell]] = []
+    for each in plan.elections:
+        state = Styled(each.obstacle, "red") if each.obstacle else "elected" if is_done else "ready"
+        leaders = [None if leader < 0 else leader for leader in (each.before, each.after)]
+        rows.append([each.topic, each.partition, *leaders, state])
+    empty = f"Every partition has {'a' if plan.unclean else 'its preferred'} leader."
+    return Table(("topic", "partition", "old leader", "new leader", "state"), rows, empty)

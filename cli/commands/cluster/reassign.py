@@ -1,0 +1,247 @@
+"""`kraft reassign`: plan, apply, status, wait and cancel."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from cli.commands.cluster.options import ChosenTopics
+from cli.commands.cluster.reassign_views import move_names, plan_view, status_view
+from cli.frame.completion import complete_brokers
+from cli.frame.invocation import Invocation
+from cli.frame.nouns import Noun
+from cli.frame.options import Execute
+from cli.terminal.documents import as_json
+from kraft.operations.cluster.elections import plan_elections
+from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.operations.reassignment.moving import cancel_moves, follow_moves, start_moves
+from kraft.operations.reassignment.placement import Balance, PlacementGoal
+from kraft.operations.reassignment.plan_files import PlanFile, parse_plan_file, plan_file
+from kraft.operations.reassignment.plans import ReassignmentPlan, plan_reassignment, plan_replicas
+from kraft.operations.reassignment.status import (
+    MoveList,
+    PartitionMove,
+    measure_moves,
+    ongoing_moves,
+    topics_of,
+)
+from kraft.operations.reassignment.throttling import describe_throttles, release_throttles, throttle_moves
+from kraft.operations.safe_text import counted
+from kraft.operations.topics.lookup import require_topics
+from kraft.operations.units import parse_size
+
+_Throttle = Annotated[
+    str | None,
+    typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB"),
+]
+_GOES_ON: Final = "`kraft reassign wait` follows it and removes throttles, `kraft reassign cancel` stops it"
+_SAVE_EXAMPLE: Final = "kraft reassign plan --topic orders --by size --save plan.json"
+
+noun = Noun()
+
+
+@noun.command(
+    "plan",
+    task="reassign partitions",
+    changes=True,
+    examples=[
+        "kraft reassign plan --topic orders --replication-factor 3",
+        _SAVE_EXAMPLE,
+        "kraft reassign plan --drain 4 --throttle 50MB --execute  # needs a fourth broker",
+    ],
+)
+async def plan_moves(
+    session: Invocation,
+    *,
+    topics: ChosenTopics = None,
+    by: Annotated[
+        Balance | None, typer.Option(metavar="MEASURE", help="Even out by count, size or rack")
+    ] = None,
+    drain: Annotated[
+        list[int] | None,
+        typer.Option(
+            metavar="BROKER",
+            help="Move all replicas off a broker; can be repeated",
+            autocompletion=complete_brokers,
+        ),
+    ] = None,
+    replication_factor: Annotated[
+        int | None, typer.Option(metavar="N", min=1, help="The new number of replicas")
+    ] = None,
+    save: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the plan in Kafka's JSON format")
+    ] = None,
+    throttle: _Throttle = None,
+    execute: Execute = False,
+) -> None:
+    """Plan few moves that even out brokers, drain a broker, or change the replication factor.
+
+    By default, evens out the count of replicas of all topics. Every plan respects racks.
+    Shows a preview unless --execute is given.
+    """
+    rate = _rate(throttle)
+    if replication_factor and not topics:
+        raise invalid("--replication-factor needs topics", "Pass --topic.")
+    balance = by or (None if drain or replication_factor else Balance.COUNT)
+    goal = PlacementGoal(balance, frozenset(drain or ()), replication_factor)
+    plan = await plan_reassignment(session.target, goal, topics or ())
+    if save is not None:
+        _write(save, _document(plan))
+    _show(session, plan)
+    if plan.moves and execute:
+        await _carry_out(session, plan.moves, rate, wait=True)
+    elif plan.moves:
+        step = f"Run `kraft reassign apply {shlex.quote(str(save))}`" if save else "Add --execute"
+        session.note(f"This is a preview. {step} to move the replicas.")
+
+
+@noun.command(
+    "apply",
+    task="apply {file}",
+    changes=True,
+    examples=[_SAVE_EXAMPLE, "kraft reassign apply plan.json --throttle 50MB --rollback undo.json"],
+)
+async def apply(
+    session: Invocation,
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A plan in Kafka's JSON format; - is stdin")],
+    *,
+    throttle: _Throttle = None,
+    rollback: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="First write the plan that undoes this plan")
+    ] = None,
+    no_wait: Annotated[bool, typer.Option("--no-wait", help="Return once the moves have started")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Check and show the plan only")] = False,
+) -> None:
+    """Move replicas as a plan says, show the progress, and remove the throttle at the end.
+
+    After Ctrl-C the cluster goes on moving.
+    """
+    rate = _rate(throttle)
+    plan = await plan_replicas(session.target, parse_plan_file(_read(session, file)))
+    if rollback is not None:
+        _write(rollback, plan_file({each.key: each.before for each in plan.moves}), replacing=False)
+    _show(session, plan)
+    if plan.moves and not dry_run:
+        await _carry_out(session, plan.moves, rate, wait=not no_wait)
+
+
+@noun.command("status", task="list the reassignments", examples=["kraft reassign status"])
+async def status(session: Invocation, topics: ChosenTopics = None) -> None:
+    """Show the progress of each moving partition, and the throttles."""
+    found, throttles = await _ongoing(session, topics), await describe_throttles(session.target)
+    document = {"moves": found.moves, "throttles": throttles, "gaps": found.gaps}
+    session.show(document, lambda: status_view(found.moves, throttles), move_names(found.moves))
+    session.warn(*found.gaps)
+    if throttles.topics and not found.moves:
+        session.note("`kraft reassign wait` removes the throttles of finished moves.")
+
+
+@noun.command(
+    "wait",
+    task="wait for the reassignment",
+    changes=True,
+    examples=["kraft reassign wait --topic orders --throttle 100MB"],
+)
+async def wait_for_moves(
+    session: Invocation, topics: ChosenTopics = None, throttle: _Throttle = None
+) -> None:
+    """Follow the moves to their end, and remove their throttles. --throttle changes the rate first."""
+    rate, moves = _rate(throttle), (await _ongoing(session, topics)).moves
+    if moves:
+        session.done(f"the reassignment goes on in the cluster: {_GOES_ON}", key="moves")
+        if rate is not None:
+            await throttle_moves(session.target, moves, rate)
+    await _finish(session, moves, topics or ())
+    session.show(
+        MoveList(moves), lambda: [] if moves else ["No reassignment is in progress."], move_names(moves)
+    )
+
+
+@noun.command(
+    "cancel", task="cancel the reassignment", changes=True, examples=["kraft reassign cancel --topic orders"]
+)
+async def cancel(session: Invocation, topics: ChosenTopics = None) -> None:
+    """Return the moving partitions to their former replicas, and remove their throttles.
+
+    Partitions that have finished their move stay on their new brokers.
+    """
+    found = await _ongoing(session, topics)
+    moves = counted(len(found.moves), "move")
+    if found.moves:
+        session.confirm(f"cancel {moves}")
+        await cancel_moves(session.target, found.moves)
+        session.done(f"cancelled {moves}")
+    await _release(session, topics or ())
+    line = f"Cancelled {moves}." if found.moves else "No reassignment is in progress."
+    session.show(found, lambda: [line], move_names(found.moves))
+
+
+async def _ongoing(session: Invocation, topics: list[str] | None) -> MoveList:
+    await require_topics(session.target, topics or ())
+    return await measure_moves(session.target, await ongoing_moves(session.target, topics or ()))
+
+
+async def _carry_out(
+    session: Invocation, moves: Sequence[PartitionMove], rate: int | None, *, wait: bool
+) -> None:
+    partitions = counted(len(moves), "partition")
+    session.confirm(f"reassign {partitions}")
+    session.done("`kraft reassign status` shows the moves and throttles that were started", key="moves")
+    await start_moves(session.target, moves, rate)
+    session.done(f"the reassignment of {partitions} goes on in the cluster: {_GOES_ON}", key="moves")
+    session.note("The reassignment has started" + ("." if wait else f": {_GOES_ON}."))
+    if wait:
+        await _finish(session, moves, None if rate is None else topics_of(moves))
+
+
+async def _finish(
+    session: Invocation, moves: Sequence[PartitionMove], throttled: Sequence[str] | None
+) -> None:
+    """Follow the moves, then release the `throttled` topics. An empty sequence stands for all topics."""
+    with session.progress("copying", sum(each.to_copy for each in moves), unit="bytes") as bar:
+        missed = await follow_moves(session.target, moves, bar.update)
+    if throttled is not None:
+        await _release(session, throttled)
+    session.done(f"reassigned {counted(len(moves) - len(missed), 'partition')}", key="moves")
+    if missed:
+        reason = f"another client has cancelled or changed {counted(len(missed), 'move')}"
+        raise OperationError(FailureKind.CONFLICT, reason, "Make a new plan.")
+    if moves:
+        session.note(f"Reassigned {counted(len(moves), 'partition')}.")
+        if (await plan_elections(session.target, topics_of(moves))).possible:
+            session.note("`kraft elect --execute` hands partitions to their new preferred leaders.")
+
+
+async def _release(session: Invocation, topics: Sequence[str]) -> None:
+    if await release_throttles(session.target, topics):
+        session.note("Removed the throttles.")
+
+
+def _rate(throttle: str | None) -> int | None:
+    rate = None if throttle is None else parse_size(throttle.removesuffix("/s"))
+    if rate == 0:
+        raise invalid("--throttle 0 would never finish", "Leave the option out for no limit.")
+    return rate
+
+
+def _document(plan: ReassignmentPlan) -> PlanFile:
+    return plan_file({each.key: each.after for each in plan.moves})
+
+
+def _show(session: Invocation, plan: ReassignmentPlan) -> None:
+    session.show(_document(plan), lambda: plan_view(plan), move_names(plan.moves))
+    session.warn(*plan.warnings)
+
+
+def _read(session: Invocation, file: Path) -> str | bytes:
+    return session.terminal.stdin.read() if file == Path("-") else file.read_bytes()
+
+
+def _write(file: Path, document: PlanFile, *, replacing: bool = True) -> None:
+    if not replacing and file.exists():
+        raise invalid(f"{file} exists, and may be the way back from an earlier run", "Choose another name.")
+    file.write_text(as_json(document), encoding="utf-8")

@@ -1,0 +1,61 @@
+"""The tables of `kraft reassign`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from cli.terminal.tables import Block, Fields, Heading, Styled, Table, ids, size
+from kraft.operations.reassignment.plans import ReassignmentPlan
+from kraft.operations.reassignment.status import PartitionMove
+from kraft.operations.reassignment.throttling import ActiveThrottles
+from kraft.operations.safe_text import counted
+from kraft.operations.units import format_size
+
+
+def plan_view(plan: ReassignmentPlan) -> Iterator[Block]:
+    """The moves, their effect on each broker, and their cost."""
+    if plan.moves:
+        moves = ((*each.key, ids(each.before), ids(each.after), size(each.to_copy)) for each in plan.moves)
+        yield from (Table(("topic", "partition", "from", "to", "to copy"), moves), "")
+    shares = (
+        (
+            each.broker,
+            each.rack,
+            _change(*each.replicas),
+            _change(*each.preferred),
+            _change(*map(format_size, each.size)),
+        )
+        for each in plan.brokers
+    )
+    yield from (Table(("broker", "rack", "replicas", "preferred", "size"), shares), "")
+    if plan.moves:
+        copies = counted(sum(len(each.adding) for each in plan.moves), "new replica")
+        total = format_size(sum(each.to_copy for each in plan.moves))
+        yield f"{counted(len(plan.moves), 'partition')} to change: {copies}, {total} to copy."
+    else:
+        yield "Nothing needs to move."
+
+
+def status_view(moves: Sequence[PartitionMove], throttles: ActiveThrottles) -> Iterator[Block]:
+    """The progress of each move, and the throttles."""
+    rows = (
+        (*each.key, ids(each.before), ids(each.after), size(each.copied), size(each.to_copy))
+        for each in moves
+    )
+    yield Table(("topic", "partition", "from", "to", "copied", "of"), rows, "No reassignment is in progress.")
+    if throttles.topics or throttles.rates:
+        rates = {
+            f"broker {broker}": "set" if rate is None else f"{format_size(rate)}/s"
+            for broker, rate in throttles.rates.items()
+        }
+        yield Heading("Throttles")
+        yield Fields({"topics": ", ".join(throttles.topics) or None, **rates})
+
+
+def move_names(moves: Iterable[PartitionMove]) -> list[str]:
+    """The lines of `--output name`."""
+    return [f"{each.topic}-{each.partition}" for each in moves]
+
+
+def _change(before: object, after: object) -> Styled:
+    return Styled(str(before)) if before == after else Styled(f"{before} -> {after}", "yellow")

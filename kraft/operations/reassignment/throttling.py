@@ -1,0 +1,100 @@
+"""Sets and removes the replication throttles of a reassignment (KIP-73).
+
+A topic lists its throttled replicas as `partition:broker`, and a broker has a rate. A list of `*` is an
+operator's lasting choice, and is kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import msgspec
+
+from kraft.operations.configs.changes import RATE_KEYS, alter_configs
+from kraft.operations.configs.reading import ConfigScope, describe_configs
+from kraft.operations.reassignment.status import PartitionMove, ongoing_moves
+from kraft.operations.target import Target
+
+LIST_KEYS: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+_Lists = dict[tuple[str, str], set[str]]
+"""Entries by topic and key."""
+
+
+class ActiveThrottles(msgspec.Struct, frozen=True):
+    """The topics with throttled replicas, and each broker's bytes a second. Kafka 3 hides the rate."""
+
+    topics: tuple[str, ...]
+    rates: dict[int, int | None]
+
+
+async def describe_throttles(target: Target) -> ActiveThrottles:
+    """The throttles that are set."""
+    return ActiveThrottles(tuple(sorted({topic for topic, _ in await _lists(target)})), await _rates(target))
+
+
+async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: int) -> None:
+    """Limit each broker of the moves to `rate` bytes a second, sent and received."""
+    before = await _lists(target)
+    after = {place: set(entries) for place, entries in before.items()}
+    copying = [each for each in moves if each.adding]
+    for move in copying:
+        for key, brokers in zip(LIST_KEYS, (move.before, move.adding), strict=True):
+            entries = after.setdefault((move.topic, key), set())
+            if "*" not in entries:
+                entries.update(f"{move.partition}:{broker}" for broker in brokers)
+    await _write_lists(target, before, after)
+    live = target.cluster.brokers.keys() & {broker for each in copying for broker in each.before + each.after}
+    await _write_rates(target, live, str(rate))
+
+
+async def release_throttles(target: Target, topics: Collection[str] = ()) -> bool:
+    """Unthrottle the partitions of `topics`, or of all topics, that do not move; returns whether any was.
+
+    A broker keeps its rate while any topic lists the broker.
+    """
+    before = await _lists(target)
+    moving = {(each.topic, str(each.partition)) for each in await ongoing_moves(target)}
+    after = before.copy()
+    for (topic, key), entries in before.items():
+        if not topics or topic in topics:
+            after[topic, key] = {
+                each for each in entries if each == "*" or (topic, each.partition(":")[0]) in moving
+            }
+    listed = {each.rpartition(":")[2] for entries in after.values() for each in entries}
+    unused = [broker for broker in await _rates(target) if listed.isdisjoint({"*", str(broker)})]
+    await _write_rates(target, unused, None)
+    await _write_lists(target, before, after)
+    return before != after or bool(unused)
+
+
+async def _lists(target: Target) -> _Lists:
+    topics = (await describe_configs(target, ConfigScope.TOPIC, keys=LIST_KEYS)).resources
+    return {
+        (each.name, key): set(text.replace(" ", "").split(","))
+        for each in topics
+        for key, text in each.values().items()
+        if text
+    }
+
+
+async def _rates(target: Target) -> dict[int, int | None]:
+    brokers = (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources
+    return {
+        int(each.name): min((int(text) for text in own.values() if text), default=None)
+        for each in brokers
+        if (own := each.values(ConfigScope.BROKER))
+    }
+
+
+async def _write_lists(target: Target, before: _Lists, after: _Lists) -> None:
+    values: dict[str, dict[str, str | None]] = {}
+    for (topic, key), entries in after.items():
+        if entries != before.get((topic, key)):
+            values.setdefault(topic, {})[key] = ",".join(sorted(entries)) or None
+    await alter_configs(target, ConfigScope.TOPIC, values)
+
+
+async def _write_rates(target: Target, brokers: Collection[int], rate: str | None) -> None:
+    values: dict[str, str | None] = dict.fromkeys(RATE_KEYS, rate)
+    await alter_configs(target, ConfigScope.BROKER, {str(each): values for each in sorted(brokers)})
