@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.contexts.store import ClusterContext, editing_contexts
 from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan
 from kraft.operations.target import Target
 from kraft.processes import reserve_port
@@ -88,3 +89,16 @@ def cli(bootstrap: str, offline_cli: CommandRunner, monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("KRAFT_BOOTSTRAP", bootstrap)
     monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
     return offline_cli
+
+
+@pytest.fixture
+def is_kafka_3(request: pytest.FixtureRequest, kind: str) -> bool:
+    return kind == "apache" and request.getfixturevalue("apache_kafka").version.startswith("3.")
+
+
+@pytest.fixture
+def protected_cli(cli: CommandRunner, bootstrap: str) -> CommandRunner:
+    """Runs commands against `bootstrap`, which the context `live` protects."""
+    with editing_contexts() as stored:
+        stored.put(ClusterContext("live", bootstrap, protected=True))
+    return cli

@@ -35,6 +35,11 @@ class CommandOutput(NamedTuple):
     stdout: str
     stderr: str
 
+    @property
+    def rows(self) -> list[str]:
+        """The lines of stdout, with one space between columns."""
+        return [" ".join(line.split()) for line in self.stdout.splitlines()]
+
 
 class CommandRunner:
     """Runs `kraft`. The first argument is split as a shell would split it; further arguments stay whole."""

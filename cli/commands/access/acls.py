@@ -11,6 +11,7 @@ from cli.frame.completion import complete_groups, complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute
+from cli.output import counted
 from cli.terminal.tables import Styled, Table
 from kraft.operations.access import acls
 from kraft.operations.access.acl_selection import CLUSTER_NAME, Acl, AclSelection
@@ -105,10 +106,10 @@ async def create(
     wanted = AclSelection(
         principals or (), resources, _words(operations), hosts or (), _permission(deny)
     ).expand()
-    session.confirm("create ACLs")
+    session.confirm(f"create {counted(len(wanted), 'ACL')}")
     await acls.create_acls(session.target, wanted)
-    session.done("created the ACLs")
-    _show(session, wanted, "", "Created these ACLs.")
+    session.done(f"created {counted(len(wanted), 'ACL')}")
+    _show(session, wanted)
 
 
 @noun.command(
@@ -140,10 +141,10 @@ async def delete(
         _show(session, plan)
         session.note("This is a preview. Add --execute to delete these ACLs.")
         return
-    session.confirm("delete ACLs")
+    session.confirm(f"delete {counted(len(plan), 'ACL')}")
     await acls.apply_acl_deletion(session.target, plan)
-    session.done("deleted the ACLs")
-    _show(session, plan, "", "Deleted these ACLs.")
+    session.done(f"deleted {counted(len(plan), 'ACL')}")
+    _show(session, plan)
 
 
 def _resources(
@@ -166,8 +167,8 @@ def _permission(deny: bool | None) -> str | None:
     return {None: None, True: "deny", False: "allow"}[deny]
 
 
-def _show(session: Invocation, shown: Sequence[Acl], *closing_lines: str) -> None:
-    header = ("PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
+def _show(session: Invocation, shown: Sequence[Acl]) -> None:
+    header = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
     rows = (
         (
             acl.principal,
@@ -181,4 +182,6 @@ def _show(session: Invocation, shown: Sequence[Acl], *closing_lines: str) -> Non
         for acl in shown
     )
     principals = dict.fromkeys(acl.principal for acl in shown)
-    session.show({"acls": shown}, lambda: [Table(header, rows, "No ACLs."), *closing_lines], principals)
+    session.show(
+        {"acls": shown}, lambda: [Table(header, rows, "no ACLs"), *session.finished.values()], principals
+    )

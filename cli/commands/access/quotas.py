@@ -37,7 +37,7 @@ async def list_quotas(
         for each in found
         for key, value in each.limits.items()
     )
-    table = Table(("USER", "CLIENT-ID", "IP", "QUOTA", "LIMIT"), rows, "No quotas.")
+    table = Table(("user", "client id", "ip", "quota", "limit"), rows, "no quotas")
     session.show({"quotas": found}, lambda: [table], (each.entity for each in found))
     await _warn_if_unenforced(session)
 
@@ -50,7 +50,7 @@ async def list_quotas(
 )
 async def set_quotas(
     session: Invocation,
-    limits: Annotated[list[str], typer.Argument(metavar="KEY=VALUE...", help="The limits on each broker")],
+    limits: Annotated[list[str], typer.Argument(metavar="KEY=VALUE", help="The limits on each broker")],
     user: _User = None,
     client_id: _ClientId = None,
     ip: _Address = None,
@@ -64,7 +64,7 @@ async def set_quotas(
     session.confirm(f"limit {wanted.entity}")
     await quotas.set_quotas(session.target, wanted)
     session.done(f"limited {wanted.entity}")
-    lines = [f"Set {key} of {wanted.entity} to {_limit(key, value)}." for key, value in wanted.limits.items()]
+    lines = [f"set {key} of {wanted.entity} to {_limit(key, value)}" for key, value in wanted.limits.items()]
     session.show(wanted, lambda: lines, [wanted.entity])
     await _warn_if_unenforced(session)
 
@@ -80,9 +80,7 @@ async def set_quotas(
 )
 async def delete(
     session: Invocation,
-    keys: Annotated[
-        list[str] | None, typer.Argument(metavar="[KEY]...", help="The quotas (default: all)")
-    ] = None,
+    keys: Annotated[list[str] | None, typer.Argument(metavar="KEY", help="The quotas (default: all)")] = None,
     user: _User = None,
     client_id: _ClientId = None,
     ip: _Address = None,
@@ -93,7 +91,7 @@ async def delete(
     await quotas.apply_quota_deletion(session.target, plan)
     session.done(f"deleted quotas of {plan.entity}")
     lines = [
-        f"Deleted {key} of {plan.entity}, which was {_limit(key, value)}."
+        f"deleted {key} of {plan.entity}, which was {_limit(key, value)}"
         for key, value in plan.limits.items()
     ]
     session.show(plan, lambda: lines, [plan.entity])

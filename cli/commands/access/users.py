@@ -48,7 +48,7 @@ async def list_users(session: Invocation) -> None:
     """List the SCRAM users. Users of PLAIN, OAuth and certificates are kept outside the cluster."""
     found = await users.list_credentials(session.target)
     rows = ((each.user, each.mechanism, each.iterations) for each in found)
-    table = Table(("USER", "MECHANISM", "ITERATIONS"), rows, "No SCRAM users.")
+    table = Table(("user", "mechanism", "iterations"), rows, "no SCRAM users")
     session.show({"credentials": found}, lambda: [table], dict.fromkeys(each.user for each in found))
     await _warn_if_unused(session)
 
@@ -74,10 +74,8 @@ async def set_password(
     password = _read_password(session.terminal, password_file)
     for credential in plan.changed:
         await users.set_credential(session.target, credential, password)
-        session.done(f"set the {credential.mechanism} password")
-    session.show(
-        plan, lambda: [f"Set the {each.mechanism} password of {user}." for each in plan.changed], [user]
-    )
+        session.done(f"set the {credential.mechanism} password of {user}")
+    session.show(plan, session.finished.values, [user])
     session.warn(*(f"the {each.mechanism} password of {user} is unchanged" for each in plan.kept))
     await _warn_if_unused(session)
 
@@ -91,9 +89,8 @@ async def delete(session: Invocation, user: _UserName, mechanisms: _Mechanisms =
     session.confirm(f"delete user {user}")
     for credential in plan:
         await users.delete_credential(session.target, credential)
-        session.done(f"deleted the {credential.mechanism} password")
-    lines = [f"Deleted the {each.mechanism} password of {user}." for each in plan]
-    session.show({"credentials": plan}, lambda: lines, [user])
+        session.done(f"deleted the {credential.mechanism} password of {user}")
+    session.show({"credentials": plan}, session.finished.values, [user])
 
 
 def _read_password(terminal: Terminal, path: Path | None) -> str:

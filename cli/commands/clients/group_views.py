@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from cli.output import counted
 from cli.terminal.tables import Block, Cell, Fields, Heading, Styled, Table, count
 from kraft.operations.groups.listing import GroupDetails
 from kraft.operations.groups.members import SHARE
 from kraft.operations.groups.reset import ResetPlan
 from kraft.operations.groups.reset_goals import OffsetChange
 
-_STATE_STYLES: Final = {"Stable": "green", "Empty": "dim", "Dead": "dim"}
+_STATE_STYLES: Final = {"stable": "green", "empty": "dim", "dead": "dim"}
 
 
 def list_view(groups: Iterable[GroupDetails]) -> Iterator[Block]:
@@ -27,21 +28,21 @@ def list_view(groups: Iterable[GroupDetails]) -> Iterator[Block]:
         )
         for each in groups
     )
-    yield Table(("GROUP", "TYPE", "STATE", "MEMBERS", "LAG", "TOPICS"), rows, "No groups.")
+    yield Table(("group", "type", "state", "members", "lag", "topics"), rows, "no groups")
 
 
 def group_view(group: GroupDetails) -> Iterator[Block]:
     """A group, its partitions and its members."""
     fields: dict[str, Cell] = {
-        "Group": group.group_id,
-        "Type": group.type,
-        "Protocol": group.protocol_type if group.protocol_type not in ("", "consumer", group.type) else None,
-        "State": state_cell(group),
-        "Coordinator": f"broker {group.coordinator}",
-        "Assignor": group.assignor or None,
-        "Epoch": group.epoch,
-        "Members": members_cell(group),
-        "Lag": lag_cell(group),
+        "group": group.group_id,
+        "type": group.type,
+        "protocol": group.protocol_type if group.protocol_type not in ("", "consumer", group.type) else None,
+        "state": state_cell(group),
+        "coordinator": f"broker {group.coordinator}",
+        "assignor": group.assignor or None,
+        "epoch": group.epoch,
+        "members": members_cell(group),
+        "lag": lag_cell(group),
     }
     yield Fields({label: value for label, value in fields.items() if value is not None})
     yield Heading("Partitions")
@@ -57,15 +58,15 @@ def group_view(group: GroupDetails) -> Iterator[Block]:
         )
         for each in group.offsets
     )
-    position = "START" if group.type == SHARE else "COMMITTED"
-    yield Table(("TOPIC", "PARTITION", position, "END", "LAG", "CONSUMER"), rows, "No offsets.")
+    position = "start" if group.type == SHARE else "committed"
+    yield Table(("topic", "partition", position, "end", "lag", "consumer"), rows, "no offsets")
     if group.members:
         yield Heading("Members")
         members = (
             (each.member_id, each.instance_id, each.client_id, each.host, partitions_cell(each.assignment))
             for each in group.members
         )
-        yield Table(("MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"), members)
+        yield Table(("member", "instance", "client", "host", "partitions"), members)
 
 
 def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
@@ -74,10 +75,9 @@ def reset_view(plan: ResetPlan, *, executed: bool) -> Iterator[Block]:
         (each.topic, each.partition, _offset(each.current), _offset(each.new), count(each.lag), _effect(each))
         for each in plan.changes
     )
-    yield Table(("TOPIC", "PARTITION", "OLD", "NEW", "NEW-LAG", "EFFECT"), rows)
-    yield ""
-    outcome = f"Reset group {plan.group_id}" if executed else f"Would reset group {plan.group_id}"
-    yield f"{outcome}. Offsets to read again: {plan.replayed:,}. Offsets to skip: {plan.skipped:,}."
+    yield Table(("topic", "partition", "old", "new", "new lag", "effect"), rows)
+    outcome = f"{counted(plan.replayed, 'offset')} to read again, {plan.skipped:,} to skip"
+    yield f"{'reset' if executed else 'would reset'} group {plan.group_id}: {outcome}"
 
 
 def partitions_cell(partitions: Mapping[str, Sequence[int]]) -> Cell:

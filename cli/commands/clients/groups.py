@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -17,6 +16,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute, GroupName
 from cli.terminal.documents import OutputFormat
+from kraft.clock import SystemClock
 from kraft.operations.errors import invalid
 from kraft.operations.groups import listing, removal
 from kraft.operations.groups.listing import GroupDetails, GroupList
@@ -57,7 +57,7 @@ class _Phase(StrEnum):
 )
 async def list_groups(
     session: Invocation,
-    pattern: Annotated[str, typer.Argument(metavar="[PATTERN]", help="Only ids like 'billing-*'")] = "*",
+    pattern: Annotated[str, typer.Argument(metavar="PATTERN", help="Only ids like 'billing-*'")] = "*",
     *,
     topic: Annotated[
         str | None,
@@ -168,7 +168,7 @@ async def reset(
 async def delete(
     session: Invocation,
     groups: Annotated[
-        list[str], typer.Argument(metavar="GROUP...", help="The groups' ids", autocompletion=complete_groups)
+        list[str], typer.Argument(metavar="GROUP", help="The groups' ids", autocompletion=complete_groups)
     ],
 ) -> None:
     """Delete groups without members, and their offsets."""
@@ -177,7 +177,7 @@ async def delete(
     session.confirm(f"delete group {', '.join(ids)}")
     await removal.apply_group_deletion(session.target, plan)
     session.done(f"deleted {', '.join(ids)}")
-    session.show(plan, lambda: [f"Deleted group {group}." for group in ids], ids)
+    session.show(plan, lambda: [f"deleted group {group}" for group in ids], ids)
 
 
 @noun.command(
@@ -191,7 +191,7 @@ async def delete_offsets(
     group: GroupName,
     topics: Annotated[
         list[str],
-        typer.Argument(metavar="TOPIC...", help="The topics' names", autocompletion=complete_topics),
+        typer.Argument(metavar="TOPIC", help="The topics' names", autocompletion=complete_topics),
     ],
 ) -> None:
     """Delete a group's offsets in topics that it has stopped reading."""
@@ -200,7 +200,7 @@ async def delete_offsets(
     session.confirm(f"delete {offsets}")
     await removal.apply_offset_deletion(session.target, plan)
     session.done(f"deleted {offsets}")
-    session.show(plan, lambda: [f"Deleted {offsets}."], [group])
+    session.show(plan, session.finished.values, [group])
 
 
 @noun.command(
@@ -213,7 +213,7 @@ async def remove_member(
     session: Invocation,
     group: GroupName,
     members: Annotated[
-        list[str] | None, typer.Argument(metavar="[MEMBER]...", help="Member ids or instance ids")
+        list[str] | None, typer.Argument(metavar="MEMBER", help="Member ids or instance ids")
     ] = None,
     every_member: Annotated[bool, typer.Option("--all", help="Remove all members")] = False,
 ) -> None:
@@ -228,7 +228,7 @@ async def remove_member(
     session.confirm(f"remove members of group {group}")
     await removal.apply_member_removal(session.target, plan)
     session.done(f"removed {', '.join(ids)}")
-    session.show(plan, lambda: [f"Removed member {member}." for member in ids], ids)
+    session.show(plan, lambda: [f"removed member {member}" for member in ids], ids)
 
 
 def _phase(group: GroupDetails) -> _Phase:
@@ -242,7 +242,7 @@ async def _goal(
 ) -> ResetGoal:
     match to, shift_by, to_group, to_file:
         case str(text), None, None, None:
-            return parse_goal(text, time.time_ns() // 1_000_000)
+            return parse_goal(text, SystemClock().wall_ms())
         case None, int(distance), None, None:
             return ShiftBy(distance)
         case None, None, str(other), None:

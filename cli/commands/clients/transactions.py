@@ -56,9 +56,9 @@ async def list_transactions(
         for each in found.transactions
     )
     table = Table(
-        ("TRANSACTIONAL-ID", "STATE", "PRODUCER", "OPEN-FOR", "TIMEOUT", "PARTITIONS"),
+        ("transactional id", "state", "producer", "open for", "timeout", "partitions"),
         rows,
-        "No transactions.",
+        "no transactions",
     )
     session.show(found, lambda: [table], (each.transactional_id for each in found.transactions))
     session.warn(*found.gaps)
@@ -128,7 +128,7 @@ async def abort(
     session: Invocation,
     name: Annotated[
         str | None,
-        typer.Argument(metavar="[ID]", help="The id of an ongoing transaction", autocompletion=_complete_ids),
+        typer.Argument(metavar="ID", help="The id of an ongoing transaction", autocompletion=_complete_ids),
     ] = None,
     *,
     topic: Annotated[
@@ -170,19 +170,19 @@ async def abort(
     else:
         await aborting.apply_hanging_abort(session.target, plan)
     session.done(f"aborted the transaction of {name}")
-    session.show(plan, lambda: [f"Aborted the transaction of {name}."], [name])
+    session.show(plan, session.finished.values, [name])
 
 
 def _fields(transaction: TransactionDetails) -> Fields:
     return Fields(
         {
-            "Transactional id": transaction.transactional_id,
-            "State": transaction.state,
-            "Coordinator": f"broker {transaction.coordinator}",
-            "Producer": f"{transaction.producer_id}, epoch {transaction.producer_epoch}",
-            "Open for": _age(transaction.started_ms),
-            "Timeout": format_duration(transaction.timeout_ms),
-            "Partitions": partitions_cell(transaction.partitions),
+            "transactional id": transaction.transactional_id,
+            "state": transaction.state,
+            "coordinator": f"broker {transaction.coordinator}",
+            "producer": f"{transaction.producer_id}, epoch {transaction.producer_epoch}",
+            "open for": _age(transaction.started_ms),
+            "timeout": format_duration(transaction.timeout_ms),
+            "partitions": partitions_cell(transaction.partitions),
         }
     )
 
@@ -192,8 +192,8 @@ def _hanging_table(*transactions: PartitionTransaction) -> Table:
         (*each.position, each.producer_id, each.producer_epoch, _age(each.last_write_ms))
         for each in transactions
     ]
-    header = ("TOPIC", "PARTITION", "START-OFFSET", "PRODUCER", "EPOCH", "IDLE-FOR")
-    return Table(header, rows, "No hanging transactions were found.")
+    header = ("topic", "partition", "start offset", "producer", "epoch", "idle for")
+    return Table(header, rows, "no hanging transactions were found")
 
 
 def _hanging_view(found: PartitionTransactions) -> Iterator[Block]:

@@ -1,0 +1,49 @@
+"""The ACLs that a selection creates, lists and deletes."""
+
+from __future__ import annotations
+
+import pytest
+
+from kraft.operations.access.acl_selection import AclSelection
+from kraft.operations.errors import OperationError
+
+
+@pytest.mark.parametrize(
+    ("principal", "resource", "is_listed", "is_deleted"),
+    [
+        ("User:alice", ("topic", "orders"), True, True),
+        ("*", ("topic", "orders"), True, False),
+        ("alice", ("topic", "*"), True, False),
+        ("alice", ("topic", "orders*"), True, False),
+        ("alice", ("topic", "ord"), False, False),
+        ("alice", ("group", "orders"), False, False),
+        ("bob", ("topic", "orders"), False, False),
+    ],
+)
+def test_a_wider_acl_is_listed_but_not_deleted(principal, resource, is_listed, is_deleted):
+    (acl,) = AclSelection([principal], [resource], ["read"]).expand()
+    selection = AclSelection(["alice"], [("topic", "orders")])
+    assert (selection.is_affected_by(acl), selection.matches(acl)) == (is_listed, is_deleted)
+
+
+@pytest.mark.parametrize(
+    "part", [{"operations": ["write"]}, {"hosts": ["127.0.0.1"]}, {"permission": "deny"}]
+)
+def test_each_part_narrows_a_deletion(part):
+    (acl,) = AclSelection(["alice"], [("topic", "orders")], ["read"]).expand()
+    assert not AclSelection(["alice"], **part).matches(acl)
+
+
+@pytest.mark.parametrize(
+    ("resource", "operations", "said"),
+    [
+        (("topic", "orders"), [], "needs a principal, an operation"),
+        (("topic", "orders"), ["reed"], "Did you mean 'read'"),
+        (("topic", ""), ["read"], "empty name"),
+        (("group", "billing"), ["write"], "a group has no operation 'write'"),
+        (("group", "billing"), ["producer"], "a group has no operation 'producer'"),
+    ],
+)
+def test_an_acl_without_effect_is_refused(resource, operations, said):
+    with pytest.raises(OperationError, match=said):
+        AclSelection(["alice"], [resource], operations).expand()
