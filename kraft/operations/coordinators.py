@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kraft.client.cluster import Broker
 from kraft.client.coordinators import MOVED, CoordinatorType
-from kraft.operations.errors import OperationError, refusal
+from kraft.operations.errors import OperationError, invalid, refusal
 from kraft.operations.requests import ask_all, ask_any, ask_brokers, repeat_until
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics
@@ -35,6 +35,7 @@ _STATE_TOPICS: Final = {
     CoordinatorType.GROUP: "__consumer_offsets",
     CoordinatorType.TRANSACTION: "__transaction_state",
 }
+_MAX_ID_BYTES: Final = 0x7FFF
 _BATCHED_LOOKUP: Final = 4
 """The first version of FindCoordinator with several keys (KIP-699, Kafka 3.0)."""
 
@@ -129,6 +130,8 @@ class Coordinators:
 
     async def _find(self, ids: list[str]) -> dict[str, OperationError]:
         """Add the coordinators to `brokers`, and return the failures."""
+        if any(len(name.encode()) > _MAX_ID_BYTES for name in ids):
+            raise invalid(f"an id has at most {_MAX_ID_BYTES:,} bytes", "Check the id.")
         request = FindCoordinatorRequest(key_type=self._kind, coordinator_keys=ids)
         response = await ask_any(
             self._target, ApiKey.FIND_COORDINATOR, request, FindCoordinatorResponse, since=_BATCHED_LOOKUP
@@ -136,7 +139,7 @@ class Coordinators:
         failures = {}
         for each in response.coordinators:
             if each.error_code:
-                failures[each.key] = refusal(each.error_code, "the cluster names no coordinator")
+                failures[each.key] = refusal(each.error_code, "the lookup of the coordinator has failed")
             else:
                 self.brokers[each.key] = each.node_id
                 self._target.cluster.brokers.setdefault(

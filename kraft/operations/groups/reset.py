@@ -38,6 +38,8 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
 
     With `topics` or saved offsets, the group need not exist yet.
     """
+    if not group_id:
+        raise invalid("the group's id is empty", "Name a group.")
     may_be_new = topics or isinstance(goal, ToSaved)
     group = await (find_group if may_be_new else describe_group)(target, group_id)
     current = _current_offsets(group)
@@ -124,6 +126,6 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
         )
     if left_out := chosen - len(changes):
         warnings.append(
-            f"Left out, for want of an offset or of the partition: {left_out} of {chosen} partitions."
+            f"The reset leaves out {left_out} of {chosen} partitions, which have no offset or do not exist."
         )
     return tuple(warnings)

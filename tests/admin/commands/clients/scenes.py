@@ -78,6 +78,5 @@ async def open_transaction(target: Target, transactional_id: str, topic: str) ->
     )
     await producer.init()
     producer.begin()
-    await producer.send(topic, b"undecided", partition=0)
-    await producer.flush()
+    await (await producer.send(topic, b"undecided", partition=0))
     return producer

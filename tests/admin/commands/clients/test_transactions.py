@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import shutil
+import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
+from kafkawire.apis import ApiKey
+from kafkawire.batches.builder import build_batch
 from kafkawire.errors import KafkaError
+from kafkawire.produce import ProducePartition, ProduceRequest
+from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.local_cluster import plan_cluster
 from kraft.operations.errors import OperationError
 from kraft.operations.target import Target
@@ -47,7 +52,7 @@ async def test_an_ongoing_transaction_is_shown_and_aborted_by_its_id(protected_c
 
     await run("transactions abort --execute --confirm live", topic)
     await wait_for_stable_offset(target, topic, 12)
-    with pytest.raises(KafkaError, match="PRODUCER_FENCED|INVALID_PRODUCER_EPOCH"):
+    with pytest.raises(KafkaError, match=r"PRODUCER_FENCED|INVALID_PRODUCER_EPOCH"):
         await producer.commit()
     assert topic not in (await run("transactions list --open -o name")).rows
     assert "not Ongoing" in (await run("transactions abort", topic, status=1)).stderr
@@ -108,6 +113,30 @@ async def test_a_transaction_hangs_after_its_coordinator_has_lost_its_log(offlin
             await wait_for_stable_offset(target, "orders", 10)
             monkeypatch.setenv("KRAFT_BOOTSTRAP", plan.bootstrap)
             await find_and_abort(offline_cli, target, "orders")
+
+
+async def set_verification(target: Target, value: str | None) -> None:
+    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
+    change = resource.AlterableConfig("transaction.partition.verification.enable", int(value is None), value)
+    request = IncrementalAlterConfigsRequest([resource(4, "", [change])])
+    await target.cluster.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, PATIENCE)
+
+
+async def write_without_coordinator(target: Target, topic: str) -> None:
+    """Write as a faulty producer could before KIP-890. From version 12 on, Produce is always verified."""
+    record = (int(time.time() * 1000), None, b"undecided")
+    batch = build_batch([record], producer_id=2**40, producer_epoch=0, base_sequence=0, transactional=True)
+    request = ProduceRequest(topic, -1, 60_000, [ProducePartition(topic, 0, memoryview(batch))])
+    leader = await target.cluster.connection((await target.cluster.leader(topic, 0)).node_id)
+
+    async def is_accepted() -> bool:
+        return not (await leader.call(ApiKey.PRODUCE, request, PATIENCE, newest=11)).results[0].error_code
+
+    await set_verification(target, "false")
+    try:
+        await until(is_accepted)
+    finally:
+        await set_verification(target, None)
 
 
 @only_apache
