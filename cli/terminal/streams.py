@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from cli.frame.connection import ConnectionOptions
 
 _ERASE_LINE: Final = "\r\x1b[K"
+_MAX_LINE: Final = 1024 * 1024
 _LOCAL_MODES: Final = 3
 """The index of `lflag` in a terminal's attributes."""
 
@@ -62,22 +63,15 @@ class Terminal:
 
     def ask(self, prompt: str) -> str:
         """Block until the person has typed a line. Ctrl-C gives an empty answer."""
-        return self._read_line(prompt).strip()
+        with suppress(KeyboardInterrupt):
+            return self._read_line(prompt).strip()
+        return ""
 
-    def _read_line(self, prompt: str) -> str:
-        try:
+    def ask_secret(self, prompt: str) -> str:
+        """Read a line from the keyboard without showing the line, or else from `stdin`."""
+        if not self.stdin.isatty():
             with _raising_interrupts():
-                self.err.write(prompt)
-                self.err.flush()
-                answer = self.stdin.readline()
-        except KeyboardInterrupt:
-            answer = ""
-        if not answer.endswith("\n"):
-            self.err.write("\n")
-        return answer.removesuffix("\n")
-
-    def ask_hidden(self, prompt: str) -> str:
-        """Like `ask`, but the typed line is neither shown nor stripped. `stdin` must be a terminal."""
+                return self.stdin.readline(_MAX_LINE).rstrip("\r\n")
         import termios
 
         before, silent = termios.tcgetattr(self.stdin), termios.tcgetattr(self.stdin)
@@ -88,13 +82,17 @@ class Terminal:
         finally:
             termios.tcsetattr(self.stdin, termios.TCSANOW, before)
 
-    def ask_secret(self, prompt: str) -> str:
-        """Read a line from the keyboard without showing the line, or else from `stdin`."""
-        from getpass import getpass
-
-        with _raising_interrupts(), suppress(EOFError):
-            return getpass(prompt, self.err) if self.stdin.isatty() else self.stdin.readline().rstrip("\r\n")
-        return ""
+    def _read_line(self, prompt: str) -> str:
+        line = ""
+        try:
+            with _raising_interrupts():
+                self.err.write(prompt)
+                self.err.flush()
+                line = self.stdin.readline(_MAX_LINE)
+        finally:
+            if not line.endswith("\n"):
+                self.err.write("\n")
+        return line.removesuffix("\n")
 
     def interrupt(self) -> None:
         """Act like Ctrl-C. Any thread may call this method, even before the command has begun."""

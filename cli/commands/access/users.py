@@ -96,14 +96,11 @@ async def delete(session: Invocation, user: _UserName, mechanisms: _Mechanisms =
 def _read_password(terminal: Terminal, path: Path | None) -> str:
     if path is not None:
         with path.open(encoding="utf-8") as file:
-            password = file.readline(_MAX_PASSWORD + 1)
-    elif terminal.stdin.isatty():
-        password = terminal.ask_hidden("Password: ")
-        if password and terminal.ask_hidden("Once more: ") != password:
-            raise invalid("the two passwords differ", "Nothing was changed. Try again.")
+            password = file.readline(_MAX_PASSWORD + 1).rstrip("\n")
     else:
-        password = terminal.stdin.readline(_MAX_PASSWORD + 1)
-    password = password.rstrip("\r\n")
+        password = terminal.ask_secret("Password: ")
+        if password and terminal.stdin.isatty() and terminal.ask_secret("Once more: ") != password:
+            raise invalid("the two passwords differ", "Nothing was changed. Try again.")
     if not 0 < len(password) <= _MAX_PASSWORD:
         raise invalid(
             f"a password has 1 to {_MAX_PASSWORD} characters",

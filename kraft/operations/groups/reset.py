@@ -120,6 +120,11 @@ def _warnings(group: GroupDetails | None, changes: Sequence[OffsetChange], chose
         warnings.append("The group does not exist. The reset creates a consumer group.")
     elif group.is_active:
         warnings.append("The group has members. Stop its consumers before the reset.")
+    if group is not None and group.type == SHARE:
+        warnings.append(
+            "A share group may have acknowledged records beyond its old offsets. "
+            "All records from the new offsets on are delivered, as the new lag shows."
+        )
     if clamped := sum(each.clamped for each in changes):
         warnings.append(
             f"The goal is outside the log in {clamped} of {chosen} partitions. The nearest offset is used."

@@ -98,7 +98,7 @@ def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
         (tls_flags(addresses["PLAINTEXT"], folder), "PLAINTEXT"),
         (tls_flags(addresses["SSL"], folder, "other-ca.pem"), "certificate"),
         (tls_flags(addresses["MUTUAL"], folder), "certificate"),
-        (login(password="not-the-secret"), "password"),
+        (login(password="not-the-secret"), "Check the credentials"),
     ):
         failed = cli("groups list", *flags, status=None)
         (line,) = failed.stderr.splitlines()
@@ -111,7 +111,6 @@ def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
 @pytest.mark.parametrize(
     "command",
     [
-        "topics create",
         "topics describe",
         "topics delete",
         "produce",

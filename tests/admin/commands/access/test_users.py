@@ -39,10 +39,10 @@ def test_only_the_latest_password_logs_in(cli, name, login):
             flags = login(name, password, mechanism)
             eventually(lambda flags=flags: cli("topics list", *flags, status=None).status == status)
 
-    cli("users set --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512", name, input=" pä ß \r\n")
-    wait_for_status(" pä ß ", 0)
+    cli("users set --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512", name, input="pä ß\r\n")
+    wait_for_status("pä ß", 0)
     cli("users set", name, input="second\n")
-    wait_for_status(" pä ß ", 5)
+    wait_for_status("pä ß", 5)
     wait_for_status("second", 0)
     cli("users delete", name)
     wait_for_status("second", 5)

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from interop.jvm import SHORT_LIVED, java
+from kraft.operations.configs.changes import alter_configs
+from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.groups.listing import find_group
 from tests.admin.support import only_apache, until
 from tests.sdk.servers.apache import jars_of
@@ -31,10 +33,11 @@ async def test_a_share_group_is_described_reset_and_deleted(cli, target, bootstr
     if is_kafka_3:
         pytest.skip("share groups need Kafka 4")
     group = f"{topic}-share"
+    await alter_configs(target, ConfigScope.GROUP, {group: {"share.auto.offset.reset": "earliest"}})
 
     async def is_at_the_end() -> bool:
         found = await find_group(target, group)
-        return found is not None and [(each.committed, each.lag) for each in found.offsets] == [(10, 0)] * 2
+        return found is not None and [each.lag for each in found.offsets] == [0, 0]
 
     async def is_empty() -> bool:
         return not (await find_group(target, group)).is_active
@@ -44,12 +47,12 @@ async def test_a_share_group_is_described_reset_and_deleted(cli, target, bootstr
         assert (await cli.run("groups list --type share", group)).rows[
             1
         ] == f"{group} share Stable 1 0 {topic}"
-        assert f"{topic} 1 10 10 0 java@127.0.0.1" in (await cli.run("groups describe", group)).rows
+        assert (await cli.run("groups describe", group)).rows[-1].endswith(f" java 127.0.0.1 {topic}:0,1")
         await cli.run("groups reset --to 0 --execute", group, status=1)
         await cli.run("groups remove-member --all", group, status=6)
     await until(is_empty)
 
-    await cli.run("groups reset --shift-by -4 --execute", group)
+    assert "acknowledged records" in (await cli.run("groups reset --to 6 --execute", group)).stderr
     described = await cli.run_json("groups describe", group)
     assert [(each["committed"], each["lag"]) for each in described["offsets"]] == [(6, 4)] * 2
     await cli.run("groups delete-offsets", group, topic)

@@ -13,8 +13,9 @@ from kafkawire.apis import ApiKey
 from kafkawire.batches.builder import build_batch
 from kafkawire.errors import KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
-from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kraft.local_cluster import plan_cluster
+from kraft.operations.configs.changes import alter_configs
+from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics
@@ -24,6 +25,8 @@ from tests.admin.commands.clients.scenes import fill_topic, open_transaction
 from tests.admin.support import PATIENCE, only_apache, until
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
+
+VERIFICATION = "transaction.partition.verification.enable"
 
 
 @pytest.fixture
@@ -115,13 +118,6 @@ async def test_a_transaction_hangs_after_its_coordinator_has_lost_its_log(offlin
             await find_and_abort(offline_cli, target, "orders")
 
 
-async def set_verification(target: Target, value: str | None) -> None:
-    resource = IncrementalAlterConfigsRequest.AlterConfigsResource
-    change = resource.AlterableConfig("transaction.partition.verification.enable", int(value is None), value)
-    request = IncrementalAlterConfigsRequest([resource(4, "", [change])])
-    await target.cluster.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, PATIENCE)
-
-
 async def write_without_coordinator(target: Target, topic: str) -> None:
     """Write as a faulty producer could before KIP-890. From version 12 on, Produce is always verified."""
     record = (int(time.time() * 1000), None, b"undecided")
@@ -132,11 +128,11 @@ async def write_without_coordinator(target: Target, topic: str) -> None:
     async def is_accepted() -> bool:
         return not (await leader.call(ApiKey.PRODUCE, request, PATIENCE, newest=11)).results[0].error_code
 
-    await set_verification(target, "false")
+    await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: "false"}})
     try:
         await until(is_accepted)
     finally:
-        await set_verification(target, None)
+        await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: None}})
 
 
 @only_apache
