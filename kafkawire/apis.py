@@ -198,5 +198,8 @@ _ONLY_SENT = (
     _api(ApiKey.DELETE_SHARE_GROUP_OFFSETS, "share_groups", _versions(0, 0), 0),
 )
 
-DECLARED_APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in (*_TABLE, *_ONLY_SENT)})
-"""APIS, and the APIs that this broker does not answer but clients send to Apache Kafka."""
+CLIENT_APIS: Mapping[int, Api] = MappingProxyType({int(api.key): api for api in _ONLY_SENT})
+"""The APIs that clients send to Apache Kafka. This broker neither answers nor advertises them."""
+
+DECLARED_APIS: Mapping[int, Api] = MappingProxyType({**APIS, **CLIENT_APIS})
+"""Every API that has messages in `kafkawire.protocol`."""

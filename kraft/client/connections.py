@@ -13,7 +13,7 @@ from functools import lru_cache
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from kafkawire.apis import DECLARED_APIS, ApiKey
+from kafkawire.apis import APIS, CLIENT_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frames import FrameError, FrameReader
 from kafkawire.frequent.client_messages import decode_client_response, encode_client_request
@@ -357,7 +357,7 @@ def _newest_versions(theirs: tuple[tuple[int, int, int], ...]) -> Mapping[int, i
     """For each API the newest version that the broker and this client know."""
     versions = {}
     for key, low, high in theirs:
-        ours = DECLARED_APIS.get(key)
+        ours = APIS.get(key) or CLIENT_APIS.get(key)
         if ours is not None:
             version = min(ours.max_version, high)
             if version >= max(ours.min_version, low):

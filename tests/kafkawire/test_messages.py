@@ -18,7 +18,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire import messages
-from kafkawire.apis import APIS, DECLARED_APIS, ApiKey
+from kafkawire.apis import APIS, CLIENT_APIS, DECLARED_APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from tests.kafkawire.kio_versions import versions_in_kio
 
@@ -29,8 +29,7 @@ EVERY_VERSION = [
 ]
 ONLY_SENT = [
     pytest.param(key, version, id=f"{api.name}-{version}")
-    for key, api in DECLARED_APIS.items()
-    if key not in APIS
+    for key, api in CLIENT_APIS.items()
     for version in versions_in_kio(api)
 ]
 

@@ -27,7 +27,7 @@ _Topics = Annotated[
     typer.Option(
         "--topic",
         metavar="NAME",
-        help="A topic, a prefix like 'orders.*', or '*'; can be repeated",
+        help="A topic, a prefix like 'orders*', or '*'; can be repeated",
         autocompletion=complete_topics,
     ),
 ]
