@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import urllib.request
 import zipfile
 from pathlib import Path
 
@@ -159,6 +160,24 @@ def test_the_wheel_publishes_two_names_only(wheel: Path) -> None:
     for package in SERVER:
         assert f"kraft/_server/{package}/__init__.py" in names
     assert "kraft/py.typed" in names
+
+
+def test_the_wheel_has_all_files_of_the_console(wheel: Path) -> None:
+    files = {str(each.relative_to(ROOT)) for each in (ROOT / "kraft/console/static").rglob("*.*")}
+    with zipfile.ZipFile(wheel) as archive:
+        assert {"kraft/console/static/index.html"} <= files <= set(archive.namelist())
+
+
+@pytest.mark.long
+def test_the_wheel_serves_the_console_at_the_address_that_dev_prints(
+    installed: Path, application: Path
+) -> None:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with dev_cluster(temporary=application, program=[installed / "kraft-node"]) as (_, said):
+        (url,) = (line.split()[1] for line in said if line.startswith("console: "))
+        for path, media_type in (("", "text/html"), ("api/topics", "application/json")):
+            with direct.open(url + path, timeout=60) as response:
+                assert response.headers.get_content_type() == media_type
 
 
 def test_both_commands_run_outside_the_checkout(installed: Path, tmp_path: Path) -> None:

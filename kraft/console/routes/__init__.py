@@ -54,6 +54,7 @@ ROUTES: Final[tuple[ApiRoute, ...]] = (
     ApiRoute("GET", "/api/openapi.json", get_description, (), connects=False),
     ApiRoute("GET", "/api/session", session.get_session, (), connects=False),
     ApiRoute("GET", CLUSTER_PATH, cluster.get_cluster, _OVERVIEW),
+    ApiRoute("GET", "/api/doctor", cluster.get_doctor, _EXAMINATION),
     ApiRoute("GET", "/api/configs", cluster.get_config_differences, ()),
     ApiRoute("GET", "/api/configs/{type}/{name}", cluster.get_configs, ()),
     ApiRoute("GET", "/api/topics", topics.get_topics, ()),

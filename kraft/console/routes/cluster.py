@@ -15,6 +15,7 @@ from kraft.console.permissions import EVERY, ResourceAction
 from kraft.console.routes.sampled import SampleChoice, visible_gaps
 from kraft.operations.configs.comparison import ConfigComparison, compare_configs
 from kraft.operations.configs.reading import ConfigScope, ResourceConfigs, describe_configs
+from kraft.operations.doctor.examination import DoctorReport, examine_cluster
 from kraft.operations.watching.timeline import ClusterEvent, ElectedPartition, leader_event
 from kraft.operations.watching.watcher import ClusterView
 
@@ -55,6 +56,12 @@ def _event(election: RememberedElection) -> ClusterEvent:
         return leader_event(election.time_ms, election.previous, election.leader, named, election.count)
     text = f"controller {election.leader} is active after controller {election.previous}"
     return ClusterEvent(election.time_ms, "controller", text, False, election.leader, election.previous)
+
+
+async def get_doctor(call: ApiCall) -> DoctorReport:
+    """Examine the cluster, and give each finding with its next step."""
+    with call.console.examinations:
+        return await examine_cluster(call.target)
 
 
 async def get_config_differences(call: ApiCall, given: _Compared) -> ConfigComparison:

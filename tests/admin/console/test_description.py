@@ -1,0 +1,131 @@
+"""The served OpenAPI description is valid, and the API keeps to the description."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+from hypothesis import HealthCheck, Phase, given, settings
+
+from kraft.console.routes import ROUTES
+from kraft.local_cluster import plan_cluster
+from kraft.operations.target import Target
+from tests.admin.console.calling import ApiClient, console_of
+from tests.admin.support import PATIENCE
+from tests.own_nodes import OwnNodes
+
+PAGE = Path(__file__).parents[3] / "docs/admin/console-api.md"
+EXAMPLES = 15
+EXISTING = {
+    "topic": "orders",
+    "group": "billing",
+    "type": "topic",
+    "name": "orders",
+    "partition": 0,
+    "offset": 0,
+}
+VALID_BODIES = {
+    "post_topic": {"name": "another"},
+    "preview_topic_change": {"set": {"retention.ms": "-1"}},
+    "post_record": {"value": "v"},
+    "preview_replay": {"destination": "orders"},
+    "preview_reset": {"to": "end"},
+}
+
+
+async def test_each_route_is_described_and_documented() -> None:
+    page = PAGE.read_text(encoding="utf-8")
+    async with console_of() as api:
+        paths = (await api.get("openapi.json"))["paths"]
+    for route in ROUTES:
+        assert paths[route.path][route.method.lower()]["summary"]
+        assert f"`{route.method} {route.path}`" in page
+    assert paths["/api/topics/{topic}/search"]["get"]["x-permissions"] == ["READ on TOPIC {topic}"]
+
+
+@pytest.fixture
+async def own_api(tmp_path: Path) -> AsyncIterator[ApiClient]:
+    """A writable console of a cluster that no other test sees."""
+    plan = plan_cluster(1, 1, tmp_path)
+    async with AsyncExitStack() as stack:
+        await OwnNodes(
+            plan, stack, tmp_path, {"offsets.topic.num.partitions": "1", "broker.session.timeout.ms": "60000"}
+        ).start(plan.nodes)
+        target = await stack.enter_async_context(Target(plan.bootstrap, timeout=PATIENCE))
+        yield await stack.enter_async_context(console_of(target, writable=True))
+
+
+@pytest.mark.long
+async def test_generated_requests_get_described_responses(own_api: ApiClient) -> None:
+    await own_api.post("topics", name="orders")
+    await own_api.post("topics/orders/records", key="k", value='{"a": 1}', headers={"h": None})
+    preview = await own_api.post("groups/billing/reset", to="0", topics=["orders"])
+    await own_api.apply(preview)
+    await asyncio.to_thread(
+        exercise, own_api.url, await own_api.get("openapi.json"), EXISTING | {"id": preview["id"]}
+    )
+
+
+def exercise(url: str, description: dict, existing: dict) -> None:
+    """Call each route successfully once, and then with valid and invalid generated arguments."""
+    import requests
+    import schemathesis
+    from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance
+
+    checks = [schemathesis.checks.not_a_server_error, content_type_conformance, response_schema_conformance]
+    schema = schemathesis.openapi.from_dict(description)
+    schema.validate()
+
+    def call(case: schemathesis.Case) -> int:
+        return case.call_and_validate(
+            base_url=url, session=session, checks=checks, timeout=PATIENCE
+        ).status_code
+
+    def generate(cases, known: dict) -> None:
+        @settings(
+            max_examples=EXAMPLES,
+            derandomize=True,
+            database=None,
+            deadline=None,
+            phases=[Phase.generate],
+            suppress_health_check=list(HealthCheck),
+        )
+        @given(cases)
+        def check(case: schemathesis.Case) -> None:
+            if isinstance(case.query, dict):
+                case.query.pop("follow", None)  # a live tail has no end
+            if isinstance(case.body, dict):
+                case.body.pop("partitions", None)  # thousands of partitions take seconds
+            call(case)
+            case.path_parameters = known
+            call(case)
+
+        check()
+
+    with requests.Session() as session:
+        session.trust_env = False
+        for route in ROUTES:
+            operation = schema[route.path][route.method]
+            known = {name: existing[name] for name in route.path_parameters}
+            body = {"body": VALID_BODIES.get(route.handler.__name__, {})} if route.method == "POST" else {}
+            assert call(operation.Case(path_parameters=known, **body)) == 200, route.path
+            if route.arguments.__struct_fields__:
+                valid, invalid = (operation.as_strategy(mode) for mode in schemathesis.GenerationMode)
+                generate(valid | invalid, known)
+
+
+@pytest.mark.tools
+async def test_the_documented_curl_commands_work(own_api: ApiClient, tmp_path: Path) -> None:
+    script = "".join(re.findall(r"```bash\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL))
+    command = ["sh", "-ec", script.replace("curl ", "curl -q --fail-with-body ")]
+    environment = {"PATH": os.environ["PATH"], "API": f"{own_api.url}api"}
+    said = await asyncio.to_thread(subprocess.check_output, command, cwd=tmp_path, env=environment, text=True)
+    assert '"type":"record"' in said
+    assert "r-17" in (tmp_path / "refunds.csv").read_text(encoding="utf-8")
+    assert (await own_api.get("groups/audit"))["group"]["lag"] == 1

@@ -1,0 +1,76 @@
+"""Exactly the previewed change is applied, and at most once."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from kraft.console.guard import ApiError
+from kraft.console.plans import MAX_PLANS, MAX_RUNNING_PLANS, PLAN_SECONDS, PlanStore
+from kraft.operations.target import Target
+from tests.admin.console.calling import ApiClient, console_of
+
+
+async def test_a_replay_writes_the_previewed_records_once(api: ApiClient, topic: str) -> None:
+    for value in ("failed 1", "paid"):
+        await api.post(f"topics/{topic}/records", value=value)
+    preview = await api.post(f"topics/{topic}/replay", destination=topic, value="failed")
+    await api.post(f"topics/{topic}/records", value="failed 2")
+    first, second = await asyncio.gather(api.apply(preview), api.apply(preview))
+    assert first == second == await api.apply(preview)
+    assert await api.values(topic) == ["failed 1", "paid", "failed 2", "failed 1"]
+
+
+async def test_a_reset_goes_to_the_previewed_offsets(api: ApiClient, topic: str) -> None:
+    await api.post(f"topics/{topic}/records", value="before")
+    preview, stale = [await api.post(f"groups/{topic}/reset", to=to, topics=[topic]) for to in ("end", "0")]
+    await api.post(f"topics/{topic}/records", value="after")
+    await api.apply(preview)
+    await api.apply(stale, 409)
+    (offset,) = (await api.get(f"groups/{topic}"))["group"]["offsets"]
+    assert (offset["committed"], offset["lag"]) == (1, 1)
+
+
+async def test_a_read_only_console_only_previews(target: Target, topic: str) -> None:
+    async with console_of(target) as api:
+        await api.apply(await api.post(f"topics/{topic}/delete"), 403)
+        assert await api.values(topic) == []
+
+
+async def test_a_protected_cluster_needs_its_name(target: Target, topic: str) -> None:
+    async with console_of(target, writable=True, protected=True, name="prod") as api:
+        preview = await api.post(f"topics/{topic}/delete")
+        await api.apply(preview, 428)
+        await api.apply(preview, 428, confirm="test")
+        assert await api.values(topic) == []
+        await api.apply(preview, confirm="prod")
+        await api.get(f"topics/{topic}", 404)
+
+
+def test_an_unused_plan_expires() -> None:
+    now = 0.0
+    store = PlanStore(lambda: now)
+    plan_id = store.keep("alice", (), asyncio.Event().wait)
+    store.find(plan_id, "alice")
+    now = PLAN_SECONDS
+    with pytest.raises(ApiError, match="expired"):
+        store.find(plan_id, "alice")
+
+
+async def test_running_plans_are_limited_and_outlast_their_callers_and_newer_plans() -> None:
+    store, finish = PlanStore(lambda: 0.0), asyncio.Event()
+    *running, unused = (store.keep("alice", (), finish.wait) for _ in range(MAX_RUNNING_PLANS + 1))
+    for plan_id in running:
+        caller = asyncio.create_task(store.apply(store.find(plan_id, "alice")))
+        await asyncio.sleep(0)
+        caller.cancel()
+    with pytest.raises(ApiError, match="are running"):
+        await store.apply(store.find(unused, "alice"))
+    for _ in range(MAX_PLANS):
+        store.keep("alice", (), finish.wait)
+    with pytest.raises(ApiError, match="unknown"):
+        store.find(unused, "alice")
+    finish.set()
+    await store.close()
+    assert await store.apply(store.find(running[0], "alice")) is True
