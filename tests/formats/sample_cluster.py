@@ -299,6 +299,7 @@ def _read(bootstrap: str, name: str, partition: int) -> list[list[Any]]:
             "group.id": "reader",
             "isolation.level": "read_committed",
             "enable.partition.eof": True,
+            "fetch.wait.max.ms": 10,  # the end is reported after an empty fetch
             "enable.auto.commit": False,
         }
     )
