@@ -64,7 +64,7 @@ class CoordinatorResults(msgspec.Struct, Generic[V], frozen=True):
 
 
 class Coordinators:
-    """Finds and follows coordinators. `brokers` has the known coordinator of each id.
+    """Finds and follows coordinators for one task. `brokers` has the known coordinator of each id.
 
     `timeout` is the seconds for a request with its retries, by default the target's timeout.
     """

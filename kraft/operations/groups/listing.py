@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -119,10 +120,12 @@ async def _with_details(
 ) -> list[GroupDetails]:
     """Add members and offsets. With `strict`, a failure to read a group's offsets is raised."""
     brokers = {group.group_id: group.coordinator for group in groups}
-    coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, None if strict else target.patience)
+    coordinators = partial(
+        Coordinators, target, CoordinatorType.GROUP, brokers, None if strict else target.patience
+    )
     types = {group.group_id: group.type for group in groups}
     rosters, stored = await asyncio.gather(
-        fetch_rosters(coordinators, types), fetch_offsets(coordinators, types)
+        fetch_rosters(coordinators(), types), fetch_offsets(coordinators(), types)
     )
     if strict and stored.failures:
         raise next(iter(stored.failures.values()))

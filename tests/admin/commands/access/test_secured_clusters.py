@@ -58,6 +58,7 @@ async def tls_proxy(port: int, certificates: Path):
         await asyncio.gather(*relays)
 
 
+@pytest.mark.long
 async def test_kraft_node_behind_a_tls_proxy(offline_cli, tmp_path):
     write_certificates(tmp_path)
     plan = plan_cluster(1, 1, tmp_path)

@@ -8,7 +8,7 @@ import termios
 
 import pytest
 
-from cli.embedded import run
+from cli.embedded import complete, run
 from cli.terminal.streams import Terminal
 from tests.admin.support import eventually, only_apache
 
@@ -27,6 +27,7 @@ def test_a_user_is_created_changed_and_deleted(cli, name, kind, tmp_path):
     assert f"SCRAM-SHA-512 password of {name} is unchanged" in added.stderr
     assert len(cli.json("users set", name, input="third")["changed"]) == 2
     assert credentials(cli, name) == ["SCRAM-SHA-256 5000", "SCRAM-SHA-512 4096"]
+    assert complete(["users", "delete"], name[:-1]) == [name]
     assert f"'{name}'?" in cli("users delete", f"{name}x", status=1).stderr
     cli("users delete", name)
     assert credentials(cli, name) == []

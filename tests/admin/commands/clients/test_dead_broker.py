@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 
+import pytest
+
 from kraft.local_cluster import plan_cluster
 from kraft.operations.groups.listing import list_groups
 from kraft.operations.groups.offsets import commit_offsets
@@ -14,6 +16,7 @@ from tests.admin.support import PATIENCE, until
 from tests.own_nodes import OwnNodes
 
 
+@pytest.mark.long
 async def test_a_dead_broker_leaves_marked_gaps_and_stops_a_reset(offline_cli, tmp_path, monkeypatch):
     plan = plan_cluster(1, 2, tmp_path)
     settings = {

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.embedded import complete
 from kafkawire.apis import ApiKey
 from kafkawire.batches.builder import build_batch
 from kafkawire.errors import KafkaError
@@ -70,6 +71,10 @@ async def test_a_healthy_transaction_does_not_hang_and_is_not_aborted_in_one_par
     assert "no open transaction" in (await cli.run(abort, "--start-offset", 9, status=1)).stderr
     await cli.run(abort, status=2)
     await producer.commit()
+
+
+def test_transactional_ids_are_completed(cli, topic, producer):
+    assert complete(["transactions", "abort"], topic[:-1]) == [topic]
 
 
 async def test_a_plan_does_not_abort_the_next_transaction(target, topic, producer):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kraft.client.coordinators import CoordinatorType
 from kraft.operations.coordinators import MAX_IDS, CoordinatorQuery, Coordinators
 
 
+@pytest.mark.long
 async def test_ids_travel_in_bounded_batches_and_follow_their_coordinators(target, name):
     sizes = []
 
