@@ -18,9 +18,12 @@ _REGISTRY_PORT: Final = 8081
 class _TextLoader(yaml.SafeLoader):
     """Keeps scalars as text, so that the password 0123 does not become 83."""
 
+    def as_text(self, node: yaml.Node) -> str:
+        return str(node.value)
+
 
 for _tag in ("bool", "int", "float", "timestamp", "value"):
-    _TextLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", yaml.SafeLoader.construct_yaml_str)
+    _TextLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", _TextLoader.as_text)
 
 
 class _Tls(msgspec.Struct):

@@ -10,7 +10,7 @@ from typing import NamedTuple, assert_never
 from msgspec.structs import replace
 
 from coordinator.group.consumer.members import NOTHING, ConsumerMember, PartitionSet, Progress
-from coordinator.group.consumer.reconciliation import Target
+from coordinator.group.consumer.reconciliation import MemberTarget
 from coordinator.group.consumer.records import (
     EpochChange,
     GroupChange,
@@ -163,9 +163,9 @@ class ConsumerGroup:
     def progress_of(self, member_id: str) -> Progress:
         return self.progress.get(member_id, _FRESH)
 
-    def target_of(self, member_id: str) -> Target:
+    def target_of(self, member_id: str) -> MemberTarget:
         """The member's target assignment."""
-        return Target(self.target_epoch, self.targets.get(member_id, NOTHING))
+        return MemberTarget(self.target_epoch, self.targets.get(member_id, NOTHING))
 
     def is_free(self, partition: TopicIdPartition) -> bool:
         """Whether no member owns the partition."""

@@ -22,7 +22,7 @@ from kafkawire.aliases import TopicIdPartition
 from kafkawire.errors import ErrorCode, KafkaError
 
 
-class Target(msgspec.Struct, frozen=True):
+class MemberTarget(msgspec.Struct, frozen=True):
     """A member's target assignment and its epoch."""
 
     epoch: int
@@ -31,7 +31,7 @@ class Target(msgspec.Struct, frozen=True):
 
 def reconcile(
     progress: Progress,
-    target: Target,
+    target: MemberTarget,
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
@@ -62,7 +62,7 @@ def reconcile(
 def _advance(
     progress: Progress,
     epoch: int,
-    target: Target,
+    target: MemberTarget,
     owned: PartitionSet | None,
     is_free: Callable[[TopicIdPartition], bool],
 ) -> Progress:
