@@ -16,7 +16,7 @@ SELECTED := -m 'not long and not tools'
 APACHE_TESTS := tests/sdk tests/docs tests/metrics
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint bench interop bytecode lock clean
+.PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint bench pictures interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -93,6 +93,10 @@ test-lowest:
 
 bench: $(TOOLS) bytecode
 	$(BIN)/python -m benchmarks $(ARGS)
+
+# The pictures of README, from a small cluster with live traffic.
+pictures: $(TOOLS) bytecode
+	$(BIN)/python -m tests.admin.top.picture
 
 interop: $(TOOLS) bytecode
 	$(BIN)/python -m interop $(ARGS)

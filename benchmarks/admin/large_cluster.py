@@ -5,11 +5,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from benchmarks.admin.large_scene import large_cluster
+from benchmarks.admin.large_terminal import command_tables, top_views
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure
 from kraft.local_cluster import LocalCluster
 
-PARTS: list[Callable[[Bench, LocalCluster], Awaitable[Sequence[Figure]]]] = []
+PARTS: list[Callable[[Bench, LocalCluster], Awaitable[Sequence[Figure]]]] = [
+    command_tables,
+    top_views,
+]
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:

@@ -54,6 +54,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "features": NounEntry("cli.commands.cluster.features", "List and change feature levels."),
     },
     "Views and contexts": {
+        "top": NounEntry("cli.top.command", "Watch and operate a cluster in the terminal."),
         "console": NounEntry("cli.commands.console", "Serve the console for a browser, and its JSON API."),
         "context": NounEntry(
             "cli.commands.context", "Name clusters, store their credentials, and protect them."

@@ -99,7 +99,9 @@ class Showcase:
             for index in range(each.stored):
                 await self._send(each.name, began + HISTORY_MS * index // each.stored)
         await self._client.flush()
-        async with self._client.topic("orders").read(group="warehouse-export") as records:
+        async with self._client.topic("orders").read(
+            group="warehouse-export", enable_auto_commit=False
+        ) as records:
             await records.commit(dict.fromkeys(await records.assigned(), 250))
 
     async def sell(self) -> None:

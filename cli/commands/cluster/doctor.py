@@ -17,7 +17,7 @@ from kraft.operations.safe_text import counted
 from kraft.operations.units import format_duration, parse_duration_ms
 
 _SHOWN_SUBJECTS: Final = 8
-_COLOURS: Final = {"critical": "red", "warning": "yellow", "note": "cyan"}
+SEVERITY_COLOURS: Final = {"critical": "red", "warning": "yellow", "note": "cyan"}
 _USUAL: Final = DoctorLimits()
 _OBSERVATION: Final = format_duration(_USUAL.observe_ms)
 _TRANSACTION_AGE: Final = format_duration(_USUAL.transaction_age_ms)
@@ -65,7 +65,7 @@ def _view(report: DoctorReport) -> Iterator[Block]:
     indent = " " * 10
     for each in report.findings:
         yield [
-            Styled(each.severity.ljust(len(indent)), f"bold {_COLOURS[each.severity]}"),
+            Styled(each.severity.ljust(len(indent)), f"bold {SEVERITY_COLOURS[each.severity]}"),
             Styled(each.summary, "bold"),
         ]
         if each.subjects:

@@ -1,0 +1,1 @@
+"""`kraft top`: live views of a cluster in a terminal."""

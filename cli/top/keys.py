@@ -1,0 +1,104 @@
+"""Gives each key to the prompt, to the shown view, or to the keys that all views share."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from cli.top.cockpit import Cockpit
+from cli.top.destinations import TABS
+from cli.top.drawing.panes import Pane, TablePane
+from cli.top.prompt import InputLine
+from cli.top.views.base import CommandDraft
+
+_SIDE_STEP: Final = 16
+_TAB_KEYS: Final = {str(number): name for number, name in enumerate(TABS, 1)}
+
+
+def press(cockpit: Cockpit, key: str) -> None:
+    """Act on a printable character, or on another key in Textual's spelling."""
+    cockpit.notice = ""
+    with cockpit.noticing():
+        if cockpit.input is not None:
+            _edit(cockpit, cockpit.input, key)
+        elif action := next((each for each in cockpit.view.actions() if each.key == key), None):
+            action.act()
+        elif key == "/":
+            cockpit.view.ask_filter()
+        elif _scroll(cockpit.view.pane, key):
+            pass
+        elif (command := cockpit.running) is None:
+            _navigate(cockpit, key)
+        elif key != "ctrl+c":
+            cockpit.notice = "The command is still running. Esc interrupts the command."
+        elif command.terminal.is_interrupted:
+            cockpit.quit()
+        else:
+            command.terminal.interrupt()
+
+
+def paste(cockpit: Cockpit, text: str) -> None:
+    """Insert text into an open prompt. Pasted text never presses Enter or any other key."""
+    if cockpit.input is not None:
+        cockpit.input.insert(text.replace("\r\n", "\n").replace("\r", "\n").rstrip("\n"))
+
+
+def _edit(cockpit: Cockpit, typed: InputLine, key: str) -> None:
+    if key == "enter":
+        cockpit.input = None
+        typed.on_enter(typed.text)
+    elif key in ("escape", "ctrl+c"):
+        cockpit.input = None
+        typed.on_cancel()
+    else:
+        typed.press(key)
+
+
+def _scroll(pane: Pane, key: str) -> bool:
+    """Move or sort; returns whether the key is for the pane."""
+    match key:
+        case "down" | "j":
+            pane.move(1)
+        case "up" | "k":
+            pane.move(-1)
+        case "pagedown" | "ctrl+f" | " ":
+            pane.move(pane.page)
+        case "pageup" | "ctrl+b":
+            pane.move(-pane.page)
+        case "end" | "G":
+            pane.move(sys.maxsize)
+        case "home" | "g":
+            pane.move(-sys.maxsize)
+        case "right":
+            pane.shift += _SIDE_STEP
+        case "left":
+            pane.shift = max(0, pane.shift - _SIDE_STEP)
+        case "s" if isinstance(pane, TablePane):
+            pane.sort_by_next()
+        case "S" if isinstance(pane, TablePane):
+            pane.reverse()
+        case _:
+            return False
+    return True
+
+
+def _navigate(cockpit: Cockpit, key: str) -> None:
+    match key:
+        case ":":
+            cockpit.propose(CommandDraft(""), "A view such as topics, or any kraft command. Tab completes.")
+        case "?":
+            cockpit.toggle_help()
+        case "escape":
+            cockpit.back()
+        case "q" if len(cockpit.stack) > 1:
+            cockpit.back()
+        case "q" | "ctrl+c":
+            cockpit.quit()
+        case "ctrl+r":
+            cockpit.refresh()
+        case "tab" | "shift+tab":
+            names, current = list(TABS), cockpit.stack[0].title
+            index = names.index(current) if current in names else -1
+            cockpit.show(names[(index + (1 if key == "tab" else -1)) % len(names)])
+        case _ if key in _TAB_KEYS:
+            cockpit.show(_TAB_KEYS[key])

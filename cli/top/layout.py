@@ -1,0 +1,129 @@
+"""Lays out the screen: the cluster's state, the tabs, the framed view, and the keys or the prompt."""
+
+from __future__ import annotations
+
+from itertools import starmap
+from typing import Final
+
+from textual.strip import Strip
+
+from cli.commands.cluster.cluster import HEALTH_COLOURS
+from cli.terminal.tables import Styled
+from cli.top.cockpit import Cockpit
+from cli.top.destinations import TABS
+from cli.top.drawing.lines import BLANK, fitted, flowed, line, paragraph, spread
+from cli.top.views.base import brief_time
+from kraft.operations.safe_text import counted
+
+SMALLEST_SIZE: Final = (40, 12)
+_MARGINS: Final = 4
+_MESSAGE_LINES: Final = 3
+_SLOW_INTERVAL_MS: Final = 5000
+
+
+def draw_screen(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
+    """Exactly `height` lines of `width` cells. A terminal below SMALLEST_SIZE shows the lower left part."""
+    columns, rows = max(width, SMALLEST_SIZE[0]), max(height, SMALLEST_SIZE[1])
+    cockpit.width = columns - _MARGINS
+    cockpit.view.sync()
+    header = [_status(cockpit, columns), _tabs(cockpit, columns)]
+    footer = [line(" ") + each for each in _footer(cockpit, columns - 2)][-(rows // 2) :]
+    lines = header + _framed(cockpit, columns, rows - len(header) - len(footer)) + footer
+    return [fitted(each, width) for each in lines[rows - height :]]
+
+
+def _status(cockpit: Cockpit, width: int) -> Strip:
+    context, cluster = cockpit.context, cockpit.cluster
+    name = f" {context.name.partition(',')[0]}{' (protected)' * context.protected} "
+    parts = [Styled(name, f"bold reverse {context.colour or 'blue'}")]
+    if cockpit.outage:
+        parts.append(Styled("● unreachable", "bold red"))
+        parts.append(Styled(f"showing the state of {brief_time(cluster.time_ms).text}" if cluster else ""))
+    elif cluster is None:
+        parts.append(Styled("connecting…", "dim"))
+    else:
+        overview = cluster.overview
+        running = sum(each.state == "up" for each in overview.brokers)
+        parts.append(Styled(f"● {overview.health}", f"bold {HEALTH_COLOURS[overview.health]}"))
+        parts.append(Styled(f"{running}/{len(overview.brokers)} brokers"))
+        if overview.offline:
+            parts.append(Styled(f"{overview.offline:,} offline", "red"))
+        if overview.under_replicated:
+            parts.append(Styled(f"{overview.under_replicated:,} under-replicated", "yellow"))
+        if overview.topics is not None and overview.partitions is not None:
+            parts += (
+                Styled(counted(overview.topics, "topic")),
+                Styled(counted(overview.partitions, "partition")),
+            )
+    return flowed(map(line, parts), width)[0]
+
+
+def _tabs(cockpit: Cockpit, width: int) -> Strip:
+    tabs = Strip.join(
+        line(
+            Styled(f" {number} ", "cyan"),
+            Styled(name, "bold underline" * (name == cockpit.stack[0].title)),
+            " ",
+        )
+        for number, name in enumerate(TABS, 1)
+    )
+    return spread(tabs, _hint("?", "help "), width)
+
+
+def _framed(cockpit: Cockpit, width: int, height: int) -> list[Strip]:
+    view, cluster, colour = cockpit.view, cockpit.cluster, cockpit.context.colour or "blue"
+    inner_width, inner_height = width - _MARGINS, height - 2
+
+    def edge(corners: str, left: Strip, right: Strip = BLANK) -> Strip:
+        left = left.crop(max(0, left.cell_length + right.cell_length - inner_width))
+        rule = line(Styled("─" * (inner_width - left.cell_length - right.cell_length), colour))
+        return (
+            line(Styled(f"{corners[0]}─", colour))
+            + left
+            + rule
+            + right
+            + line(Styled(f"─{corners[1]}", colour))
+        )
+
+    body = (view.draw(inner_width, inner_height) + [BLANK] * inner_height)[:inner_height]
+    path = "".join(f" {each.title} ▸" for each in cockpit.stack[:-1])
+    words, position = view.pane.words, view.pane.position
+    title = line(
+        Styled(path, "dim"), Styled(f" {view.title} ", "bold"), Styled(words and f"/{words} ", "yellow")
+    )
+    age = ""
+    if (
+        cluster
+        and cluster.measured_ms
+        and cluster.interval_ms > _SLOW_INTERVAL_MS
+        and len(cockpit.stack) == 1
+    ):
+        age = f" numbers of {brief_time(cluster.measured_ms).text}; ctrl+r refreshes "
+    left, right = line(Styled("│ ", colour)), line(Styled(" │", colour))
+    return [
+        edge("╭╮", title),
+        *(left + fitted(each, inner_width) + right for each in body),
+        edge("╰╯", line(Styled(age, "dim")), line(position and f" {position} ")),
+    ]
+
+
+def _footer(cockpit: Cockpit, width: int) -> list[Strip]:
+    view, typed = cockpit.view, cockpit.input
+    if error := cockpit.notice or cockpit.outage or view.problem:
+        lines = paragraph(error, width, "red")[:_MESSAGE_LINES]
+    else:
+        lines = [fitted(line(Styled(f"incomplete: {gap}", "yellow")), width) for gap in view.gaps[:1]]
+    if typed is not None:
+        advice = [each for text in typed.advice for each in paragraph(text, width, "yellow")[:_MESSAGE_LINES]]
+        return [*lines, *advice, typed.draw(width)]
+    keys = {each.key: each.label for each in view.actions()}
+    height = max(1, len(flowed(starmap(_hint, keys.items()), width)))
+    if not cockpit.running:  # the keys of all views get no line of their own
+        leave = ("escape", "back") if len(cockpit.stack) > 1 else ("q", "quit")
+        for key, label in (("/", "filter"), (":", "command"), leave):
+            keys.setdefault(key, label)
+    return lines + flowed(starmap(_hint, keys.items()), width)[:height]
+
+
+def _hint(key: str, label: str) -> Strip:
+    return line(Styled(key.replace("escape", "esc"), "bold cyan"), f" {label}")

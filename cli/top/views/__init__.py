@@ -1,0 +1,1 @@
+"""The views of `kraft top`, by subject."""

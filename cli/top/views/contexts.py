@@ -1,0 +1,39 @@
+"""The named clusters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cli.contexts.store import ClusterContext, load_contexts
+from cli.terminal.tables import Styled
+from cli.top.drawing.columns import Column
+from cli.top.views.base import KeyAction, Navigator, TableView, draft
+
+_COLUMNS: Final[Sequence[Column[ClusterContext]]] = (
+    Column("CONTEXT", lambda each: Styled(each.name, each.colour or "")),
+    Column("ADDRESS", lambda each: each.address),
+    Column("PROTECTED", lambda each: each.protected),
+)
+
+
+class ContextsView(TableView[ClusterContext]):
+    """Switches `kraft top` to another cluster. The current context of other commands stays."""
+
+    interval = 5.0
+    empty = "No contexts. Press n to name a cluster."
+
+    def __init__(self, navigator: Navigator) -> None:
+        super().__init__(navigator, "contexts", _COLUMNS, lambda each: each.name)
+
+    async def load(self) -> None:
+        """Read the file of contexts."""
+        self.loaded = load_contexts().contexts
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Switch and add."""
+        go = self.navigator
+        if context := self.pane.selected:
+            yield KeyAction("enter", "switch", lambda: go.switch(context.name))
+        advice = "NAME -b HOST:PORT [--colour red] [--protected]"
+        yield KeyAction("n", "new", lambda: go.propose(draft("context add"), advice))

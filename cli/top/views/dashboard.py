@@ -1,0 +1,84 @@
+"""The cluster at a glance: symptoms, traffic, brokers, busy topics, large lags, and elections."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from heapq import nlargest
+from typing import Final
+
+from textual.strip import Strip
+
+from cli.commands.cluster.cluster import HEALTH_COLOURS
+from cli.terminal.tables import Styled, count, ids, size
+from cli.top.drawing.charts import chart
+from cli.top.drawing.columns import Column, table_lines
+from cli.top.drawing.lines import BLANK, beside, line, paragraph
+from cli.top.views.base import Navigator, TextView
+from cli.top.views.groups import lag_columns
+from cli.top.views.nodes import EVENT_COLUMNS, node_columns, quorum_facts
+from cli.top.views.topics import current_rate, rate_columns
+from kraft.operations.cluster.overview import LaggingPartition
+from kraft.operations.watching.watcher import ClusterView
+
+_GUTTER: Final = 3
+_LAGGING: Final[Sequence[Column[LaggingPartition]]] = (
+    Column("PARTITION", lambda each: f"{each.topic}-{each.partition}"),
+    Column("STATE", lambda each: Styled(each.state, "red" if each.state == "offline" else "yellow")),
+    Column("REPLICAS", lambda each: ids(each.replicas)),
+    Column("LAGGING", lambda each: ids(each.lagging)),
+)
+
+
+class DashboardView(TextView):
+    """A taller terminal gets a taller chart and longer lists."""
+
+    def __init__(self, navigator: Navigator) -> None:
+        super().__init__(navigator, "cluster")
+
+    def draw(self, width: int, height: int) -> list[Strip]:
+        """The sections that have content, the most urgent first."""
+        cluster = self.navigator.cluster
+        if cluster is None:
+            return paragraph("Loading…", width, "dim")
+        self.gaps = () if cluster.overview.symptoms else cluster.gaps
+        overview, rows = cluster.overview, max(3, height // 6)
+        sections = (
+            [
+                part
+                for each in overview.symptoms
+                for part in paragraph(each.text, width, HEALTH_COLOURS[each.health])
+            ],
+            _traffic(cluster, width, rows),
+            table_lines(node_columns(self.navigator), overview.brokers, width) + quorum_facts(cluster, width),
+            self._rankings(width, rows),
+            table_lines(EVENT_COLUMNS, cluster.events[::-1][:rows], width),
+            table_lines(_LAGGING, overview.lagging[: 4 * rows], width),
+        )
+        self.pane.content = [each for section in sections if section for each in (BLANK, *section)][1:]
+        return super().draw(width, height)
+
+    def _rankings(self, width: int, rows: int) -> list[Strip]:
+        watcher, half = self.navigator.watcher, (width - _GUTTER) // 2
+        own = (each for each in watcher.topics.topics if not each.internal)
+        topics = nlargest(rows, own, key=lambda each: current_rate(watcher.history, each) or 0)
+        groups = nlargest(rows, watcher.groups.groups, key=lambda each: each.lag or 0)
+        return beside(
+            table_lines(
+                [Column("BUSIEST TOPICS", lambda each: each.name), *rate_columns(watcher.history)],
+                topics,
+                half,
+            ),
+            table_lines(
+                [Column("GROUPS BEHIND", lambda each: each.group_id), *lag_columns(watcher.history)],
+                groups,
+                half,
+            ),
+            half + _GUTTER,
+        )
+
+
+def _traffic(cluster: ClusterView, width: int, height: int) -> list[Strip]:
+    latest = cluster.rates[-1] if cluster.rates else None
+    records, volume = (latest.records_per_second, latest.bytes_per_second) if latest else (None, None)
+    title = line(Styled("WRITES  ", "bold"), count(records), " records/s  ", size(volume), "/s")
+    return [title, *chart([each.records_per_second for each in cluster.rates], width, height, "cyan")]

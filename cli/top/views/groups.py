@@ -1,0 +1,163 @@
+"""The groups, and the lag and the members of one group."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from textual.strip import Strip
+
+from cli.commands.clients.group_views import lag_cell, members_cell, partitions_cell, state_cell
+from cli.terminal.tables import Cell, Styled
+from cli.top.drawing.charts import chart, trend
+from cli.top.drawing.columns import Column, digits, numbers
+from cli.top.views.base import KeyAction, Navigator, TableView, draft, facts
+from cli.top.views.messages import MessagesView
+from kraft.operations.groups.listing import GroupDetails, PartitionLag, describe_group
+from kraft.operations.groups.members import GroupMember
+from kraft.operations.watching.history import TrafficHistory
+
+_MEMBERS: Final[Sequence[Column[GroupMember]]] = (
+    Column("CLIENT", lambda each: each.client_id),
+    Column("HOST", lambda each: each.host),
+    Column("PARTITIONS", lambda each: partitions_cell(each.assignment)),
+    Column("INSTANCE", lambda each: each.instance_id, optional=True),
+    Column("MEMBER", lambda each: each.member_id),
+)
+_RESET_ADVICE: Final = "beginning, end, an offset, or a time like '2h ago'. A preview comes first."
+_CHART_HEIGHT: Final = 3
+
+
+def lag_columns(history: TrafficHistory) -> list[Column[GroupDetails]]:
+    """A group's lag, and a chart of its earlier lags."""
+
+    def lags(group: GroupDetails) -> Styled:
+        return trend([each.lag for each in history.group_lags.get(group.group_id, ())], "yellow")
+
+    return [Column("LAG", lag_cell, lambda each: each.lag), Column("TREND", lags, optional=True)]
+
+
+class GroupsView(TableView[GroupDetails]):
+    """All groups, or the groups that read `topic`."""
+
+    empty = "No groups."
+
+    def __init__(self, navigator: Navigator, topic: str | None = None) -> None:
+        columns: list[Column[GroupDetails]] = [
+            Column("GROUP", lambda each: each.group_id),
+            Column("STATE", state_cell),
+            Column("MEMBERS", members_cell, lambda each: len(each.members)),
+            *lag_columns(navigator.watcher.history),
+            Column("TOPICS", lambda each: ",".join(each.topics) or None, optional=True),
+            Column("TYPE", lambda each: each.type, optional=True),
+        ]
+        super().__init__(
+            navigator, f"groups of {topic}" if topic else "groups", columns, lambda each: each.group_id
+        )
+        self._topic = topic
+
+    def items(self) -> Sequence[GroupDetails] | None:
+        """The watcher's groups."""
+        cluster, listed = self.navigator.cluster, self.navigator.watcher.groups
+        if cluster is None or cluster.measured_ms is None:
+            self.gaps = cluster.gaps if cluster else ()
+            return None
+        self.gaps = listed.gaps
+        return (
+            [each for each in listed.groups if self._topic in each.topics] if self._topic else listed.groups
+        )
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Open, reset and delete."""
+        go = self.navigator
+        if group := self.pane.selected:
+            name = group.group_id
+            yield KeyAction("enter", "partitions", lambda: go.push(LagView(go, name)))
+            yield KeyAction("m", "members", lambda: go.push(MembersView(go, name)))
+            yield KeyAction("r", "reset", lambda: _propose_reset(go, name, self._topic))
+            loss = "Deletes the group with its offsets."
+            yield KeyAction("ctrl+d", "delete", lambda: go.confirm(draft("groups delete", name), loss))
+
+
+class LagView(TableView[PartitionLag]):
+    """A group's lag over time, and in each partition."""
+
+    interval = 2.0
+    empty = "The group has no offsets."
+
+    def __init__(self, navigator: Navigator, group: str) -> None:
+        columns: list[Column[PartitionLag]] = [
+            Column("TOPIC", lambda each: each.topic),
+            digits("PARTITION", lambda each: each.partition),
+            digits("OFFSET", lambda each: each.committed),
+            digits("END", lambda each: each.end, optional=True),
+            numbers("LAG", lambda each: each.lag),
+            Column("CONSUMER", self._consumers, optional=True),
+        ]
+        super().__init__(navigator, f"group {group}", columns, lambda each: (each.topic, each.partition))
+        self._group = group
+        self._clients: dict[str, str] = {}
+        self._totals: dict[str, Cell] = {}
+
+    async def load(self) -> None:
+        """Describe the group."""
+        group = await describe_group(self.navigator.target, self._group)
+        self.loaded, self.gaps = group.offsets, group.gaps
+        self._clients = {each.member_id: each.instance_id or each.client_id for each in group.members}
+        self._totals = {
+            "state": state_cell(group),
+            "lag": lag_cell(group),
+            "members": members_cell(group),
+            "type": group.type,
+            "coordinator": group.coordinator,
+            "assignor": group.assignor or None,
+        }
+
+    def summary(self, width: int) -> list[Strip]:
+        """The totals, and the chart of the lag."""
+        lags = [each.lag for each in self.navigator.watcher.history.group_lags.get(self._group, ())]
+        return facts(self._totals, width) + (chart(lags, width, _CHART_HEIGHT, "yellow") if lags else [])
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Show the unread records, and reset."""
+        go, name = self.navigator, self._group
+        if row := self.pane.selected:
+            topic, index = row.topic, row.partition
+            unread = f"partition={index} from={row.committed or 'beginning'}"
+            yield KeyAction("enter", "unread messages", lambda: go.push(MessagesView(go, topic, unread)))
+            yield KeyAction("r", "reset group", lambda: _propose_reset(go, name, None))
+            yield KeyAction("R", "reset partition", lambda: _propose_reset(go, name, f"{topic}:{index}"))
+        yield KeyAction("m", "members", lambda: go.push(MembersView(go, name)))
+
+    def _consumers(self, row: PartitionLag) -> Cell:
+        return ",".join(self._clients.get(each, each) for each in row.member_ids) or None
+
+
+class MembersView(TableView[GroupMember]):
+    """A group's members with their partitions."""
+
+    interval = 2.0
+    empty = "The group has no members."
+
+    def __init__(self, navigator: Navigator, group: str) -> None:
+        super().__init__(navigator, f"members of {group}", _MEMBERS, lambda each: each.member_id)
+        self._group = group
+
+    async def load(self) -> None:
+        """Describe the group."""
+        group = await describe_group(self.navigator.target, self._group)
+        self.loaded, self.gaps = group.members, group.gaps
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Remove a member."""
+        if member := self.pane.selected:
+            remove = draft("groups remove-member", self._group, member.member_id)
+            yield KeyAction(
+                "ctrl+d", "remove", lambda: self.navigator.confirm(remove, "The group rebalances.")
+            )
+
+
+def _propose_reset(go: Navigator, group: str, topic: str | None) -> None:
+    scope = f"--topic {shlex.quote(topic)} " if topic else ""
+    go.propose(draft("groups reset", group, flags=f"{scope}--to "), _RESET_ADVICE)

@@ -1,0 +1,128 @@
+"""The brokers and controllers, and the elections among them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from textual.strip import Strip
+
+from cli.terminal.tables import Styled
+from cli.top.drawing.columns import Column, digits, numbers
+from cli.top.drawing.lines import paragraph
+from cli.top.views.base import KeyAction, Navigator, TableView, brief_time, draft, facts
+from cli.top.views.configs import ConfigsView
+from kraft.operations.cluster.overview import NodeOverview
+from kraft.operations.configs.reading import ConfigScope
+from kraft.operations.watching.timeline import ClusterEvent
+from kraft.operations.watching.watcher import ClusterView
+
+EVENT_COLUMNS: Final[Sequence[Column[ClusterEvent]]] = (
+    Column("TIME", lambda each: brief_time(each.time_ms), lambda each: each.time_ms),
+    Column("EVENT", lambda each: Styled(each.text, "red" if each.is_loss else "")),
+    Column(
+        "PARTITIONS",
+        lambda event: Styled(" ".join(f"{each.topic}-{each.partition}" for each in event.partitions), "dim"),
+        optional=True,
+    ),
+)
+
+
+def node_columns(navigator: Navigator) -> list[Column[NodeOverview]]:
+    """The columns of a table of nodes. A mere controller has no numbers."""
+
+    def rate(node: NodeOverview) -> float | None:
+        point = navigator.watcher.history.broker_rates.get(node.node_id)
+        return point.records_per_second if point else None
+
+    def partitions(title: str, number: Callable[[NodeOverview], int]) -> Column[NodeOverview]:
+        return numbers(title, lambda node: number(node) if "broker" in node.roles else None)
+
+    return [
+        digits("NODE", lambda each: each.node_id),
+        Column("ROLES", lambda each: "+".join(each.roles) + "*" * each.active_controller),
+        Column("STATE", lambda each: Styled(each.state, "green" if each.state == "up" else "bold red")),
+        partitions("LEADS", lambda each: each.leaders),
+        partitions("REPLICAS", lambda each: each.replicas),
+        partitions("IN SYNC", lambda each: each.in_sync),
+        numbers("IN/S", rate, optional=True),
+        Column("ADDRESS", lambda each: each.address, optional=True),
+        Column("RACK", lambda each: each.rack, optional=True),
+    ]
+
+
+def quorum_facts(cluster: ClusterView | None, width: int) -> list[Strip]:
+    """The active controller, and the number of controllers that may fail."""
+    quorum = cluster.overview.quorum if cluster else None
+    if quorum is None:
+        return facts({"active controller": Styled("unknown", "yellow")}, width)
+    running = sum(each.state != "down" for each in quorum.voters)
+    return facts(
+        {
+            "active controller": quorum.leader_id,
+            "epoch": quorum.epoch,
+            "voters up": f"{running}/{len(quorum.voters)}",
+            "metadata offset": quorum.high_watermark,
+        },
+        width,
+    )
+
+
+class NodesView(TableView[NodeOverview]):
+    """All nodes. A star marks the active controller."""
+
+    def __init__(self, navigator: Navigator) -> None:
+        super().__init__(navigator, "nodes", node_columns(navigator), lambda each: each.node_id)
+
+    def items(self) -> Sequence[NodeOverview] | None:
+        """The watcher's nodes."""
+        return self.navigator.cluster.overview.nodes if self.navigator.cluster else None
+
+    def summary(self, width: int) -> list[Strip]:
+        """The quorum."""
+        return quorum_facts(self.navigator.cluster, width)
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Inspect or drain a broker."""
+        go, node = self.navigator, self.pane.selected
+        if node and "broker" in node.roles:
+            name = str(node.node_id)
+            yield KeyAction("enter", "configs", lambda: go.push(ConfigsView(go, ConfigScope.BROKER, name)))
+            yield KeyAction("l", "log dirs", lambda: go.run(draft(f"log-dirs --broker {name}")))
+            drain = draft(f"reassign plan --drain {name}")
+            yield KeyAction("D", "drain", lambda: go.propose(drain, "Plans the moves, and changes nothing."))
+        yield KeyAction("v", "voters", lambda: go.run(draft("quorum")))
+        yield _elect_action(go)
+
+
+class ElectionsView(TableView[ClusterEvent]):
+    """The elections and the changes of nodes since `kraft top` has started, newest first."""
+
+    empty = "No election since kraft top has started. Elections appear here as they happen."
+
+    def __init__(self, navigator: Navigator) -> None:
+        super().__init__(navigator, "elections", EVENT_COLUMNS, lambda each: each)
+        self.pane.follows_top = True
+
+    def items(self) -> Sequence[ClusterEvent] | None:
+        """The watcher's events."""
+        return self.navigator.cluster.events[::-1] if self.navigator.cluster else None
+
+    def summary(self, width: int) -> list[Strip]:
+        """The quorum."""
+        return quorum_facts(self.navigator.cluster, width)
+
+    def details(self, event: ClusterEvent, width: int) -> list[Strip]:
+        """The partitions with their new leader epochs."""
+        named = ", ".join(f"{each.topic}-{each.partition} (epoch {each.epoch})" for each in event.partitions)
+        others = event.count - len(event.partitions)
+        return paragraph(f"{named}, and {others:,} more" if named and others else named, width)
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Elect leaders."""
+        yield _elect_action(self.navigator)
+
+
+def _elect_action(go: Navigator) -> KeyAction:
+    advice = "Returns partitions to their preferred leaders."
+    return KeyAction("e", "elect", lambda: go.propose(draft("elect"), advice))

@@ -1,0 +1,89 @@
+"""Runs a command on a thread, through the code of the command line, and shows its output."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from textual.strip import Strip
+
+from cli import embedded
+from cli.terminal.tables import Styled
+from cli.top.drawing.lines import BLANK, line, paragraph
+from cli.top.inner_terminal import InnerTerminal
+from cli.top.prompt import InputLine
+from cli.top.views.base import CommandDraft, KeyAction, Navigator, TextView
+
+_EXECUTE: Final = "--execute"
+_POLL_INTERVAL: Final = 0.1
+_STREAMING_AFTER: Final = 3
+"""Polls with new lines, after which the view scrolls with the output."""
+
+
+class OutputView(TextView):
+    """The command starts with the view, and runs only once. `status` gets its exit status."""
+
+    def __init__(self, navigator: Navigator, words: Sequence[str], terminal: InnerTerminal) -> None:
+        super().__init__(navigator, f"kraft {words[0]}")
+        self.terminal = terminal
+        self._words = list(words)
+        self._flags_end = words.index("--") if "--" in words else len(words)
+        self._is_preview = False
+        self.status = asyncio.get_running_loop().run_in_executor(None, self._run)
+
+    async def load(self) -> None:
+        """Pass on the command's output and questions until the command ends."""
+        growths = written = 0
+        while not self.status.done():
+            await asyncio.wait([self.status], timeout=_POLL_INTERVAL)
+            if written < self.terminal.transcript.written:
+                growths, written = growths + 1, self.terminal.transcript.written
+                self.pane.follows_end |= growths == _STREAMING_AFTER
+            if self.navigator.input is None and (question := self.terminal.take_question()):
+                self.navigator.input = InputLine(
+                    "> ",
+                    self.terminal.answer,
+                    advice=[question.text],
+                    on_cancel=lambda: self.terminal.answer(""),
+                    is_secret=question.is_secret,
+                )
+            self.navigator.changed()
+        self.status.result()  # raises the exception of a bug
+
+    def draw(self, width: int, height: int) -> list[Strip]:
+        """The command, its output, and its state."""
+        state = line(self._state())  # read first, so a finished command has all its output
+        above = [*paragraph(f"$ kraft {shlex.join(self._words)}"[: 2 * width], width, "bold"), BLANK]
+        self.pane.content = self.terminal.transcript.lines()
+        return [*above, *super().draw(width, max(0, height - len(above) - 2)), BLANK, state]
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Interrupt the command, execute a preview, or edit the command."""
+        go, words, end = self.navigator, self._words, self._flags_end
+        if not self.status.done():
+            yield KeyAction("escape", "interrupt", self.terminal.interrupt)
+            return
+        if self._is_preview:
+            executing = CommandDraft(shlex.join([*words[:end], _EXECUTE, *words[end:]]))
+            yield KeyAction("x", "execute", lambda: go.run(executing))
+        yield KeyAction(
+            "e", "edit the command", lambda: go.propose(CommandDraft(shlex.join(["kraft", *words])))
+        )
+
+    def _run(self) -> int:
+        status = embedded.run(self._words, self.terminal)
+        flags = self._words[: self._flags_end]
+        if status == 0 and {_EXECUTE, "--help", "-h", "--version"}.isdisjoint(flags):
+            self._is_preview = _EXECUTE in embedded.complete(flags, _EXECUTE, self.terminal)
+        return status
+
+    def _state(self) -> Styled:
+        if not self.status.done():
+            return Styled("Running…", "yellow")
+        if status := self.status.result():
+            return Styled(f"Exit status {status}.", "bold red")
+        if self._is_preview:
+            return Styled("Nothing has changed yet. Press x to execute, or Esc to go back.", "bold yellow")
+        return Styled("Done.", "green")

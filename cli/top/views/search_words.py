@@ -1,0 +1,61 @@
+"""Reads the `/` prompt of the messages view. Each `name=value` stands for a flag of `kraft consume`."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final
+
+from cli.commands.records.options import decoding_of, filter_of
+from kraft.operations.errors import invalid
+from kraft.operations.records.query import RecordQuery, parse_position
+
+SEARCH_ADVICE: Final = (
+    "TEXT  key=A-1*  .total>100  header=source=web  from='2h ago'  until=14:30  partition=0  format=hex"
+)
+_NAMES: Final = ("key", "value", "header", "field", "from", "until", "partition", "format", "key-format")
+_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
+_QUOTED: Final = re.compile(r"'([^']*)'")
+
+
+class SearchWords:
+    """A search as typed. Other words are a part of the value, in which double quotes stay, as in JSON."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text.strip()
+        self._flags: dict[str, list[str]] = {}
+        for word in _WORD.findall(text):
+            name, equals, value = word.partition("=")
+            if not equals or name not in _NAMES:
+                name, value = ("field", word[1:]) if word.startswith(".") else ("value", word)
+            elif re.fullmatch(r'"[^"]*"', value):
+                value = value[1:-1]
+            self._flags.setdefault(name, []).append(_QUOTED.sub(r"\1", value))
+        if "value" in self._flags:
+            self._flags["value"] = [" ".join(self._flags["value"])]
+
+    @property
+    def flags(self) -> str:
+        """The same search for `kraft consume` and `kraft replay`, with a space at the end."""
+        return "".join(
+            f"--{name} {shlex.quote(each)} " for name, values in self._flags.items() for each in values
+        )
+
+    def query(self, topic: str) -> RecordQuery:
+        """The query, which runs backwards unless the search has a start. Raises OperationError."""
+        last = {name: values[-1] for name, values in self._flags.items()}
+        indexes = self._flags.get("partition", ())
+        if not all(re.fullmatch("[0-9]{1,9}", each) for each in indexes):
+            raise invalid("a partition is not a number", "Write it like partition=0 partition=2.")
+        return RecordQuery(
+            topic,
+            tuple(map(int, indexes)),
+            parse_position(last.get("from", "beginning")),
+            parse_position(last.get("until", "end")),
+            newest_first="from" not in last,
+            filter=filter_of(
+                last.get("key"), last.get("value"), self._flags.get("header"), self._flags.get("field")
+            ),
+            key_decoding=decoding_of(last.get("key-format", "auto")),
+            value_decoding=decoding_of(last.get("format", "auto")),
+        )

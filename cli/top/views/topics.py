@@ -1,0 +1,141 @@
+"""The topics, and the partitions of one topic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from textual.strip import Strip
+
+from cli.commands.topics.topic_views import health_cell
+from cli.terminal.tables import Cell, Styled, count, ids, size
+from cli.top.drawing.charts import trend
+from cli.top.drawing.columns import Column, digits, numbers
+from cli.top.views.base import KeyAction, Navigator, TableView, draft, facts
+from cli.top.views.configs import ConfigsView
+from cli.top.views.groups import GroupsView
+from cli.top.views.messages import MessagesView
+from kraft.operations.configs.reading import ConfigScope
+from kraft.operations.topics.listing import PartitionDetail, TopicSummary, describe_topic
+from kraft.operations.watching.history import TrafficHistory
+
+_PARTITIONS: Final[Sequence[Column[PartitionDetail]]] = (
+    digits("PARTITION", lambda each: each.partition),
+    Column(
+        "LEADER",
+        lambda each: Styled("none", "bold red") if each.leader is None else each.leader,
+        lambda each: each.leader,
+    ),
+    digits("EPOCH", lambda each: each.leader_epoch, optional=True),
+    Column("REPLICAS", lambda each: ids(each.replicas)),
+    Column("IN SYNC", lambda each: ids(each.isr, "yellow" if len(each.isr) < len(each.replicas) else "")),
+    digits("START", lambda each: each.start_offset, optional=True),
+    digits("END", lambda each: each.end_offset),
+    numbers("SIZE", lambda each: each.size, size),
+    numbers("IN/S", lambda each: each.rate, optional=True),
+)
+_TRUNCATE_ADVICE: Final = "All records, or add --before '7d ago' or --before-offset N. A preview comes first."
+
+
+def current_rate(history: TrafficHistory, topic: TopicSummary) -> float | None:
+    """The records a second between the last two measurements."""
+    points = history.topic_rates.get(topic.name)
+    return points[-1].records_per_second if points else topic.rate
+
+
+def rate_columns(history: TrafficHistory) -> list[Column[TopicSummary]]:
+    """A topic's current rate, and a chart of its earlier rates."""
+
+    def chart(topic: TopicSummary) -> Styled:
+        return trend([each.records_per_second for each in history.topic_rates.get(topic.name, ())], "cyan")
+
+    return [numbers("IN/S", lambda each: current_rate(history, each)), Column("TREND", chart, optional=True)]
+
+
+class TopicsView(TableView[TopicSummary]):
+    """All topics. Internal topics come last."""
+
+    empty = "No topics. Press n to create a topic."
+
+    def __init__(self, navigator: Navigator) -> None:
+        columns: list[Column[TopicSummary]] = [
+            Column("TOPIC", lambda each: Styled(each.name, "dim" if each.internal else "")),
+            numbers("PARTS", lambda each: each.partitions),
+            numbers("RF", lambda each: each.replication_factor, optional=True),
+            numbers("RECORDS", lambda each: each.records, optional=True),
+            numbers("SIZE", lambda each: each.size, size),
+            *rate_columns(navigator.watcher.history),
+            Column("HEALTH", health_cell),
+        ]
+        super().__init__(navigator, "topics", columns, lambda each: each.name)
+        self._listed: Sequence[TopicSummary] | None = None
+
+    def items(self) -> Sequence[TopicSummary] | None:
+        """The watcher's topics."""
+        listed = self.navigator.watcher.topics
+        if self.navigator.cluster and listed.topics is not self._listed:
+            self._listed, self.gaps = listed.topics, listed.gaps
+            self.loaded = sorted(listed.topics, key=lambda each: each.internal)
+        return self.loaded
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Open, create, change and delete."""
+        go = self.navigator
+        if topic := self.pane.selected:
+            name = topic.name
+            yield KeyAction("enter", "messages", lambda: go.push(MessagesView(go, name)))
+            yield KeyAction("d", "describe", lambda: go.push(PartitionsView(go, name)))
+            yield from _topic_actions(go, name)
+            yield KeyAction(
+                "T", "truncate", lambda: go.propose(draft("topics truncate", name), _TRUNCATE_ADVICE)
+            )
+            loss = f"Deletes the topic with its records ({count(topic.records).text})."
+            yield KeyAction("ctrl+d", "delete", lambda: go.confirm(draft("topics delete", name), loss))
+        advice = "NAME [--partitions 6] [--replication-factor 3] [--config KEY=VALUE]"
+        yield KeyAction("n", "new", lambda: go.propose(draft("topics create"), advice))
+
+
+class PartitionsView(TableView[PartitionDetail]):
+    """A topic's totals, own configs and partitions."""
+
+    interval = 2.0
+
+    def __init__(self, navigator: Navigator, topic: str) -> None:
+        super().__init__(navigator, f"topic {topic}", _PARTITIONS, lambda each: each.partition)
+        self._topic = topic
+        self._totals: dict[str, Cell] = {}
+
+    async def load(self) -> None:
+        """Describe the topic."""
+        topic = await describe_topic(self.navigator.target, self._topic)
+        self.loaded, self.gaps = topic.partitions, topic.gaps
+        self._totals = {
+            "health": health_cell(topic.summary),
+            "records": count(topic.summary.records),
+            "size": size(topic.summary.size),
+            "on all disks": size(topic.summary.disk_size),
+            **topic.configs,
+        }
+
+    def summary(self, width: int) -> list[Strip]:
+        """The totals and configs."""
+        return facts(self._totals, width)
+
+    def actions(self) -> Iterator[KeyAction]:
+        """Open or truncate a partition; change the topic."""
+        go, name = self.navigator, self._topic
+        if selected := self.pane.selected:
+            index = selected.partition
+            yield KeyAction(
+                "enter", "messages", lambda: go.push(MessagesView(go, name, f"partition={index}"))
+            )
+            yield from _topic_actions(go, name)
+            truncate = draft("topics truncate", name, flags=f"--partition {index} ")
+            yield KeyAction("T", "truncate", lambda: go.propose(truncate, _TRUNCATE_ADVICE))
+
+
+def _topic_actions(go: Navigator, name: str) -> Iterator[KeyAction]:
+    yield KeyAction("c", "configs", lambda: go.push(ConfigsView(go, ConfigScope.TOPIC, name)))
+    yield KeyAction("l", "lag", lambda: go.push(GroupsView(go, name)))
+    advice = "--partitions N, --config KEY=VALUE or --unset KEY"
+    yield KeyAction("e", "edit", lambda: go.propose(draft("topics alter", name), advice))

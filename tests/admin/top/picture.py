@@ -1,0 +1,74 @@
+"""Writes docs/pictures/top.png: `kraft top` on the showcase, after a broker was killed and came back."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+import matplotlib
+from PIL import Image, ImageDraw, ImageFont
+from rich.style import Style
+from textual.strip import Strip
+
+from tests.admin.showcase import showcase
+from tests.admin.support import CommandRunner
+from tests.admin.top.seat import top
+
+PICTURE = Path(__file__).parents[3] / "docs" / "pictures" / "top.png"
+FONTS = Path(matplotlib.get_data_path()) / "fonts" / "ttf"
+FONT_SIZE, CELL_WIDTH, CELL_HEIGHT, MARGIN = 25, 15, 29, 20
+BACKGROUND, FOREGROUND, DIM = "#14171f", "#d8dee9", "#858fa3"
+COLOURS = {1: "#f47983", 2: "#8fd18a", 3: "#ecc875", 4: "#6fa5f5", 5: "#c896f0", 6: "#62ccd9"}
+BLOCKS = "▁▂▃▄▅▆▇█"
+CALM_SECONDS, OUTAGE_SECONDS = 150, 10
+
+
+def photograph(lines: Sequence[Strip]) -> Image.Image:
+    """Draw the cells of a screen as a dark terminal does."""
+    size = lines[0].cell_length * CELL_WIDTH + 2 * MARGIN, len(lines) * CELL_HEIGHT + 2 * MARGIN
+    image = Image.new("RGB", size, BACKGROUND)
+    pen = ImageDraw.Draw(image)
+    fonts = [ImageFont.truetype(FONTS / f"DejaVuSansMono{weight}.ttf", FONT_SIZE) for weight in ("", "-Bold")]
+    for row, strip in enumerate(lines):
+        cells = ((character, each.style or Style()) for each in strip for character in each.text)
+        for column, (character, style) in enumerate(cells):
+            x, y = MARGIN + column * CELL_WIDTH, MARGIN + row * CELL_HEIGHT
+            right, bottom = x + CELL_WIDTH - 1, y + CELL_HEIGHT - 1
+            ink = DIM if style.dim else COLOURS.get(style.color and style.color.number, FOREGROUND)
+            if style.reverse:
+                pen.rectangle((x, y, right, bottom), ink)
+                ink = BACKGROUND
+            if style.underline:
+                pen.line((x, bottom, right, bottom), ink, 2)
+            if character in BLOCKS:
+                height = CELL_HEIGHT * (BLOCKS.index(character) + 1) // len(BLOCKS)
+                pen.rectangle((x, bottom + 1 - height, right, bottom), ink)
+            elif character != " ":
+                pen.text((x, y), character, ink, fonts[bool(style.bold)])
+    return image
+
+
+async def main() -> None:
+    """The waits let the charts fill."""
+    async with showcase() as shop:
+        await CommandRunner().run("context add shop -b", shop.bootstrap)
+        async with top("shop", size=(100, 32)) as seat:
+            await asyncio.sleep(CALM_SECONDS)
+            await shop.kill_broker()
+            await seat.sees("2/3 brokers")
+            await asyncio.sleep(OUTAGE_SECONDS)
+            await shop.heal()
+            await seat.sees("healthy")
+            await CommandRunner().run("elect --execute --context shop")
+            await asyncio.sleep(2 * OUTAGE_SECONDS)
+            PICTURE.parent.mkdir(exist_ok=True)
+            photograph(seat.app.canvas.lines).quantize().save(PICTURE, optimize=True)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as contexts:
+        os.environ["XDG_CONFIG_HOME"] = contexts
+        asyncio.run(main())

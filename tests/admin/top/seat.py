@@ -1,0 +1,68 @@
+"""Runs `kraft top` under Textual's pilot, presses keys, and reads the screen."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator
+
+from textual import events
+from textual.pilot import Pilot
+
+from cli.frame.connection import ConnectionOptions
+from cli.frame.invocation import Invocation
+from cli.top.app import TopApp
+from cli.top.cockpit import Cockpit
+from tests.admin.frame.screen import seated
+from tests.admin.support import PATIENCE, until
+
+
+class Seat:
+    def __init__(self, pilot: Pilot, session: Invocation) -> None:
+        self.pilot = pilot
+        self.app = pilot.app
+        self.terminal = session.terminal
+
+    @property
+    def screen(self) -> str:
+        return "\n".join(each.text for each in self.app.canvas.lines)
+
+    async def press(self, *keys: str) -> None:
+        """Send all keys at once, as a slow ssh connection does, and wait until they have been handled."""
+        for key in keys:
+            self.app.post_message(events.Key(key, key if len(key) == 1 else None))
+        handled = asyncio.get_running_loop().create_future()
+        self.app.call_later(handled.set_result, None)
+        await asyncio.wait([handled, self.app.cockpit.end], return_when=asyncio.FIRST_COMPLETED)
+
+    async def enter(self, text: str) -> None:
+        await self.press(*text, "enter")
+
+    async def sees(self, *patterns: str) -> None:
+        """Wait until the screen matches all regular expressions."""
+
+        async def matches() -> bool:
+            end = self.app.cockpit.end
+            assert not end.done(), end.result()
+            return all(re.search(pattern, self.screen) for pattern in patterns)
+
+        try:
+            await until(matches)
+        except TimeoutError:
+            raise AssertionError(f"{patterns} never appeared on:\n{self.screen}") from None
+
+
+@contextlib.asynccontextmanager
+async def top(
+    cluster: str, *view: str, size: tuple[int, int] = (80, 24), timeout: float = PATIENCE
+) -> AsyncIterator[Seat]:
+    """`cluster` is an address or a context."""
+    address, context = (cluster, None) if ":" in cluster else (None, cluster)
+    session = Invocation(seated(), ConnectionOptions(address, context, timeout=timeout))
+    async with session.resources, contextlib.aclosing(Cockpit(session)) as cockpit:
+        await session.connect()
+        cockpit.start(view or ["cluster"])
+        async with TopApp(cockpit).run_test(size=size) as pilot:
+            yield Seat(pilot, session)
+    cockpit.end.result()

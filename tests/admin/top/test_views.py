@@ -1,0 +1,205 @@
+"""A person's walks through `kraft top` at 80x24, on both kinds of cluster."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from textual import events
+
+import kraft
+from cli.top.views.messages import MAX_ROWS, PAGE
+from cli.top.views.record import MAX_TEXT
+from kraft.testing import Cluster
+from tests.admin.support import only_kraft
+from tests.admin.top.seat import top
+
+
+@pytest.fixture
+def orders(cli, name) -> str:
+    cli("topics create -p 1 -r 1", name)
+    cli("produce --key-field id", name, *(f'{{"id":"A-{each}","total":{each}0}}' for each in (1, 2, 3)))
+    return name
+
+
+async def test_topics_lead_to_partitions_and_to_configs_that_can_be_edited(bootstrap, orders) -> None:
+    async with top(bootstrap) as seat:
+        await seat.sees("3/3 brokers", "WRITES")
+        await seat.press(*":topics", "enter", *f"/{orders}", "enter")
+        await seat.sees(rf"{orders} +1 +1 +3 ")
+        await seat.press("d")
+        await seat.sees("PARTITION +LEADER", "records 3")
+        await seat.enter("c/max.message.bytes")
+        await seat.sees(r"max.message.bytes +\d+")
+        await seat.press("e", "ctrl+w", *"max.message.bytes=4321", "enter")
+        await seat.sees("Done")
+        await seat.press("escape")
+        await seat.sees("max.message.bytes +4321 +topic")
+        await seat.press("ctrl+d", "y", "enter")
+        await seat.sees("configs unset", "Done")
+
+
+async def test_a_message_is_found_opened_and_replayed_after_a_preview(cli, bootstrap, orders) -> None:
+    async with top(bootstrap, "messages", orders) as seat:
+        await seat.sees(r"(?s)A-3.*A-2.*A-1")
+        await seat.enter("/.total=20")
+        await seat.sees("1 found in 3")
+        await seat.press("enter")
+        await seat.sees('  "total": 20')
+        await seat.enter("r")
+        await seat.sees("Press x to execute")
+        assert (await cli.run("consume --exit", orders)).stdout.count("A-2") == 1
+        await seat.press("x")
+        await seat.sees("Done")
+        await seat.press("escape", "escape", "t")
+        await seat.sees("live", "3  A-2")
+        await cli.run("produce", orders, '{"id":"late","total":20}')
+        await seat.sees("late")
+        await seat.press("t")
+        await seat.sees("paused", "late")
+
+
+async def test_offsets_are_reset_after_a_preview(cli, bootstrap, orders) -> None:
+    group = f"--{orders} [b]'"
+    await cli.run("groups reset --to 1 --execute --topic", orders, "--", group)
+    async with top(bootstrap, "groups") as seat:
+        await seat.enter(f"/{orders}")
+        await seat.sees(rf"{re.escape(group)} +Empty +0 +2 ")
+        await seat.press("enter")
+        await seat.sees("lag 2 ")
+        await seat.press("enter")
+        await seat.sees(r"(?s)A-2.*A-3", " 1/2 ")
+        await seat.press("escape", *"Rend", "enter")
+        await seat.sees("skips 2", "Press x to execute")
+        await seat.press("x")
+        await seat.sees("skips 2", "Done")
+        await seat.press("escape")
+        await seat.sees("lag 0 ")
+
+
+async def test_a_protected_cluster_asks_for_its_name(cli, bootstrap, orders) -> None:
+    await cli.run("context add prod --protected -b", bootstrap)
+    async with top("prod", "topics") as seat:
+        await seat.enter(f"/{orders}")
+        await seat.sees(r"prod \(protected\)", rf"{orders} +1")
+        await seat.press("ctrl+d", "enter")
+        await seat.sees("Nothing was changed")
+        for answer, outcome in ((["escape"], "Exit status 7"), ([*"prod", "enter"], "Done")):
+            await seat.sees(rf"{orders} +1")
+            await seat.press("ctrl+d", "y", "enter")
+            await seat.sees("Type its name")
+            await seat.press(*answer)
+            await seat.sees(outcome)
+            await seat.press("escape")
+        await seat.sees("No row matches|No topics")
+
+
+async def test_odd_records_are_marked_text(bootstrap, orders) -> None:
+    async with kraft.connect(bootstrap) as client:
+        topic = client.topic(orders)
+        await topic.send(b"\xff\x00")
+        await topic.send(b"[red]a[/]\x1b[31m" + b"x" * MAX_TEXT, key="[/]", headers={"\x1b[1m": "\n"})
+    async with top(bootstrap, "messages", orders) as seat:
+        await seat.sees("<binary> 0xff00", re.escape(r"[red]a[/]\x1b[31m"))
+        await seat.press("enter")
+        await seat.sees(re.escape(r"\x1b[1m: \n"), re.escape(r"[red]a[/]\x1b[31m"), r"/1,\d{3} ")
+        await seat.press("G")
+        await seat.sees("in all>")
+
+
+@pytest.mark.long
+async def test_the_prompt_completes_runs_and_interrupts_commands(bootstrap, orders) -> None:
+    async with top(bootstrap) as seat:
+        await seat.press(*":consu", "tab")
+        await seat.sees(":consume ")
+        await seat.press(*orders[:-2], "tab")
+        await seat.sees(f":consume {orders} ")
+        await seat.press("enter")
+        await seat.sees("A-3", "Running")
+        await seat.press("2")
+        await seat.sees("still running")
+        await seat.press("ctrl+c")
+        await seat.sees("edit the command")
+        await seat.enter(f":messages {orders}x")
+        await seat.sees("Did you mean")
+        await seat.enter(":topics create --help")
+        await seat.sees("Create a topic")
+        await seat.enter(":configs check missing.properties")
+        await seat.sees("No such file", "Exit status")
+
+
+@pytest.mark.long
+async def test_nodes_members_elections_and_the_doctor(bootstrap, orders) -> None:
+    async with (
+        kraft.connect(bootstrap, client_id="till") as client,
+        client.topic(orders).read(group=orders) as records,
+        top(bootstrap, "nodes") as seat,
+    ):
+        await records.assigned()
+        await seat.sees(r"1 +broker\+controller\* +up")
+        for keys, result in ((["enter"], "SOURCE"), ("l", "Done"), ("v", "Done")):
+            await seat.press(*keys)
+            await seat.sees(result)
+            await seat.press("escape")
+        await seat.press("tab")
+        await seat.sees("─ elections", "active controller 1")
+        await seat.enter("6/replica")
+        await seat.sees("SEVERITY")
+        await seat.press(*f":group {orders}", "enter", "m")
+        await seat.sees(rf"till .* {orders}:0")
+        await seat.press("?")
+        await seat.sees(r"ctrl\+d +remove", "any kraft command")
+        for size in (10, 3), (200, 60):
+            await seat.pilot.resize_terminal(*size)
+            await seat.press(*"123456?")
+            await seat.sees(rf"\A(.{{{size[0]}}}\n?){{{size[1]}}}\Z")
+
+
+@pytest.mark.long
+@only_kraft
+async def test_messages_come_in_pages_up_to_a_limit(cli, bootstrap, orders) -> None:
+    await cli.run("produce", orders, input="x\n" * MAX_ROWS)
+    async with top(bootstrap, "messages", orders) as seat:
+        for rows in range(PAGE, MAX_ROWS + 1, PAGE):
+            await seat.sees(f"/{rows:,} ", "m more")
+            await seat.press("G", "m")
+        await seat.sees(f"{MAX_ROWS - 3:,}/{MAX_ROWS:,} ")
+        await seat.press("G")
+        await seat.sees("A-1")
+
+
+@pytest.mark.long
+@only_kraft
+async def test_a_paste_presses_no_key_and_a_password_is_hidden(cli, bootstrap) -> None:
+    async with top(bootstrap) as seat:
+        seat.app.post_message(events.Paste(":q\r"))
+        await seat.press(":")
+        seat.app.post_message(events.Paste(f"context add other --ask-password -b {bootstrap}\r"))
+        await seat.press("enter")
+        await seat.sees("Password:")
+        await seat.press(*"secret")
+        await seat.sees(r"> \*{6} ")
+    assert seat.app.cockpit.running is None, "quitting ends a command that waits for an answer"
+
+
+@pytest.mark.long
+@pytest.mark.cluster
+async def test_elections_appear_and_an_outage_passes(offline_cli) -> None:
+    with Cluster(brokers=2) as cluster:
+        cluster.topic("orders")
+        async with top(cluster.bootstrap_servers, "elections", timeout=5) as seat:
+            await seat.sees("healthy", "1 topic")
+            leader = cluster.leader("orders")
+            leader.kill()
+            await seat.sees(f"leads orders-0 after broker {leader.node_id}", "1/2 brokers")
+            await seat.press(*":messages orders", "enter", "t")
+            await seat.sees("live")
+            cluster.leader("orders").kill()
+            await seat.sees("unreachable", "showing the state of")
+            cluster.heal()
+            await offline_cli.run("produce orders afterwards -b", cluster.bootstrap_servers)
+            await seat.sees("healthy", "afterwards")
+
+
+def test_top_without_a_terminal_names_the_alternative(offline_cli) -> None:
+    assert "needs a terminal. Use `ssh -t`, or `kraft cluster`" in offline_cli("top", status=2).stderr
