@@ -18,7 +18,8 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kraft.operations.errors import invalid
 
-_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
+"""SIGHUP keeps its default action: Textual would wait forever to restore a terminal that is gone."""
 _SIGNALLED: Final = 128
 
 noun = Noun()

@@ -27,7 +27,7 @@ class _Keyboard(io.StringIO):
         return True
 
 
-class Transcript(io.StringIO):
+class CommandTranscript(io.StringIO):
     """A screen that keeps its last MAX_LINES lines. `written` counts the finished lines. Thread-safe."""
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class InnerTerminal(Terminal):
     """Collects the output, and hands questions to the prompt. The standard input is empty."""
 
     def __init__(self, defaults: ConnectionOptions, width: int) -> None:
-        self.transcript = Transcript()
+        self.transcript = CommandTranscript()
         super().__init__(self.transcript, self.transcript, _Keyboard(), defaults)
         self.width = max(20, width)
         self.last_note = ""
@@ -105,11 +105,9 @@ class InnerTerminal(Terminal):
         """Block until `answer` or `interrupt` is called."""
         return self._wait(CommandQuestion(prompt, is_secret=False)).strip()
 
-    def ask_hidden(self, prompt: str) -> str:
+    def ask_secret(self, prompt: str) -> str:
         """Like `ask`, but the typed line is neither shown nor stripped."""
         return self._wait(CommandQuestion(prompt, is_secret=True))
-
-    ask_secret = ask_hidden
 
     def take_question(self) -> CommandQuestion | None:
         """The command's new question, if there is any."""

@@ -91,6 +91,7 @@ class TablePane(Pane, Generic[T]):
     def filter(self, words: str) -> None:
         """Show only the rows that match. New words select the first match."""
         super().filter(words)
+        self._wanted = [0] * len(self.columns)
         self._arrange()
         if words:
             self._cursor = 0

@@ -7,7 +7,7 @@ import pytest
 from cli.frame.connection import ConnectionOptions
 from cli.terminal.progress import progress_bar
 from cli.top.destinations import command_words, split_words
-from cli.top.inner_terminal import MAX_LINE_LENGTH, MAX_LINES, InnerTerminal, Transcript
+from cli.top.inner_terminal import MAX_LINE_LENGTH, MAX_LINES, CommandTranscript, InnerTerminal
 from cli.top.prompt import MAX_INPUT, InputLine
 from cli.top.views.base import draft
 from cli.top.views.search_words import SearchWords
@@ -74,7 +74,7 @@ def test_search_words_become_a_filter(text, expected) -> None:
 
 
 def test_output_is_limited_and_the_cuts_are_marked() -> None:
-    transcript = Transcript()
+    transcript = CommandTranscript()
     transcript.write("a\n" * MAX_LINES + "b" * (MAX_LINE_LENGTH + 5) + "\n")
     mark, *lines = transcript.lines()
     assert (mark, len(lines)) == ("<earlier lines are not kept: 1>", MAX_LINES)

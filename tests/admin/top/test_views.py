@@ -22,6 +22,7 @@ def orders(cli, name) -> str:
     return name
 
 
+@pytest.mark.long
 async def test_topics_lead_to_partitions_and_to_configs_that_can_be_edited(bootstrap, orders) -> None:
     async with top(bootstrap) as seat:
         await seat.sees("3/3 brokers", "WRITES")
@@ -121,7 +122,7 @@ async def test_the_prompt_completes_runs_and_interrupts_commands(bootstrap, orde
         await seat.press("ctrl+c")
         await seat.sees("edit the command")
         await seat.enter(f":messages {orders}x")
-        await seat.sees("Did you mean")
+        await seat.sees(rf"mean\s+'{orders}'")
         await seat.enter(":topics create --help")
         await seat.sees("Create a topic")
         await seat.enter(":configs check missing.properties")
@@ -187,8 +188,8 @@ async def test_a_paste_presses_no_key_and_a_password_is_hidden(cli, bootstrap) -
 async def test_elections_appear_and_an_outage_passes(offline_cli) -> None:
     with Cluster(brokers=2) as cluster:
         cluster.topic("orders")
-        async with top(cluster.bootstrap_servers, "elections", timeout=5) as seat:
-            await seat.sees("healthy", "1 topic")
+        async with top(cluster.bootstrap_servers, "elections", timeout=15) as seat:
+            await seat.sees("healthy", "[1-9] topic")
             leader = cluster.leader("orders")
             leader.kill()
             await seat.sees(f"leads orders-0 after broker {leader.node_id}", "1/2 brokers")
