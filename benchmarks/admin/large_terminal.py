@@ -36,7 +36,7 @@ COMMANDS = (
     "transactions list",
     "transactions hanging",
     "elect",
-    "reassign plan --drain 3",
+    "reassign plan --replication-factor 2",
     "reassign status",
     "doctor",
 )

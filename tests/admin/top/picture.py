@@ -13,9 +13,9 @@ from PIL import Image, ImageDraw, ImageFont
 from rich.style import Style
 from textual.strip import Strip
 
-from tests.admin.showcase import showcase
+from benchmarks.admin.showcase import showcase
 from tests.admin.support import CommandRunner
-from tests.admin.top.seat import top
+from tests.admin.top.seat import Seat, top
 
 PICTURE = Path(__file__).parents[3] / "docs" / "pictures" / "top.png"
 FONTS = Path(matplotlib.get_data_path()) / "fonts" / "ttf"
@@ -23,7 +23,7 @@ FONT_SIZE, CELL_WIDTH, CELL_HEIGHT, MARGIN = 25, 15, 29, 20
 BACKGROUND, FOREGROUND, DIM = "#14171f", "#d8dee9", "#858fa3"
 COLOURS = {1: "#f47983", 2: "#8fd18a", 3: "#ecc875", 4: "#6fa5f5", 5: "#c896f0", 6: "#62ccd9"}
 BLOCKS = "▁▂▃▄▅▆▇█"
-CALM_SECONDS, OUTAGE_SECONDS = 150, 10
+CALM_BARS, OUTAGE_BARS = 78, 5
 
 
 def photograph(lines: Sequence[Strip]) -> Image.Image:
@@ -51,19 +51,25 @@ def photograph(lines: Sequence[Strip]) -> Image.Image:
     return image
 
 
+async def chart_grows(seat: Seat, bars: int) -> None:
+    watcher = seat.app.cockpit.watcher
+    goal = len(watcher.history.rates) + bars
+    while len(watcher.history.rates) < goal:
+        await watcher.changed()
+
+
 async def main() -> None:
-    """The waits let the charts fill."""
     async with showcase() as shop:
         await CommandRunner().run("context add shop -b", shop.bootstrap)
-        async with top("shop", size=(100, 32)) as seat:
-            await asyncio.sleep(CALM_SECONDS)
+        async with top("shop", size=(100, 31)) as seat:
+            await chart_grows(seat, CALM_BARS)
             await shop.kill_broker()
             await seat.sees("2/3 brokers")
-            await asyncio.sleep(OUTAGE_SECONDS)
+            await chart_grows(seat, OUTAGE_BARS)
             await shop.heal()
             await seat.sees("healthy")
             await CommandRunner().run("elect --execute --context shop")
-            await asyncio.sleep(2 * OUTAGE_SECONDS)
+            await chart_grows(seat, 2 * OUTAGE_BARS)
             PICTURE.parent.mkdir(exist_ok=True)
             photograph(seat.app.canvas.lines).quantize().save(PICTURE, optimize=True)
 

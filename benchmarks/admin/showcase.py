@@ -1,4 +1,4 @@
-"""A small shop's cluster for pictures and for trying things out: `python -m tests.admin.showcase`.
+"""A small shop's cluster for pictures and for trying things out: `python -m benchmarks.admin.showcase`.
 
 Orders, payments and page views flow. `billing` and `shipping` keep up, `fraud-check` falls behind, and
 `warehouse-export` has stopped.
@@ -108,7 +108,7 @@ class Showcase:
         """Send records at rates that rise and fall, until cancelled."""
         for tick in itertools.count():
             for phase, topic in enumerate(TOPICS):
-                demand = 1 + 0.5 * math.sin(tick / 9 + phase) + self._chance.uniform(-0.2, 0.2)
+                demand = 1 + 0.5 * math.sin(tick / 45 + phase) + self._chance.uniform(-0.2, 0.2)
                 for _ in range(round(topic.rate * TICK * demand)):
                     await self._send(topic.name)
             await asyncio.sleep(TICK)
