@@ -20,7 +20,7 @@ from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.clock import Clock, SystemClock
 from kraft.complaints import complain
 from kraft.config import Address, NodeConfig
-from kraft.console.gateway.mount import ConsoleGateway
+from kraft.console.gateway.node_routes import add_console_routes
 from kraft.console.gateway.node_view import LocalClusterView
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
 from kraft.discovery import discover_voters
@@ -113,7 +113,7 @@ class Node:
                 view = LocalClusterView(
                     next(role for role in (member, broker) if role is not None), self._clock
                 )
-                ConsoleGateway(config, self._identity.cluster_id, view).mount(server.app)
+                add_console_routes(server.app, config, self._identity.cluster_id, view)
             add_metrics_route(server.app, config, self._identity.cluster_id, member, broker, watch)
             ports = NodePorts(config.network)
             reached = await self._listen(ports, server, broker)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final, TypeVar
 
@@ -21,10 +21,13 @@ T = TypeVar("T")
 
 SLICE: Final = 0.001
 """Seconds of work after which a scrape yields to the event loop."""
+LONGEST_SLICE: Final = 0.004
+BUSY_SHARE: Final = 0.25
+"""On a busy node, a slice lasts this share of the time that the scrape has waited for its turn."""
 CHUNK: Final = 50
 """Items between two readings of the clock."""
 PIECE: Final = 64 * 1024
-"""Bytes of text that are compressed and sent in one pass of the event loop."""
+"""Bytes of text that are compressed and sent at once."""
 MAX_BYTES: Final = 64 * 1024 * 1024
 """Bytes of the rows of one scope. Further rows are dropped."""
 
@@ -36,6 +39,21 @@ def label(name: str, value: str) -> str:
     """One label as text. Topic names and numbers need no escapes."""
     escaped = value.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
     return f'{name}="{escaped}"'
+
+
+class ScrapePace:
+    """Cuts work into slices. With the shortest slices, the scrape of a saturated node would time out."""
+
+    def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
+        self._now = now
+        self._slice_ends = now() + SLICE
+
+    async def pause(self) -> None:
+        """Yield to the event loop if the slice is used up."""
+        if (paused := self._now()) >= self._slice_ends:
+            await asyncio.sleep(0)
+            resumed = self._now()
+            self._slice_ends = resumed + min(LONGEST_SLICE, max(SLICE, BUSY_SHARE * (resumed - paused)))
 
 
 class _Family(Collector):
@@ -59,13 +77,7 @@ class Exposition:
         self._names = names
         self._room = max_bytes
         self._families: dict[str, _Family] = {}
-        self._slice_ends = time.monotonic() + SLICE
-
-    async def pause(self) -> None:
-        """Yield to the event loop if the slice is used up."""
-        if time.monotonic() >= self._slice_ends:
-            await asyncio.sleep(0)
-            self._slice_ends = time.monotonic() + SLICE
+        self.pause = ScrapePace().pause
 
     async def chunks(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
         """Iterate with pauses. `items` must tolerate changes of the node's state in between."""

@@ -13,7 +13,7 @@ import pytest
 from kraft.metrics import exporter, exposition
 from kraft.metrics.catalogue import SECTIONS, ClusterMetrics, metrics_of
 from kraft.metrics.collectors.requests import MAX_SAMPLES, RequestTimes
-from kraft.metrics.exposition import CHUNK, Exposition
+from kraft.metrics.exposition import CHUNK, Exposition, ScrapePace
 from kraft.metrics.rates import WINDOW, RecentRatio
 from kraft.metrics.reference_page import render
 from kraft.metrics.scopes import MetricsScope
@@ -81,12 +81,21 @@ async def test_scrapes_beyond_the_limit_are_refused(start, monkeypatch) -> None:
 
 @pytest.mark.long
 @pytest.mark.cluster
-def test_a_node_starts_without_the_exporter() -> None:
-    check = "import sys, kraft.node; assert not {'kraft.metrics', 'prometheus_client'} & set(sys.modules)"
+def test_a_node_starts_without_the_code_for_scrapes_pushes_and_the_console() -> None:
+    lazy = {
+        "kraft.metrics",
+        "prometheus_client",
+        "kafkawire.protocol.telemetry",
+        "kraft.broker.monitoring.otlp",
+        "kraft.console.guard",
+        "kraft.console.gateway.process",
+    }
+    check = f"import sys, kraft.node; assert not {lazy} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", check], check=True)
 
 
 async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
+    monkeypatch.setattr(exposition, "LONGEST_SLICE", 0)
     monkeypatch.setattr(exposition, "SLICE", 0)
     out = Exposition("strimzi", max_bytes=1)
     rows = ((f'topic="{number}"', [number]) for number in range(10 * CHUNK))
@@ -97,6 +106,25 @@ async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
     assert passes >= 10
     assert Samples(b"".join(await out.finish()).decode())("kafka_topic_partitions") == list(range(CHUNK))
     assert out.dropped == 9 * CHUNK
+
+
+@pytest.mark.parametrize(("others", "expected"), [(0, 0.001), (0.008, 0.002), (1, 0.004)])
+async def test_slices_grow_with_the_other_work_of_the_loop(others: float, expected: float) -> None:
+    now, slices = 0.0, []
+
+    async def scrape() -> None:
+        nonlocal now
+        pace = ScrapePace(lambda: now)
+        for _ in range(200):
+            now += 0.0001
+            await pace.pause()
+
+    scraping = asyncio.create_task(scrape())
+    while not scraping.done():
+        began = now = now + others
+        await asyncio.sleep(0)
+        slices.append(now - began)
+    assert max(slices) == pytest.approx(expected, abs=0.0002)
 
 
 async def test_a_scope_serves_its_cached_text() -> None:

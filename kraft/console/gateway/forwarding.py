@@ -24,7 +24,6 @@ from kraft.events import Events
 
 FINISH_SECONDS: Final = 600.0
 """Time for an idle console to finish plans whose callers have left. A stopping node does not wait."""
-_PATHS: Final = ("/", "/api", r"/api/{rest:[\s\S]*}", "/static/{rest:.*}")
 _NETWORKS: Final = "console.allowed.networks"
 _HOSTS: Final = "console.allowed.hosts"
 
@@ -55,14 +54,8 @@ class ConsoleGateway:
         self._idle_timer: asyncio.TimerHandle | None = None
         self._events = Events("console")
 
-    def mount(self, app: web.Application) -> None:
-        """Add the console's routes. The process ends with the application."""
-        for path in _PATHS:
-            app.router.add_route("*", path, self._answer)
-        app.on_shutdown.append(self._close)  # ends live tails, for which the server would wait
-        app.on_cleanup.append(self._close)
-
-    async def _answer(self, request: web.Request) -> web.StreamResponse:
+    async def answer(self, request: web.Request) -> web.StreamResponse:
+        """Check a request, and forward the request to the process."""
         try:
             self._access.check(request)
             return await self._forward(request)
@@ -112,7 +105,8 @@ class ConsoleGateway:
         if self._process is not None and not self._slots.taken:
             self._process.dismiss(FINISH_SECONDS)
 
-    async def _close(self, _: web.Application) -> None:
+    async def close(self) -> None:
+        """End the process."""
         for process in self._supervisors.values():
             process.dismiss(0)
         await asyncio.gather(*self._supervisors)
