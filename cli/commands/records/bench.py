@@ -12,7 +12,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.terminal.tables import Block, Heading, Styled, Table, count, size
 from kraft.operations.records.bench import BenchOptions, BenchReport, run_bench
-from kraft.operations.records.producing import records_in_words
+from kraft.operations.safe_text import counted
 from kraft.operations.units import format_size, parse_size
 
 noun = Noun()
@@ -49,7 +49,7 @@ def _quantity(text: str) -> Styled:
 def _view(report: BenchReport) -> Iterator[Block]:
     options = report.options
     yield (
-        f"{records_in_words(options.records)} of {format_size(options.size)}, "
+        f"{counted(options.records, 'record')} of {format_size(options.size)}, "
         f"partitions {options.partitions}, replication factor {options.replication_factor}, acks=all"
     )
     yield Heading("Throughput")

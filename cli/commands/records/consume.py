@@ -20,10 +20,10 @@ from cli.frame.nouns import Noun
 from cli.frame.options import Output, TopicName
 from cli.terminal.documents import OutputFormat
 from kraft.operations.errors import FailureKind, OperationError, invalid
-from kraft.operations.records.producing import records_in_words
 from kraft.operations.records.query import RecordFilter, RecordQuery, parse_position
 from kraft.operations.records.scanning.merge import Match
 from kraft.operations.records.scanning.scan import TopicScan
+from kraft.operations.safe_text import counted
 
 noun = Noun()
 
@@ -119,7 +119,7 @@ async def _print(session: Invocation, scan: TopicScan, layout: RecordLayout) -> 
                 _check_reader(terminal.out)
             matches = await anext(steps, None)
     if terminal.is_screen and (is_filtered or not scan.matched):
-        session.note(f"{scan.matched:,} found in {records_in_words(scan.scanned)}")
+        session.note(f"{scan.matched:,} found in {counted(scan.scanned, 'record')}")
 
 
 async def _export(session: Invocation, scan: TopicScan, layout: RecordLayout, path: Path) -> None:
@@ -131,7 +131,7 @@ async def _export(session: Invocation, scan: TopicScan, layout: RecordLayout, pa
                 file.write(text)
                 file.flush()
                 count += len(matches)
-                session.done(f"{records_in_words(count)} written to {path}", key="file")
+                session.done(f"{counted(count, 'record')} written to {path}", key="file")
                 bar.update(scan.done)
     session.note(session.finished["file"])
 

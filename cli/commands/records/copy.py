@@ -25,8 +25,8 @@ from kraft.operations.records.copying.planning import (
     plan_copy,
 )
 from kraft.operations.records.copying.running import CopyReport, apply_copy
-from kraft.operations.records.producing import records_in_words
 from kraft.operations.records.query import RecordQuery, parse_position
+from kraft.operations.safe_text import counted
 
 noun = Noun()
 
@@ -163,7 +163,7 @@ async def _apply(session: Invocation, receiver: Invocation, plan: CopyPlan) -> N
 def _summary(report: CopyReport) -> str:
     guarantee = "exactly once" if report.exactly_once else "at least once"
     created = f" (new topics: {len(report.created)})" if report.created else ""
-    return f"{records_in_words(sum(report.records.values()))} copied {guarantee}{created}"
+    return f"{counted(sum(report.records.values()), 'record')} copied {guarantee}{created}"
 
 
 def _action(topic: TopicCopy) -> str:

@@ -16,9 +16,9 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute, TopicName
 from cli.terminal.tables import Block, Fields, Table
-from kraft.operations.records.producing import records_in_words
 from kraft.operations.records.query import RecordQuery, parse_position
 from kraft.operations.records.replay import ReplayPlan, apply_replay, plan_replay
+from kraft.operations.safe_text import counted
 from kraft.operations.units import format_size, format_time
 
 noun = Noun()
@@ -101,7 +101,7 @@ async def replay(
 
 
 async def _apply(session: Invocation, plan: ReplayPlan, rate: float | None) -> None:
-    session.confirm(f"replay {records_in_words(plan.count)} to {plan.destination}")
+    session.confirm(f"replay {counted(plan.count, 'record')} to {plan.destination}")
     with counted_when_interrupted(session), session.progress("replaying", plan.count) as bar:
         report = await apply_replay(
             session.target, plan, rate=rate, on_progress=lambda scan: bar.update(scan.matched)

@@ -8,7 +8,8 @@ from contextlib import contextmanager
 
 from cli.frame.invocation import Invocation
 from cli.terminal.tables import Block, Table, count
-from kraft.operations.records.producing import ProduceReport, records_in_words
+from kraft.operations.records.producing import ProduceReport
+from kraft.operations.safe_text import counted
 
 
 @contextmanager
@@ -24,7 +25,7 @@ def counted_when_interrupted(session: Invocation) -> Iterator[None]:
 
 def show_written(session: Invocation, report: ProduceReport) -> None:
     """Print the number of records and their offsets."""
-    summary = f"{records_in_words(report.count)} written to {report.topic}"
+    summary = f"{counted(report.count, 'record')} written to {report.topic}"
     session.done(summary)
     rows = [
         (each.partition, count(each.count), each.first_offset, each.last_offset) for each in report.partitions

@@ -14,6 +14,7 @@ from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.operations.errors import FAILURES, OperationError, explain_failure, invalid
 from kraft.operations.records.known_topics import known_topic
+from kraft.operations.safe_text import counted
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import select_partitions
 from kraft.sdk.settings.options import producer_options
@@ -75,11 +76,6 @@ async def close_quietly(producer: IdempotentProducer) -> None:
     await producer.close(wait=False)
 
 
-def records_in_words(count: int) -> str:
-    """`1 record`, `2,000 records`."""
-    return f"{count:,} record{'' if count == 1 else 's'}"
-
-
 class TopicWriter:
     """Writes up to `rate` records a second; an async context manager that flushes on every exit.
 
@@ -134,7 +130,7 @@ class TopicWriter:
         """The numbers of written and of unacknowledged records, as a clause."""
         count = self.report.count
         rest = f", {self._sent - count:,} not acknowledged" if self._sent > count else ""
-        return f"{records_in_words(count)} written to {self._name}{rest}"
+        return f"{counted(count, 'record')} written to {self._name}{rest}"
 
     async def send(self, draft: RecordDraft) -> None:
         """Queue a record. Waits for the rate, and while the buffer is full."""

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
+from kraft.client.cluster import Topic
 from kraft.operations.groups.listing import describe_group
 from kraft.operations.groups.offsets import commit_offsets
 from kraft.operations.records.copying.journal import (
@@ -92,6 +93,25 @@ async def test_unfit_destinations_are_refused_and_a_weaker_guarantee_is_said(cli
     output = await cli.run(f"copy {name} --as {name}-2 --append --no-transactions --execute")
     assert "1 record copied at least once" in output.stdout
     assert "may repeat records" in output.stderr
+
+
+async def test_offsets_that_no_run_copies_are_named(cli, target, name):
+    await fill(target, name, numbered(range(8)))
+    copy = f"copy {name} --as {name}-2"
+    assert "2 records copied" in (await cli.run(f"{copy} --from 2 --until 4 --execute")).stdout
+    assert "offsets 0 to 1 of partition 0 are not copied" in (await cli.run(copy)).stderr
+    assert "offsets 4 to 5 of partition 0 are not copied" in (await cli.run(f"{copy} --from 6")).stderr
+
+
+@pytest.mark.long
+async def test_a_group_with_members_fails_the_command_after_the_records_are_copied(cli, target, name):
+    await fill(target, name, numbered(range(2)))
+    await commit_offsets(target, name, {(name, 0): 1})
+    async with target.client.read(name, group=name) as member:
+        await anext(member)
+        output = await cli.run(f"copy {name} --as {name}-2 --group {name} --execute", status=1)
+    assert "Stop the group's consumers" in output.stderr
+    assert "2 records copied" in output.stderr
 
 
 async def test_a_config_that_the_destination_does_not_know_is_left_out(target, name):
@@ -175,5 +195,7 @@ def test_a_translated_offset_leaves_the_same_records_unread(sources, destination
 
 
 def test_the_journal_keeps_its_stored_form():
+    key = copy_id(Topic("a", False, ()), Topic("b", False, ()), RecordFilter("k"))
+    assert key == "kraft-copy-09f535482253ee81b9486f7b"
     entry = b'{"positions":{"0":9},"runs":{"0":[[5,0,2]]}}'
     assert msgspec.json.encode(CopyCheckpoint({0: 9}, {0: [OffsetRun(5, 0, 2)]})) == entry

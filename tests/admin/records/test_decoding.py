@@ -156,6 +156,7 @@ class Upload:
     file_name: str
 
 
+@pytest.mark.cluster
 @only_apache
 async def test_consume_filters_all_formats_of_a_real_registry(cli, target, name, registry_url):
     await fill(target, name)

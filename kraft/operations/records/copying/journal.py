@@ -87,9 +87,10 @@ async def wait_until_stable(target: Target, name: str, timeout: float) -> bool:
 
 
 class CopyJournal:
-    """Reads the journal. `positions` has the latest positions of each copy that has begun."""
+    """Reads the journal. Each copy that has begun has its first and its latest positions."""
 
     def __init__(self, target: Target) -> None:
+        self.starts: dict[str, dict[int, int]] = {}
         self.positions: dict[str, dict[int, int]] = {}
         self._target = target
         self._offset = 0
@@ -124,6 +125,7 @@ class CopyJournal:
                         (record.key or b"").decode(errors="replace"),
                         _entry(record.value, record.offset),
                     )
+                    self.starts.setdefault(key, entry.positions)
                     self.positions.setdefault(key, {}).update(entry.positions)
                     self._offset = record.offset + 1
                     if on_entry is not None:

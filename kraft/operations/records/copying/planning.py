@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -13,7 +13,7 @@ from kraft.operations.errors import FailureKind, OperationError, invalid, transl
 from kraft.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
 from kraft.operations.records.copying.topic_configs import PINNED_KEYS, TIMESTAMP_TYPE, configs_of_copy
-from kraft.operations.records.query import BEGINNING, RecordQuery
+from kraft.operations.records.query import RecordQuery
 from kraft.operations.records.scanning.ranges import format_cursor, require_online, resolve_ranges
 from kraft.operations.records.scanning.scan import TopicScan
 from kraft.operations.target import Target
@@ -106,12 +106,10 @@ class _Planner(msgspec.Struct, frozen=True):
         if existing is None:
             create, notes = await self._new_topic(topic)
         else:
-            positions = self.journal.positions.get(copy_id(topic, existing, query.filter))
+            key = copy_id(topic, existing, query.filter)
+            positions = self.journal.positions.get(key)
             notes = await self._check_existing(topic, existing, resumes=positions is not None)
-        for each, position in (positions or {}).items():
-            if each in ranges and position < ranges[each].start:
-                cause = "were deleted at the source" if query.start == BEGINNING else "are before the start"
-                notes.append(f"offsets {position} to {ranges[each].start - 1} of partition {each} {cause}")
+            notes += self._gaps(key, ranges)
         left = ranges_after(ranges, positions or {})
         return TopicCopy(
             replace(query, cursor=format_cursor(left)),
@@ -123,6 +121,18 @@ class _Planner(msgspec.Struct, frozen=True):
             positions is not None,
             (*unread, *(f"{name}: {note}" for note in notes)),
         )
+
+    def _gaps(self, key: str, ranges: Mapping[int, range]) -> Iterator[str]:
+        """Name the offsets that neither the earlier runs nor this run copy."""
+        starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, {})
+        for each, span in ranges.items():
+            if gap := range(span.start, starts.get(each, 0)):
+                cause = "the first run began behind them"
+            elif gap := range(positions.get(each, span.start), span.start):
+                cause = "they are deleted, or before the start"
+            else:
+                continue
+            yield f"offsets {gap[0]} to {gap[-1]} of partition {each} are not copied: {cause}"
 
     async def _new_topic(self, topic: Topic) -> tuple[NewTopicCopy, list[str]]:
         admin, before = Admin(self.source.cluster), len(topic.partitions[0].replicas)

@@ -106,12 +106,12 @@ class _Run:
             if self._report.exactly_once and (code := await writer.use_transactions()):
                 self._update(exactly_once=False)
                 self._note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
-            # The positions are final only now that earlier runs are fenced.
+            # The positions are final only after earlier runs are fenced.
             await self._journal.settle()
             await self._journal.read()
-            if key not in self._journal.positions:
-                await writer.commit({})  # tells the next preview whose records the destination has
             ranges = ranges_after(parse_cursor(copy.query.cursor), self._journal.positions.get(key, {}))
+            if key not in self._journal.positions:  # tells the next preview whose records the destination has
+                await writer.commit({each: span.start for each, span in ranges.items()})
             if any(ranges.values()):
                 await self._transfer(copy, ranges, writer)
         await wait_until_stable(self._receiver, copy.destination, self._receiver.patience)
