@@ -29,6 +29,7 @@ SIZE = 1024
 FILTERS = {
     "a string": ("customer.name=customer-77", '.customer.name == "customer-77"'),
     "a number": ("total>9990", ".total > 9990"),
+    "a number, half match": ("total>=5000", ".total >= 5000"),
 }
 """The same condition for `--field` and for jq."""
 
@@ -36,7 +37,8 @@ FILTERS = {
 class _Run(NamedTuple):
     seconds: float
     cpu: float
-    lines: list[bytes]
+    lines: list[int]
+    """The sorted hashes of the printed lines."""
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -76,7 +78,10 @@ def _orders(count: int) -> Iterator[RecordDraft]:
 
 def _run(command: str) -> _Run:
     before, began = resource.getrusage(resource.RUSAGE_CHILDREN), time.perf_counter()
-    output = subprocess.run(command, shell=True, check=True, stdout=subprocess.PIPE).stdout
+    with subprocess.Popen(command, shell=True, stdout=subprocess.PIPE, bufsize=1 << 16) as process:
+        lines = list(map(hash, process.stdout))
+    if process.returncode:
+        raise ClientFailedError(f"status {process.returncode} of {command}")
     seconds, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
     cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    return _Run(seconds, cpu, sorted(output.splitlines()))
+    return _Run(seconds, cpu, sorted(lines))

@@ -37,4 +37,4 @@ def spreadsheet_cell(text: str) -> str:
 
 def counted(count: int, noun: str) -> str:
     """`1 topic`, `2 topics`."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -87,6 +87,8 @@ def _recognised(line: bytes) -> InputFormat:
         raise invalid(
             "the input is not UTF-8 text", "Unpack or convert the file, or pass --input whole or lines."
         )
+    if line.startswith((b"```", b"//", b"# ")):
+        raise invalid("the line looks like a comment", "Delete the line, or pass --input lines to store it.")
     if is_exported(line):
         return InputFormat.RECORDS
     if not _LIKE_JSON.match(line):

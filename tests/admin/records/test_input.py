@@ -38,6 +38,8 @@ def test_a_line_keeps_its_bytes_is_complete_at_once_and_has_a_limit():
         ("auto", b'[{"a":1},{"a":2}]', "a JSON array"),
         ("auto", b'{"key":"a","value":"b"}', "--input records"),
         ("auto", "ab".encode("utf-16-le"), "not UTF-8"),
+        ("auto", b"```jsonl", "a comment"),
+        ("auto", b"// exported today", "a comment"),
         ("json", b'{"a":"\xe4"}', "UTF-8"),
         ("records", b'{"value":["\xe4"]}', "UTF-8"),
         ("records", b'{"key":"a"}', "`value` is missing"),
