@@ -199,3 +199,17 @@ def test_the_journal_keeps_its_stored_form():
     assert key == "kraft-copy-09f535482253ee81b9486f7b"
     entry = b'{"positions":{"0":9},"runs":{"0":[[5,0,2]]}}'
     assert msgspec.json.encode(CopyCheckpoint({0: 9}, {0: [OffsetRun(5, 0, 2)]})) == entry
+
+
+@only_apache
+async def test_records_pass_over_tls_with_a_login(cli, target, name, apache_kafka, tmp_path):
+    await fill(target, name, numbered([0]))
+    address, login = apache_kafka.addresses["SASL_SSL"], tmp_path / "client.properties"
+    login.write_text(
+        f"security.protocol=SASL_SSL\nssl.ca.location={apache_kafka.certificates}/ca.pem\n"
+        f"sasl.mechanism=PLAIN\nsasl.username={USER}\nsasl.password={PASSWORD}\n"
+    )
+    await cli.run(f"copy {name} --as {name}-2 --execute --to {address} --to-config", login)
+    await cli.run(f"produce {name}-2 next -b {address} --command-config", login)
+    output = await cli.run(f"consume {name}-2 --exit -b {address} --command-config", login)
+    assert output.stdout == '{"n":0,"odd":0}\nnext\n'
