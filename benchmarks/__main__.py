@@ -39,6 +39,7 @@ MEASURED = (
 )
 ADMIN = (
     "record_filter",
+    "console_messages",
     "command_start",
     "large_cluster",
     "scrapes",
