@@ -6,6 +6,7 @@ The wanted key occurs once, in the oldest record. Both searches therefore read t
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 import sys
 import time
@@ -38,10 +39,12 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         await _fill(cluster.plan.bootstrap)
         view = f"messages?topic={TOPIC}"
         first, later = [await browser.open(view, '"status"') for _ in range(2)]
+        before = sum(os.times()[2:4])
         consumed = await asyncio.to_thread(_consume, cluster.plan.bootstrap)
+        consume_cpu = sum(os.times()[2:4]) - before  # user and system time of ended children
         with bench.metered("key search", {"console": browser.console_pid()}) as measured:
             found = await browser.open(f"{view}&key={KEY}", VALUE)
-    note = f"the bound is kraft consume --key; the console uses {measured.cpu['console'].total:.1f} CPU-s"
+    note = f"the bound is kraft consume; {measured.cpu['console'].total:.1f} against {consume_cpu:.1f} CPU-s"
     return [
         Figure("messages screen as a node's first page", first, "s", 1, "starts the console's process"),
         Figure(f"messages screen on {RECORDS:,} records", later, "s", 1),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
+from benchmarks.admin.console_screens import measure_console
 from benchmarks.admin.large_scene import large_cluster
 from benchmarks.admin.large_terminal import command_tables, top_views
 from benchmarks.bench import Bench
@@ -13,6 +14,7 @@ from kraft.local_cluster import LocalCluster
 PARTS: list[Callable[[Bench, LocalCluster], Awaitable[Sequence[Figure]]]] = [
     command_tables,
     top_views,
+    measure_console,
 ]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import socket
 import sys
@@ -19,6 +20,8 @@ from kraft.process.parent_exit import die_with_parent
 
 NICENESS: Final = 5
 """Lets the node go first when a search competes for a core."""
+NEW_CONTAINERS: Final = 50_000
+"""The threshold of a garbage collection. With the default, collections take a quarter of a large sample."""
 
 
 async def _serve(settings: ChildSettings, control: socket.socket) -> None:
@@ -37,6 +40,8 @@ def main() -> None:
     settings = msgspec.json.decode(sys.argv[1], type=ChildSettings)
     die_with_parent(settings.parent_pid)
     os.nice(NICENESS)
+    gc.freeze()
+    gc.set_threshold(NEW_CONTAINERS)
     configure_logging(settings.log_format, node_id=settings.node_id)
     with socket.socket(fileno=sys.stdin.fileno()) as control:
         asyncio.run(_serve(settings, control))

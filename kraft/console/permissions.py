@@ -46,4 +46,5 @@ class ConsoleAuthenticator(Protocol):
 class ConsoleAuthorizer(Protocol):
     """Decides on actions. The name EVERY asks whether all resources of the type allow the operation."""
 
-    def allows(self, user: ConsoleUser, action: ResourceAction) -> bool: ...
+    def allows(self, user: ConsoleUser, action: ResourceAction) -> bool:
+        """Decide from memory, since a list asks about each row. As in Kafka, READ should imply DESCRIBE."""
