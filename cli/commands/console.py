@@ -16,6 +16,18 @@ from kraft.operations.errors import FailureKind, OperationError, invalid
 
 DEFAULT_PORT: Final = 8080
 
+Port = Annotated[int, typer.Option(min=0, max=65535, help="Port of the page; 0 takes a free port.")]
+Listen = Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")]
+AllowWrites = Annotated[bool, typer.Option("--allow-writes", help="Let the console change the cluster.")]
+AllowNetwork = Annotated[
+    list[str] | None,
+    typer.Option(metavar="CIDR", help="Callers besides loopback, like 10.0.0.0/8. Repeatable."),
+]
+AllowHost = Annotated[
+    list[str] | None,
+    typer.Option(metavar="NAME", help="Host name in the page's URL, besides localhost. Repeatable."),
+]
+
 noun = Noun()
 
 
@@ -28,21 +40,11 @@ noun = Noun()
 )
 async def console(
     session: Invocation,
-    port: Annotated[
-        int, typer.Option(min=0, max=65535, help="Port of the page; 0 takes a free port.")
-    ] = DEFAULT_PORT,
-    listen: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
-    allow_writes: Annotated[
-        bool, typer.Option("--allow-writes", help="Let the console change the cluster.")
-    ] = False,
-    allow_network: Annotated[
-        list[str] | None,
-        typer.Option(metavar="CIDR", help="Callers besides loopback, like 10.0.0.0/8. Repeatable."),
-    ] = None,
-    allow_host: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME", help="Host name in the page's URL, besides localhost. Repeatable."),
-    ] = None,
+    port: Port = DEFAULT_PORT,
+    listen: Listen = "127.0.0.1",
+    allow_writes: AllowWrites = False,
+    allow_network: AllowNetwork = None,
+    allow_host: AllowHost = None,
 ) -> None:
     """Serve the console for a browser, and its JSON API.
 
