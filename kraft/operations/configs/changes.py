@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.apis import ApiKey
+from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsResponse
 from kafkawire.protocol.configs.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
@@ -32,6 +33,9 @@ RATE_KEYS: Final = ("leader.replication.throttled.rate", "follower.replication.t
 HIDDEN: Final = "(hidden)"
 _UNLISTED: Final = (*RATE_KEYS, "replica.alter.log.dirs.io.max.bytes.per.second", "listener.name.")
 """Prefixes of valid keys that Apache Kafka does not describe."""
+_ADVICE: Final[dict[int, str]] = {
+    ErrorCode.INVALID_REQUEST: "Correct the value. A read-only key needs the broker's file and a restart."
+}
 _SET, _DELETE = 0, 1
 
 
@@ -148,7 +152,10 @@ async def _send(
     except OperationError as error:
         return dict.fromkeys(values, error)
     failed = (each for each in response.responses if each.error_code)
-    return {each.resource_name: refusal(each.error_code, each.error_message) for each in failed}
+    return {
+        each.resource_name: refusal(each.error_code, each.error_message, _ADVICE.get(each.error_code, ""))
+        for each in failed
+    }
 
 
 def _codes(response: IncrementalAlterConfigsResponse) -> list[int]:

@@ -110,7 +110,7 @@ def leaders(evidence: Evidence) -> Iterator[Finding]:
     displaced = Counter(
         each.replicas[0]
         for each in partitions
-        if each.leader != each.replicas[0] and each.replicas[0] in each.isr
+        if each.leader not in (-1, each.replicas[0]) and each.replicas[0] in each.isr
     )
     if idle := [each for each in live if displaced[each.node_id] > MAX_DISPLACED * each.preferred]:
         summary = f"{counted(displaced.total(), 'partition')} not led by the preferred replica."

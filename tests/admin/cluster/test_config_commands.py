@@ -1,0 +1,71 @@
+"""`kraft configs` on both kinds of cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("scope", "argument", "key", "value"),
+    [
+        ("topic", "{}", "min.cleanable.dirty.ratio", "0.250"),
+        ("broker", "2", "log.cleaner.backoff.ms", "15001"),
+        ("cluster", "", "log.cleaner.delete.retention.ms", "86400001"),
+        ("group", "{}", "consumer.session.timeout.ms", "50000"),
+        ("client-metrics", "{}", "interval.ms", "600000"),
+    ],
+)
+def test_a_key_is_set_read_and_unset(request, cli, scope, argument, key, value):
+    name, kind = map(request.getfixturevalue, ("name", "kind"))
+    if (
+        scope == "group"
+        and kind == "apache"
+        and request.getfixturevalue("apache_kafka").version.startswith("3")
+    ):
+        pytest.skip("group configs need Kafka 4")
+    resource = f"--{scope} {argument.format(name)}"
+
+    def own_values() -> list[float]:
+        (found,) = cli.json(f"configs get {resource}")["resources"]
+        return [
+            float(each["value"]) for each in found["configs"] if (each["key"], each["source"]) == (key, scope)
+        ]
+
+    if scope == "topic":
+        cli("topics create", name)
+    cli(f"configs set {resource} {key}={value} --dry-run")
+    assert own_values() == []
+    cli(f"configs set {resource} {key}={value}")
+    assert own_values() == [float(value)]
+    assert key in cli("configs diff --all --every", scope).stdout
+    cli(f"configs unset {resource} {key}")
+    assert own_values() == []
+
+
+def test_topics_are_compared_with_each_other_and_with_the_default(cli, name):
+    cli("topics create -c cleanup.policy=compact -c delete.retention.ms=60000", name)
+    cli("topics create -c cleanup.policy=compact", f"{name}-b")
+    assert cli(f"configs diff --topic {name} --topic {name}-b -o name").stdout == "delete.retention.ms\n"
+    shown = " ".join(cli("configs diff --topic", name).stdout.split())
+    assert f"cleanup.policy {name} compact cleanup.policy (default) delete" in shown
+    assert "60000 (1m)" in cli("configs get --search retention --explain --topic", name).stdout
+
+
+def test_brokers_differ_in_their_identity_only_on_request(cli):
+    assert "node.id" not in cli("configs diff -o name").stdout.split()
+    assert "node.id" in cli("configs diff --all -o name").stdout.split()
+
+
+def test_a_refused_or_unconfirmed_change_changes_nothing(cli, bootstrap, name):
+    cli("topics create", name)
+    cli("configs set retention.ms=1 cleanup.policy=never --topic", name, status=1)
+    cli("context add prod --protected -b", bootstrap)
+    cli("configs set retention.ms=1 --context prod --topic", name, status=7)
+    assert cli.json("topics describe", name)["configs"] == {}
+
+
+@pytest.mark.parametrize("output", ["table", "json"])
+def test_the_value_of_an_unlisted_key_may_be_a_password_and_is_hidden(cli, output):
+    shown = cli("configs set --broker 1 plugin.token=s3cret --force --dry-run -o", output).stdout
+    assert "(hidden)" in shown
+    assert "s3cret" not in shown

@@ -1,0 +1,137 @@
+"""Each rule of the doctor on given evidence. Each next step is run on a real cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.frequent.client_versions import ApiVersionsResponse
+from kraft.operations.cluster.features import feature_list
+from kraft.operations.cluster.log_dirs import BrokerDirectory
+from kraft.operations.cluster.overview import overview_of
+from kraft.operations.doctor.client_rules import membership_changes
+from kraft.operations.doctor.examination import apply_rules
+from kraft.operations.doctor.findings import MAX_COMMAND_TOPICS, Evidence, topic_flags
+from kraft.operations.groups.listing import GroupDetails
+from kraft.operations.groups.members import GroupMember
+from kraft.operations.reassignment.status import PartitionMove
+from kraft.operations.transactions.hanging import PartitionTransaction
+from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, survey
+
+HEALTHY = survey()
+GROUP = GroupDetails("-orders 'eu'", "classic", "Stable", 1, lag=10_001)
+RELEASE = ApiVersionsResponse(0, ((1, 4, 17),), (("metadata.version", 25),), (("metadata.version", 7, 25),))
+RACKS = tuple(replace(each, rack=rack) for each, rack in zip(brokers(), "aab", strict=True))
+THROTTLED = {"orders": {"leader.replication.throttled.replicas": "0:1"}}
+GIB = 1 << 30
+
+
+def evidence(state=HEALTHY, **details: Any) -> Evidence:
+    return Evidence(
+        overview_of(state),
+        "b1:9092",
+        lacks_quorum=state.lacks_quorum,
+        unreachable=state.unreachable,
+        topics=state.topics,
+        **details,
+    )
+
+
+def min_isr(value: int) -> dict[str, dict[str, str]]:
+    return {"orders": {"min.insync.replicas": str(value)}}
+
+
+CASES = [
+    ("critical no-quorum", evidence(survey(quorum=NO_QUORUM))),
+    ("warning controller-down", evidence(survey(quorum=quorum(down=103)))),
+    ("note even-quorum", evidence(survey(quorum=quorum(size=2)))),
+    ("warning broker-fenced", evidence(survey(brokers=brokers(fenced=True)))),
+    ("warning broker-down", evidence(survey(brokers=brokers()[:2]))),
+    ("critical dead-address", evidence(survey(unreachable={3: "refused"}, topics=[]))),
+    ("critical dead-address", evidence(survey(brokers=brokers(host="b1")))),
+    ("note loopback-address", evidence(survey(brokers=brokers(host="localhost")))),
+    (
+        "warning mixed-versions",
+        evidence(features=feature_list({1: RELEASE, 2: RELEASE._replace(versions=((1, 4, 18),))})),
+    ),
+    (
+        "note old-metadata-version",
+        evidence(features=feature_list({1: RELEASE._replace(features=(("metadata.version", 21),))})),
+    ),
+    ("critical disk-failed", evidence(directories=[BrokerDirectory(1, "/d", 0, None, None, "offline")])),
+    ("note disk-full", evidence(directories=[BrokerDirectory(1, "/d", 0, 100 * GIB, 14 * GIB)])),
+    ("warning disk-full", evidence(directories=[BrokerDirectory(1, "/d", 0, 100 * GIB, 0)])),
+    ("warning clock-skew", evidence(clock_skew_ms=-60_000)),
+    ("note future-timestamps", evidence(future_topics=["orders"])),
+    ("critical offline", evidence(survey(topics=orders(leader=-1, isr=(1,))))),
+    ("critical under-min-isr", evidence(survey(topics=orders(isr=(1,)), min_isr={"orders": 2}))),
+    ("warning under-replicated", evidence(survey(topics=orders(isr=(1, 2))))),
+    ("note one-replica", evidence(survey(topics=orders((1,))), configs=min_isr(1))),
+    ("note min-isr-loses-data", evidence(configs=min_isr(1))),
+    ("note min-isr-blocks-writes", evidence(configs=min_isr(3))),
+    ("note min-isr-blocks-writes", evidence(survey(topics=orders((1, 2))), configs=min_isr(2))),
+    ("note unclean-elections", evidence(configs={"orders": {"unclean.leader.election.enable": "true"}})),
+    ("note uneven-leaders", evidence(survey(topics=orders(leader=2)))),
+    ("note uneven-replicas", evidence(survey(topics=orders(count=12)))),
+    ("note one-rack", evidence(survey(brokers=RACKS, topics=orders((1, 2))))),
+    ("note stale-throttles", evidence(configs=THROTTLED)),
+    ("critical hanging-transaction", evidence(hanging=[PartitionTransaction("orders", 0, 1, 7, 1, 0, 0, 0)])),
+    ("warning group-lags", evidence(groups=[GROUP])),
+    ("note group-stopped", evidence(groups=[replace(GROUP, state="Empty")])),
+    ("warning group-flaps", evidence(rebalances={GROUP.group_id: 3})),
+]
+
+
+@pytest.mark.parametrize(("expected", "given"), CASES, ids=[each for each, _ in CASES])
+def test_a_problem_gives_its_finding_and_no_other(expected, given):
+    assert [f"{each.severity} {each.rule}" for each in apply_rules(given)] == [expected]
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        evidence(configs=min_isr(2), clock_skew_ms=900, groups=[replace(GROUP, lag=50)], rebalances={"g": 2}),
+        evidence(features=feature_list({1: RELEASE, 2: RELEASE._replace(versions=((1, 4, 17), (71, 0, 0)))})),
+        evidence(
+            survey(brokers=brokers()[:1], topics=orders((1,), 50), quorum=quorum(size=1)), configs=min_isr(1)
+        ),
+        evidence(
+            survey(topics=orders(isr=(1, 2))),
+            configs=THROTTLED,
+            moves=[PartitionMove("orders", 0, (1, 2), (1, 3))],
+        ),
+    ],
+    ids=["healthy", "optional API", "single node", "reassigning"],
+)
+def test_a_sound_cluster_has_no_finding(given):
+    assert apply_rules(given) == ()
+
+
+@pytest.mark.parametrize(
+    ("members", "epoch", "changes"), [("a", 1, 0), ("abcd", 4, 1), ("b", None, 2), ("a", 5, 4)]
+)
+def test_members_that_start_together_are_one_change(members, epoch, changes):
+    before, after = (
+        replace(GROUP, members=tuple(GroupMember(each, None, "", "", {}) for each in names), epoch=number)
+        for names, number in (("a", 1), (members, epoch))
+    )
+    assert membership_changes(before, after) == changes
+
+
+def test_a_command_names_few_topics():
+    assert topic_flags(map(str, range(99))).count("--topic") == MAX_COMMAND_TOPICS
+
+
+@pytest.mark.long
+async def test_each_next_step_runs(own, offline_cli):
+    await own.start({each: {"broker.rack": "a"} for each in (1, 2, 3)})
+    await offline_cli.run("topics create orders --replication-factor 3")
+    await offline_cli.run("groups reset --topic orders --to end --execute --", GROUP.group_id)
+    absent = {"hanging-transaction": "no open transaction", "old-metadata-version": "does not exist"}
+    for (finding,) in (apply_rules(given) for _, given in CASES):
+        result = await offline_cli.run(
+            finding.command.removeprefix("kraft "), status=int(finding.rule in absent)
+        )
+        assert absent.get(finding.rule, "") in result.stderr

@@ -1,0 +1,120 @@
+"""`kraft reassign` and `kraft elect` on both kinds of cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from cli.embedded import run
+from kraft.operations.errors import OperationError
+from kraft.operations.reassignment.moving import start_moves
+from kraft.operations.reassignment.status import PartitionMove
+from tests.admin.frame.screen import seated
+from tests.admin.support import eventually
+
+NOTHING = {"moves": [], "throttles": {"topics": [], "rates": {}}, "gaps": []}
+
+
+def plan_for(topic: str, *replicas: list[int]) -> str:
+    entries = [{"topic": topic, "partition": index, "replicas": each} for index, each in enumerate(replicas)]
+    return json.dumps({"version": 1, "partitions": entries})
+
+
+def layout(cli, topic: str, field: str = "replicas") -> list[Any]:
+    return [each[field] for each in cli.json("topics describe", topic)["partitions"]]
+
+
+@pytest.fixture
+async def heavy(cli, target, name) -> AsyncIterator[str]:
+    """A partition on broker 1 that takes several fetches to copy."""
+    await cli.run("topics create -p 1 --replication-factor 3", name)
+    await cli.run("reassign apply -", input=plan_for(name, [1]))
+    await target.client.topic(name).send_many([bytes(500_000)] * 12)
+    yield name
+    await cli.run("reassign cancel --topic", name)
+    await cli.run("topics delete", name)
+
+
+def test_a_saved_plan_is_applied_and_rolled_back(cli, name, tmp_path):
+    cli("topics create -p 3 --replication-factor 2", name)
+    before, plan, undo = layout(cli, name), tmp_path / "plan.json", tmp_path / "undo.json"
+    assert "2 new replicas" in cli("reassign plan --drain 3 --topic", name, "--save", plan).stdout
+    cli("reassign apply --dry-run", plan)
+    assert layout(cli, name) == before
+    assert "Removed the throttles" in cli("reassign apply --throttle 1GB", plan, "--rollback", undo).stderr
+    assert [sorted(each) for each in layout(cli, name)] == [[1, 2]] * 3
+    assert cli.json("reassign status") == NOTHING
+    assert "exists" in cli("reassign apply", plan, "--rollback", undo, status=2).stderr
+    cli("reassign apply", undo)
+    assert layout(cli, name) == before
+
+
+def test_leaders_are_evened_out_and_elected(cli, name):
+    cli("topics create -p 3 --replication-factor 3", name)
+    assert "kraft elect" in cli("reassign apply -", input=plan_for(name, *[[1, 2, 3]] * 3)).stderr
+    assert "--execute to elect 2 leaders" in cli("elect --topic", name).stderr
+    cli("elect --execute --topic", name)
+    assert layout(cli, name, "leader") == [1, 1, 1]
+    assert "0 new replicas" in cli("reassign plan --execute --topic", name).stdout
+    cli("elect --execute --topic", name)
+    assert sorted(layout(cli, name, "leader")) == [1, 2, 3]
+
+
+def test_impossible_and_unconfirmed_plans_move_nothing(cli, bootstrap, name):
+    cli("topics create -p 1 --replication-factor 3", name)
+    assert "only 2 brokers" in cli("reassign plan --drain 1 --topic", name, status=2).stderr
+    assert "has no rack" in cli("reassign plan --by rack --topic", name, status=1).stderr
+    assert "broker 9" in cli("reassign apply -", input=plan_for(name, [9]), status=1).stderr
+    assert "no partition 1" in cli("reassign apply -", input=plan_for(name, [1], [1]), status=1).stderr
+    cli("context add prod --protected -b", bootstrap)
+    shrinking = cli("reassign plan --replication-factor 1 --execute --context prod --topic", name, status=7)
+    assert "no replica to spare" in shrinking.stderr
+    assert len(layout(cli, name)[0]) == 3
+
+
+async def test_a_refused_move_leaves_no_throttle(cli, target, name):
+    await cli.run("topics create -p 1 --replication-factor 3", name)
+    with pytest.raises(OperationError, match="0 of 1 partition changed"):
+        await start_moves(target, [PartitionMove(name, 0, (1, 2, 3), (9,))], throttle=1000)
+    assert await cli.run_json("reassign status") == NOTHING
+
+
+def test_a_throttle_holds_a_move_back_until_the_rate_is_raised(cli, heavy):
+    cli("reassign apply - --throttle 1kB --no-wait", input=plan_for(heavy, [2]))
+    assert "is being reassigned" in cli("reassign plan --topic", heavy, status=1).stderr
+    assert "is being reassigned" in cli("reassign apply -", input=plan_for(heavy, [3]), status=1).stderr
+    assert "Throttles" in cli("reassign status").stdout
+    status = cli.json("reassign status --topic", heavy)
+    (move,) = status["moves"]
+    assert move["copied"] < move["size"]
+    assert (move["before"], move["after"], list(status["throttles"]["rates"])) == ([1], [2], ["1", "2"])
+    cli("reassign wait --throttle 1GB --topic", heavy)
+    assert (layout(cli, heavy), layout(cli, heavy, "records")) == ([[2]], [12])
+    assert cli.json("reassign status") == NOTHING
+
+
+@pytest.mark.parametrize(
+    ("is_interrupted", "status", "said"),
+    [(True, 130, "goes on in the cluster"), (False, 1, "another client has cancelled")],
+)
+async def test_a_move_outlasts_ctrl_c_and_ends_by_cancel(
+    cli, heavy, monkeypatch, is_interrupted, status, said
+):
+    monkeypatch.setenv("TERM", "xterm")
+    terminal = seated(plan_for(heavy, [1, 2]))
+    applying = asyncio.create_task(
+        asyncio.to_thread(run, ["reassign", "apply", "-", "--throttle", "1kB"], terminal)
+    )
+    await asyncio.to_thread(eventually, lambda: "of 5.7 MiB" in terminal.err.getvalue())
+    if is_interrupted:
+        terminal.interrupt()
+        await applying
+    assert (await cli.run("reassign cancel --topic", heavy)).stdout == "Cancelled 1 move.\n"
+    assert await applying == status
+    assert said in terminal.err.getvalue()
+    assert await asyncio.to_thread(layout, cli, heavy) == [[1]]
+    assert await cli.run_json("reassign status") == NOTHING
