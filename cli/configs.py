@@ -7,13 +7,14 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from cli.output import announce, counted
+from cli.output import announce
 from kafkawire.errors import KafkaError
 from kraft.complaints import MISUSE, complain
 from kraft.config import ConfigError, ListenerAddress, NodeConfig, Setting, build_config
 from kraft.config.machine import MachineDefaults
 from kraft.config.reader import SettingsReader
 from kraft.config.sources import collect_settings
+from kraft.operations.safe_text import counted
 from metadata.configs.keys import (
     TOPIC_KEYS,
     ConfigLayers,

@@ -14,11 +14,12 @@ from pathlib import Path
 
 import msgspec
 
-from cli.output import announce, counted
+from cli.output import announce
 from kraft.complaints import MISUSE, complain, complaints_in
 from kraft.config import ConfigError
 from kraft.config.sources import from_assignments
 from kraft.local_cluster import DEVELOPMENT_SETTINGS, HOST, PLACED, ClusterPlan, LocalCluster, plan_cluster
+from kraft.operations.safe_text import counted
 from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties

@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 import sys
 
-from kraft.operations.safe_text import counted as counted  # noqa: PLC0414
-
 
 def discard_output() -> None:
     """Send further output nowhere, including the buffer that Python flushes at exit."""

@@ -7,11 +7,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from benchmarks.admin.console_screens import measure_console
 from benchmarks.admin.large_scene import large_cluster
 from benchmarks.admin.large_terminal import command_tables, top_views
+from benchmarks.admin.watcher_cost import measure_watcher
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure
 from kraft.local_cluster import LocalCluster
 
 PARTS: list[Callable[[Bench, LocalCluster], Awaitable[Sequence[Figure]]]] = [
+    measure_watcher,
     command_tables,
     top_views,
     measure_console,

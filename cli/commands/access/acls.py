@@ -11,10 +11,10 @@ from cli.frame.completion import complete_groups, complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute
-from cli.output import counted
 from cli.terminal.tables import Styled, Table
 from kraft.operations.access import acls
 from kraft.operations.access.acl_selection import CLUSTER_NAME, Acl, AclSelection
+from kraft.operations.safe_text import counted
 
 noun = Noun()
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from cli.output import counted
 from cli.terminal.tables import Block, Cell, Fields, Heading, Styled, Table, count
 from kraft.operations.groups.listing import GroupDetails
 from kraft.operations.groups.members import SHARE
 from kraft.operations.groups.reset import ResetPlan
 from kraft.operations.groups.reset_goals import OffsetChange
+from kraft.operations.safe_text import counted
 
 _STATE_STYLES: Final = {"stable": "green", "empty": "dim", "dead": "dim"}
 

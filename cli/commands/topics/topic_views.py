@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from cli.output import counted
 from cli.terminal.tables import Block, Cell, Styled, Table, count, ids, size
+from kraft.operations.safe_text import counted
 from kraft.operations.topics.listing import PartitionDetail, TopicDetail, TopicSummary
 
 _MOST_LEADERS: Final = 6

@@ -14,11 +14,11 @@ from cli.frame.completion import complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute, TopicName, assignments
-from cli.output import counted
 from cli.terminal.documents import OutputFormat
 from cli.terminal.tables import Block, Table, count
 from kraft.clock import SystemClock
 from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.operations.safe_text import counted
 from kraft.operations.topics import changes, removal
 from kraft.operations.topics.listing import TopicList, describe_topic, summarize_topics
 from kraft.operations.topics.lookup import fetch_topics

@@ -31,7 +31,7 @@ NewValues = Mapping[str, Mapping[str, str | None]]
 
 RATE_KEYS: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 HIDDEN: Final = "(hidden)"
-_UNLISTED: Final = (*RATE_KEYS, "replica.alter.log.dirs.io.max.bytes.per.second", "listener.name.")
+_UNLISTED: Final = (*RATE_KEYS, "listener.name.")
 """Prefixes of valid keys that Apache Kafka does not describe."""
 _ADVICE: Final[dict[int, str]] = {
     ErrorCode.INVALID_REQUEST: "Correct the value. A read-only key needs the broker's file and a restart."
@@ -108,6 +108,8 @@ async def apply_config_change(target: Target, plan: ConfigPlan) -> None:
 
 def require_keys(scope: ConfigScope, keys: Collection[str], known: Collection[str], advice: str = "") -> None:
     """Raise OperationError with the nearest key, if a key is not `known`."""
+    if scope is ConfigScope.CLIENT_METRICS:
+        return  # Kafka 3 describes only the keys that are set, and refuses unknown keys itself
     for key in keys:
         if key not in known and not key.startswith(_UNLISTED):
             near = suggestion(key, known) or "`kraft configs get --all` lists the keys."

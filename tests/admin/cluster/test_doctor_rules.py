@@ -130,7 +130,7 @@ async def test_each_next_step_runs(own, offline_cli):
     await offline_cli.run("topics create orders --replication-factor 3")
     await offline_cli.run("groups reset --topic orders --to end --execute --", GROUP.group_id)
     absent = {"hanging-transaction": "no open transaction", "old-metadata-version": "does not exist"}
-    for (finding,) in (apply_rules(given) for _, given in CASES):
+    for finding in {each.command: each for _, given in CASES for each in apply_rules(given)}.values():
         result = await offline_cli.run(
             finding.command.removeprefix("kraft "), status=int(finding.rule in absent)
         )

@@ -7,7 +7,7 @@ import random
 from collections import Counter
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -21,6 +21,7 @@ from kraft.operations.reassignment.placement import (
 )
 from kraft.operations.reassignment.plan_files import parse_plan_file
 
+REPEATABLE = settings(derandomize=True)
 SEEDS = st.integers(0, 2**32)
 
 
@@ -48,6 +49,7 @@ def moved(partitions: list[PlacedPartition], placed: list[tuple[int, ...]]) -> l
     return [replace(old, replicas=new) for old, new in zip(partitions, placed, strict=True)]
 
 
+@REPEATABLE
 @given(SEEDS, st.sampled_from(Balance), st.frozensets(st.just(0)), st.none() | st.integers(1, 3))
 def test_a_plan_is_valid_uses_all_racks_and_is_final(seed, balance, drain, factor):
     partitions, racks = scene(seed, "abc")
@@ -61,6 +63,7 @@ def test_a_plan_is_valid_uses_all_racks_and_is_final(seed, balance, drain, facto
     assert place_replicas(moved(partitions, placed), racks, goal) == placed
 
 
+@REPEATABLE
 @given(SEEDS)
 def test_counts_become_even_with_the_fewest_copies(seed):
     partitions, racks = scene(seed)
@@ -73,6 +76,7 @@ def test_counts_become_even_with_the_fewest_copies(seed):
     )
 
 
+@REPEATABLE
 @given(SEEDS)
 def test_sizes_end_within_one_partition_of_each_other_and_never_get_worse(seed):
     partitions, racks = scene(seed)
@@ -86,6 +90,7 @@ def test_sizes_end_within_one_partition_of_each_other_and_never_get_worse(seed):
     assert max(after) - min(after) <= largest + SIZE_TOLERANCE * sum(after) / len(after)
 
 
+@REPEATABLE
 @given(SEEDS, st.none() | st.integers(1, 3))
 def test_a_drain_or_a_new_factor_copies_only_missing_replicas(seed, factor):
     partitions, racks = scene(seed, "ab")

@@ -40,7 +40,8 @@ async def heavy(cli, target, name) -> AsyncIterator[str]:
 
 
 def test_a_saved_plan_is_applied_and_rolled_back(cli, name, tmp_path):
-    cli("topics create -p 3 --replication-factor 2", name)
+    cli("topics create -p 3 --replication-factor 3", name)
+    cli("reassign apply -", input=plan_for(name, [1, 2], [2, 3], [3, 1]))
     before, plan, undo = layout(cli, name), tmp_path / "plan.json", tmp_path / "undo.json"
     assert "2 new replicas" in cli("reassign plan --drain 3 --topic", name, "--save", plan).stdout
     cli("reassign apply --dry-run", plan)
@@ -55,11 +56,13 @@ def test_a_saved_plan_is_applied_and_rolled_back(cli, name, tmp_path):
 
 def test_leaders_are_evened_out_and_elected(cli, name):
     cli("topics create -p 3 --replication-factor 3", name)
-    assert "kraft elect" in cli("reassign apply -", input=plan_for(name, *[[1, 2, 3]] * 3)).stderr
-    assert "--execute to elect 2 leaders" in cli("elect --topic", name).stderr
+    cli("reassign apply -", input=plan_for(name, *[[1, 2, 3]] * 3))
     cli("elect --execute --topic", name)
     assert layout(cli, name, "leader") == [1, 1, 1]
-    assert "0 new replicas" in cli("reassign plan --execute --topic", name).stdout
+    evened = cli("reassign plan --execute --topic", name)
+    assert "0 new replicas" in evened.stdout
+    assert "kraft elect" in evened.stderr
+    assert "--execute to elect 2 leaders" in cli("elect --topic", name).stderr
     cli("elect --execute --topic", name)
     assert sorted(layout(cli, name, "leader")) == [1, 2, 3]
 

@@ -92,6 +92,7 @@ async def find_and_abort(cli, target: Target, topic: str) -> None:
     await cli.run(search)  # too young for the default age
     abort = (await cli.run(search, "--older-than", 0, status=3)).rows[-1].removeprefix("kraft ")
     assert abort == f"transactions abort --topic {topic} --partition 0 --start-offset 10"
+    assert abort in (await cli.run("doctor --transaction-age 0 --observe 0", status=4)).stdout
     await cli.run(abort)
     await wait_for_stable_offset(target, topic, 10)
     await cli.run(abort, "--execute")

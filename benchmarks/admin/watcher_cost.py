@@ -1,0 +1,42 @@
+"""The CPU that the watcher of `kraft top` and the console costs on the large cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Sequence
+
+from benchmarks.bench import Bench, Measured, node_pids
+from benchmarks.figures import Figure
+from kraft.local_cluster import LocalCluster
+from kraft.operations.target import Target
+from kraft.operations.watching.watcher import ClusterWatcher
+
+
+async def measure_watcher(bench: Bench, cluster: LocalCluster) -> Sequence[Figure]:
+    """Meter whole intervals between measurements, and subtract the idle cluster."""
+    pids = {"watcher": os.getpid(), **node_pids(cluster)}
+    intervals = bench.rounds(2, 1)
+    async with Target(cluster.plan.bootstrap) as target, asyncio.TaskGroup() as group:
+        watcher = ClusterWatcher(target)
+        running = group.create_task(watcher.run())
+        await _measurements(watcher, 1)
+        with bench.metered("watched", pids) as watched:
+            await _measurements(watcher, intervals)
+        running.cancel()
+    with bench.metered("unwatched", pids) as idle:
+        await asyncio.sleep(60)
+    note = f"brokers included; offsets and groups every {watched.seconds / intervals:.0f} s"
+    return [Figure("watcher: CPU", _percent(watched) - _percent(idle), "% of a core", 2, note)]
+
+
+async def _measurements(watcher: ClusterWatcher, count: int) -> None:
+    """Wait for `count` measurements after the current measurement."""
+    seen = {(await watcher.current()).measured_ms}
+    while len(seen) <= count:
+        await watcher.changed()
+        seen.add((await watcher.current()).measured_ms)
+
+
+def _percent(measured: Measured) -> float:
+    return 100 * sum(each.total for each in measured.cpu.values()) / measured.seconds
