@@ -16,7 +16,7 @@ SELECTED := -m 'not long and not tools'
 APACHE_TESTS := tests/sdk tests/docs tests/metrics
 SOURCES := $(patsubst %/__init__.py,%,$(wildcard */__init__.py))
 
-.PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint bench pictures interop bytecode lock clean
+.PHONY: demo test test-long test-tools test-apache test-apache-sdk test-apache-admin test-apache-oldest test-lowest pytest lint lint-console bench pictures interop bytecode lock clean
 
 $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
@@ -56,6 +56,10 @@ lint: $(TOOLS)
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
+# The console's JavaScript and CSS. ARGS=--write formats them.
+lint-console: $(TOOLS)
+	$(BIN)/python -m tests.admin.console.lint $(filter --write,$(ARGS))
+
 test: lint pytest
 
 pytest: $(TOOLS) bytecode
@@ -65,7 +69,7 @@ test-long:
 	$(MAKE) pytest SELECTED="-m long"
 
 # The console in a browser, the metrics in Prometheus, and `kraft top` in a terminal.
-test-tools:
+test-tools: lint-console
 	$(MAKE) pytest SELECTED="-m tools"
 
 # Tests against Apache Kafka and a schema registry. Both need Java 17, and Maven fetches them to ~/.cache/kraft-node.

@@ -3,7 +3,7 @@
 export const UNKNOWN = "–";
 
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
-const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
+const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const SIZE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 const DURATION_UNITS = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 });
 
@@ -21,7 +21,7 @@ export const count = ifKnown(WHOLE.format);
 export const compact = ifKnown(COMPACT.format);
 
 /** A number per second: 12.3K/s. */
-export const rate = ifKnown((value) => `${compact(value)}/s`);
+export const rate = ifKnown((value) => value > 0 && value < 0.1 ? "<0.1/s" : `${compact(Math.round(value * 10) / 10)}/s`);
 
 /** A number of bytes: 1.5 MiB. */
 export const size = ifKnown((bytes) => {

@@ -53,7 +53,7 @@ export function openShortcuts() {
 
 /** @param {KeyboardEvent} event */
 function actionOf(event) {
-  if (event.altKey || event.isComposing || document.querySelector("dialog")) return null;
+  if (event.altKey || event.isComposing || document.querySelector("dialog[open]")) return null;
   if (event.ctrlKey || event.metaKey) return event.key === "k" && openFinder;
   const [field] = all(":is(input:not([type=checkbox]), textarea, select):focus");
   if (event.key === "Escape")

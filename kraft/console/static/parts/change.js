@@ -81,7 +81,8 @@ class ChangeForm {
       await this.#step(values);
     } catch (error) {
       this.#problem = asProblem(error);
-      this.#preview = null;
+      // Without an answer the plan may have run. The server applies the same plan only once, unlike a new plan.
+      if (this.#problem.status) this.#preview = null;
       if (writes && this.closed.aborted) toast(`${this.change.title} failed: ${this.#problem.message}`);
     }
     if (writes) reloadAll();

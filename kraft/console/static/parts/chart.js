@@ -15,7 +15,7 @@ const STRETCHED = { viewBox: "0 0 100 100", preserveAspectRatio: "none" };
  * @type {(label: string, points: Point[], format: Format) => View}
  */
 export function chart(label, points, format) {
-  if (points.length < 2) return h("p.chart-pending", {}, "The chart begins with the second measurement.");
+  if (points.length < 2) return h("p.chart-pending", {}, "Collecting the first measurements…");
   const pointer = keep(`chart ${label}`, () => ({ x: /** @type {number | null} */ (null) }));
   const peak = Math.max(...points.map(([, value]) => value));
   const top = axisTop(peak);

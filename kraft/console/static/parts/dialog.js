@@ -30,16 +30,17 @@ export function closeDialog() {
 
 export function dialogView() {
   if (!current) return null;
+  const { id, title, body } = current;
   return h(
     "dialog",
     {
-      key: current.id,
+      key: id,
       "aria-labelledby": "dialog-title",
       mounted: (dialog) => dialog.showModal(),
-      oncancel: closeDialog,
+      onclose: () => current?.id === id && closeDialog(),
     },
-    h("h2", { id: "dialog-title" }, current.title),
-    current.body(),
+    h("h2", { id: "dialog-title" }, title),
+    body(),
     iconButton("close", "Close", closeDialog, { class: "close" }),
   );
 }

@@ -14,7 +14,8 @@ import { gapNotice, loaded } from "../../parts/states.js";
 import { table } from "../../parts/table.js";
 import { allKeys } from "./all_keys.js";
 
-const SHOWN_NAMES = 6;
+const UNFOLDED_NAMES = 3;
+const FOLDED_NAMES = 100;
 const SHOWN_VARIANTS = 20;
 
 export function configurationScreen() {
@@ -94,10 +95,7 @@ function isUnequal({ variants, is_identity }) {
 }
 
 /** @type {(difference: Api.ConfigDifference, comparison: Api.ConfigComparison) => Content} */
-function variantsView({ key, variants, sensitive }, { scope }) {
-  /** @param {string} name */
-  const owner = (name) =>
-    h("a", { href: link("configuration", { [scope]: name }) }, scope === "broker" ? `broker ${name}` : name);
+function variantsView({ key, variants, sensitive }, comparison) {
   const lines = variants
     .slice(0, SHOWN_VARIANTS)
     .map(({ value, names, is_default }) =>
@@ -110,7 +108,7 @@ function variantsView({ key, variants, sensitive }, { scope }) {
           configValue(key, value, sensitive),
           is_default && h("small", {}, " default"),
         ),
-        h("span", {}, firstOf(names, SHOWN_NAMES, owner)),
+        h("div", {}, owners(names, comparison)),
       ),
     );
   return [
@@ -118,4 +116,15 @@ function variantsView({ key, variants, sensitive }, { scope }) {
     variants.length > SHOWN_VARIANTS &&
       muted(`and ${plural(variants.length - SHOWN_VARIANTS, "other value")}`),
   ];
+}
+
+/**
+ * The brokers or topics that share a value. Many names are folded.
+ * @type {(names: string[], comparison: Api.ConfigComparison) => Content}
+ */
+function owners(names, { scope, names: compared }) {
+  const links = firstOf(names, FOLDED_NAMES, (name) => h("a", { href: link("configuration", { [scope]: name }) }, scope === "broker" ? `broker ${name}` : name));
+  const all = names.length > 1 && names.length === compared.length;
+  if (!all && names.length <= UNFOLDED_NAMES) return links;
+  return h("details", {}, h("summary.muted", {}, all && "all ", plural(names.length, scope)), links);
 }

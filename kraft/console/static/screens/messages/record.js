@@ -23,7 +23,7 @@ export function recordPanel(topic, id) {
   const url = apiUrl("topics", topic, "records", partition, offset) + queryString(formats());
   return h(
     "section.panel.record",
-    { "aria-label": "Record", tabindex: -1, mounted: (section) => section.focus({ preventScroll: true }) },
+    { "aria-label": "Record", tabindex: -1, mounted: reveal },
     h(
       "div.panel-head",
       {},
@@ -33,6 +33,15 @@ export function recordPanel(topic, id) {
     // A record never changes, so a large value is formatted once.
     loaded(resource(url), (record) => keep(`view of ${url}`, () => recordView(record))),
   );
+}
+
+/**
+ * Focuses the panel. A panel beside the list must not scroll the list.
+ * @param {HTMLElement} section
+ */
+function reveal(section) {
+  if (getComputedStyle(section).position !== "sticky") scrollTo(0, 0);
+  section.focus({ preventScroll: true });
 }
 
 function close() {

@@ -73,7 +73,7 @@ export function tailResults(topic) {
   const state = tail.paused
     ? badge("paused")
     : problem
-      ? badge("reconnecting", "warn")
+      ? badge("interrupted", "warn")
       : badge("live", "good");
   const pause = button(
     tail.paused ? [icon("play"), "Resume"] : [icon("pause"), "Pause"],

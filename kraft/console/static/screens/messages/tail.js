@@ -7,6 +7,7 @@ import { hasConditions, selection } from "./query.js";
 import { LISTED_CHARACTERS, PAGE_RECORDS, Search } from "./search.js";
 
 const FRAME_MS = 500;
+const BAD_REQUEST = 400;
 const RETRY_MS = 3000;
 /** After this many records the tail jumps to the end, so a busy topic cannot leave the tail behind. */
 const RECORDS_BEFORE_JUMP = 1000;
@@ -51,6 +52,7 @@ export class Tail {
 
   #schedule() {
     if (this.search.problem) redraw();
+    if (this.search.problem?.status === BAD_REQUEST) return;
     this.#timer ||= setTimeout(() => this.#advance(), this.search.problem ? RETRY_MS : FRAME_MS);
   }
 

@@ -8,6 +8,7 @@ import { badge, muted } from "../../parts/page.js";
 
 /** Formats that the server decodes to JSON. */
 const STRUCTURED = new Set(["json", "msgpack", "avro", "protobuf", "json-schema"]);
+const MEMBER_NAME = /([{,] ?"[^"]*":)/;
 /** Longer text gets no colours, because each token is an element. */
 const MAX_HIGHLIGHTED = 20_000;
 
@@ -17,10 +18,9 @@ const MAX_HIGHLIGHTED = 20_000;
  */
 export function valueLine({ format, text, problem, truncated }, sought = "") {
   const mark = problem ? badge("broken", "warn") : format === "binary" && badge("binary");
+  const show = STRUCTURED.has(format) ? withDimmedNames : marked;
   const parts = (sought ? text.split(sought) : [text]).map((part, index) => [
-    index > 0 && h("mark", {}, sought),
-    marked(part),
-  ]);
+    index > 0 && h("mark", {}, sought), show(part)]);
   return h("div.value-line", {}, mark, text ? parts : absence(format), truncated && "…");
 }
 
@@ -32,6 +32,14 @@ export function valueText({ format, text }) {
   const tokens = jsonTokens(text);
   if (plain) return tokens.map((token) => token.text).join("");
   return tokens.map((token) => h("span", { class: `json-${token.kind}` }, marked(token.text)));
+}
+
+/**
+ * Dims the names in JSON, which repeat in each row, so that the values stand out.
+ * @param {string} json
+ */
+function withDimmedNames(json) {
+  return json.split(MEMBER_NAME).map((part, index) => (index % 2 ? muted(marked(part)) : marked(part)));
 }
 
 /** @param {string} format */

@@ -1,0 +1,72 @@
+"""The cluster screen, while the cluster works and while the cluster fails."""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+from axe_playwright_python.async_playwright import Axe
+from playwright.async_api import Page, expect
+
+from kraft.console.state import ConsoleOptions
+from kraft.local_cluster import HOST, plan_cluster
+from kraft.operations.target import Target
+from kraft.operations.topics.changes import create_topic
+from tests.admin.console.browser.chromium import console_page, visit
+from tests.admin.console.browser.gestures import (
+    button,
+    figure,
+    link,
+    rows,
+)
+from tests.admin.support import PATIENCE
+from tests.own_nodes import OwnNodes
+from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+
+pytestmark = pytest.mark.tools
+
+
+async def test_the_picture_has_nodes_rates_and_findings(page: Page, topic: str) -> None:
+    await visit(page, "")
+    await expect(page.get_by_role("list", name="Brokers").get_by_role("heading")).to_have_text(
+        ["Broker 1", "Broker 2", "Broker 3"]
+    )
+    await expect(page.get_by_role("list", name="Controllers")).to_contain_text("active")
+    await expect(page.get_by_role("list", name="Findings")).to_contain_text("kraft reassign")
+    for _ in range(2):
+        async with page.expect_response("**/*fresh=true"):
+            await button(page, "Measure again").click()
+    await expect(page.get_by_role("img", name="Records a second")).to_be_visible()
+
+
+async def test_the_screen_follows_a_cluster_that_starts_degrades_and_stops(tmp_path: Path) -> None:
+    plan = plan_cluster(1, 2, tmp_path)
+    _, survivor, victim = plan.nodes
+    async with AsyncExitStack() as stack:
+        nodes = OwnNodes(plan, await stack.enter_async_context(AsyncExitStack()), tmp_path, STEADY_SETTINGS)
+        target = Target(plan.bootstrap, timeout=5)
+        stack.push_async_callback(target.close)
+        page = await stack.enter_async_context(console_page(target, ConsoleOptions()))
+        await visit(page, "#/topics")
+        await expect(page.get_by_role("alert")).to_contain_text(HOST)
+
+        await nodes.start(plan.nodes)
+        await expect(page.get_by_text("No topics yet")).to_be_visible()
+        async with Target(plan.bootstrap, timeout=PATIENCE) as patient:
+            await create_topic(patient, "orders", partitions=2, replication_factor=2)
+        await link(page, "Cluster").click()
+        await expect(page.get_by_text("1 leading")).to_have_count(2)
+
+        await nodes.stop(victim)
+        await expect(figure(page, "Brokers up")).to_have_text("1 of 2")
+        await expect(page.get_by_role("list", name="Events")).to_contain_text(
+            f"broker {survivor.node_id} leads orders"
+        )
+        await expect(rows(page, "Lagging replicas")).to_contain_text([f"{victim.node_id} lagging"] * 2)
+        await expect(page.locator(".timeline circle").first).to_be_visible()
+        assert (await Axe().run(page)).response["violations"] == []
+
+        await nodes.stop(survivor)
+        await expect(page.get_by_text("The cluster does not answer")).to_be_visible()
+        await expect(figure(page, "Partitions")).to_be_visible()

@@ -1,0 +1,110 @@
+"""The groups screen shows lag, and resets offsets only after a preview."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from playwright.async_api import Page, expect
+
+import kraft
+from kraft.console.state import ConsoleOptions
+from kraft.local_cluster import HOST, ClusterPlan
+from kraft.operations.groups.listing import describe_group
+from kraft.operations.groups.offsets import commit_offsets
+from kraft.operations.target import Target
+from tests.admin.console.browser.chromium import browsing, console_page, visit
+from tests.admin.console.browser.gestures import (
+    button,
+    confirm,
+    figure,
+    fill,
+    link,
+    open_dialog,
+    preview,
+    record_keys,
+    rows,
+)
+from tests.admin.support import only_kraft
+
+pytestmark = pytest.mark.tools
+
+
+async def test_lag_is_charted_and_a_reset_is_previewed(page: Page, target: Target, orders: str) -> None:
+    group = f"<b>{orders}/a?b#c&d 100%"
+    await commit_offsets(target, group, {(orders, 0): 10, (orders, 1): 10})
+    await visit(page, f"#/groups?filter={orders}&lagging=true")
+    async with page.expect_response("**/*fresh=true"):
+        await button(page, "Measure again").click()
+    await link(page, group).click()
+    await expect(page.get_by_role("img", name=re.compile("Lag since .* latest 40"))).to_be_visible()
+
+    dialog = await open_dialog(page, "Reset offsets")
+    await preview(dialog)
+    await expect(figure(dialog, "Read again")).to_have_text("20")
+    await page.keyboard.press("Enter")
+    await dialog.get_by_label("Move").select_option("To a time")
+    await expect(button(dialog, "Reset offsets")).to_be_hidden()
+    await fill(dialog, {"Time": "2025-01-01 12:56"})
+    await preview(dialog)
+    await expect(figure(dialog, "Skipped")).to_have_text("36")
+    assert (await describe_group(target, group)).lag == 40
+    await confirm(dialog, "Reset offsets")
+    await expect(figure(page, "Lag")).to_have_text("4")
+
+    await link(page, "28").first.click()
+    await expect(record_keys(page)).to_have_text(["order-56", "order-58"])
+
+
+@only_kraft
+async def test_a_group_with_members_cannot_be_reset(
+    page: Page, bootstrap: str, orders: str, billing: str
+) -> None:
+    async with (
+        kraft.connect(bootstrap, client_id="till") as client,
+        client.topic(orders).read(group=billing) as records,
+    ):
+        await records.assigned()
+        await visit(page, f"#/groups?group={billing}")
+        await expect(rows(page, "Members")).to_have_text([re.compile(f"till.*{orders}: 0, 1")])
+        dialog = await open_dialog(page, "Reset offsets")
+        await preview(dialog)
+        await expect(dialog).to_contain_text("Stop its consumers")
+        await expect(button(dialog, "Reset offsets")).to_be_disabled()
+
+
+@only_kraft
+async def test_a_node_serves_a_read_only_console(kraft_plan: ClusterPlan, orders: str, billing: str) -> None:
+    async with browsing(f"http://{HOST}:{kraft_plan.nodes[-1].node_port}/") as page:
+        for view in (
+            "topics",
+            f"topics?topic={orders}",
+            f"messages?topic={orders}",
+            f"configuration?topic={orders}",
+        ):
+            await visit(page, f"#/{view}")
+            await expect(button(page, "Read-only")).to_be_visible()
+            await expect(
+                page.get_by_role("button", name=re.compile("Create|Alter|Delete|Produce|Edit"))
+            ).to_have_count(0)
+        await visit(page, f"#/groups?group={billing}")
+        dialog = await open_dialog(page, "Reset offsets")
+        await preview(dialog)
+        await expect(dialog).to_contain_text("console.writes.enable")
+        await expect(button(dialog, "Reset offsets")).to_be_disabled()
+
+
+@only_kraft
+async def test_a_protected_cluster_asks_for_its_name(target: Target, billing: str) -> None:
+    async with console_page(
+        target, ConsoleOptions(name="prod", colour="red", protected=True, writable=True)
+    ) as page:
+        await visit(page, f"#/groups?group={billing}")
+        dialog = await open_dialog(page, "Reset offsets")
+        await preview(dialog)
+        await dialog.get_by_label("Type its name").fill("test")
+        await button(dialog, "Reset offsets").click()
+        await expect(dialog.locator("input:invalid")).to_be_focused()
+        await dialog.get_by_label("Type its name").fill("prod")
+        await confirm(dialog, "Reset offsets")
+        await expect(figure(page, "Lag")).to_have_text("60")
