@@ -21,7 +21,9 @@ export const count = ifKnown(WHOLE.format);
 export const compact = ifKnown(COMPACT.format);
 
 /** A number per second: 12.3K/s. */
-export const rate = ifKnown((value) => value > 0 && value < 0.1 ? "<0.1/s" : `${compact(Math.round(value * 10) / 10)}/s`);
+export const rate = ifKnown((value) =>
+  value > 0 && value < 0.1 ? "<0.1/s" : `${compact(Math.round(value * 10) / 10)}/s`,
+);
 
 /** A number of bytes: 1.5 MiB. */
 export const size = ifKnown((bytes) => {

@@ -9,7 +9,7 @@ import { iconButton } from "./controls.js";
 let current = null;
 let lastId = 0;
 
-addEventListener("hashchange", closeDialog);
+addEventListener("popstate", closeDialog);
 
 /**
  * Opens a dialog, and returns a signal that aborts when the dialog closes.

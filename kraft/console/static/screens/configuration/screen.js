@@ -123,7 +123,9 @@ function variantsView({ key, variants, sensitive }, comparison) {
  * @type {(names: string[], comparison: Api.ConfigComparison) => Content}
  */
 function owners(names, { scope, names: compared }) {
-  const links = firstOf(names, FOLDED_NAMES, (name) => h("a", { href: link("configuration", { [scope]: name }) }, scope === "broker" ? `broker ${name}` : name));
+  const links = firstOf(names, FOLDED_NAMES, (name) =>
+    h("a", { href: link("configuration", { [scope]: name }) }, scope === "broker" ? `broker ${name}` : name),
+  );
   const all = names.length > 1 && names.length === compared.length;
   if (!all && names.length <= UNFOLDED_NAMES) return links;
   return h("details", {}, h("summary.muted", {}, all && "all ", plural(names.length, scope)), links);

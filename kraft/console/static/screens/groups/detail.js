@@ -28,7 +28,7 @@ const MEMBER_COLUMNS = [
   },
   {
     title: "Assignment",
-class: "name half",
+    class: "name half",
     cell: (row) =>
       firstOf(Object.entries(row.assignment), 5, ([topic, partitions]) => [
         `${topic}: `,

@@ -20,7 +20,9 @@ export function valueLine({ format, text, problem, truncated }, sought = "") {
   const mark = problem ? badge("broken", "warn") : format === "binary" && badge("binary");
   const show = STRUCTURED.has(format) ? withDimmedNames : marked;
   const parts = (sought ? text.split(sought) : [text]).map((part, index) => [
-    index > 0 && h("mark", {}, sought), show(part)]);
+    index > 0 && h("mark", {}, sought),
+    show(part),
+  ]);
   return h("div.value-line", {}, mark, text ? parts : absence(format), truncated && "…");
 }
 
