@@ -101,6 +101,7 @@ bench: $(TOOLS) bytecode
 # The pictures of README, from a small cluster with live traffic.
 pictures: $(TOOLS) bytecode
 	$(BIN)/python -m tests.admin.top.picture
+	$(BIN)/python -m tests.admin.console.browser.pictures
 
 interop: $(TOOLS) bytecode
 	$(BIN)/python -m interop $(ARGS)
