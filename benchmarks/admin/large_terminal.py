@@ -36,7 +36,7 @@ COMMANDS = (
     "transactions list",
     "transactions hanging",
     "elect",
-    "reassign plan --replication-factor 2",
+    "reassign plan --by size",
     "reassign status",
     "doctor",
 )

@@ -32,15 +32,18 @@ class ApiVersionsRequest(NamedTuple):
 
 
 class ApiVersionsResponse(NamedTuple):
-    """`versions` are (API key, first version, last version); `features` are (name, level in force).
-
-    `supported_features` are (name, lowest level, highest level).
-    """
+    """`versions` are (API key, first version, last version); `features` are (name, level in force)."""
 
     error_code: int
     versions: tuple[tuple[int, int, int], ...]
     features: tuple[tuple[str, int], ...]
+
+
+class BrokerVersions(ApiVersionsResponse):
+    """A decoded response. Its further field is no item of the tuple, because callers unpack three items."""
+
     supported_features: tuple[tuple[str, int, int], ...] = ()
+    """(name, lowest level, highest level)."""
 
 
 def encode_versions_request(
@@ -56,13 +59,13 @@ def encode_versions_request(
     return _INT32.pack(len(payload)) + payload
 
 
-def decode_versions_response(version: int, payload: memoryview) -> ApiVersionsResponse:
+def decode_versions_response(version: int, payload: memoryview) -> BrokerVersions:
     """The response in a frame's payload; raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     return _decode(version, bytes(payload[4:]))
 
 
 @lru_cache(64)
-def _decode(version: int, body: bytes) -> ApiVersionsResponse:
+def _decode(version: int, body: bytes) -> BrokerVersions:
     """Cached, because all brokers of a cluster keep sending the same response."""
     try:
         return _read(version, body)
@@ -72,7 +75,7 @@ def _decode(version: int, body: bytes) -> ApiVersionsResponse:
         raise invalid("a string in the ApiVersions response is not UTF-8") from None
 
 
-def _read(version: int, body: bytes) -> ApiVersionsResponse:
+def _read(version: int, body: bytes) -> BrokerVersions:
     reader = Reader(memoryview(body), compact=version >= 3)
     error_code = reader.int16()
     if error_code == _UNSUPPORTED and version > 0:
@@ -85,9 +88,9 @@ def _read(version: int, body: bytes) -> ApiVersionsResponse:
         reader.int32()
     tags = reader.tags()
     finalized = tuple((name, level) for name, level, _ in _features(tags.get(_FINALIZED_FEATURES)))
-    return ApiVersionsResponse(
-        error_code, tuple(versions), finalized, _features(tags.get(_SUPPORTED_FEATURES))
-    )
+    response = BrokerVersions(error_code, tuple(versions), finalized)
+    response.supported_features = _features(tags.get(_SUPPORTED_FEATURES))
+    return response
 
 
 def _features(reader: Reader | None) -> tuple[tuple[str, int, int], ...]:

@@ -8,14 +8,14 @@ from typing import Final
 import msgspec
 
 from kafkawire.apis import ApiKey
-from kafkawire.frequent.client_versions import ApiVersionsRequest, ApiVersionsResponse
+from kafkawire.frequent.client_versions import ApiVersionsRequest, BrokerVersions
 from kafkawire.protocol.cluster.update_features import UpdateFeaturesRequest, UpdateFeaturesResponse
 from kafkawire.versions.admin import UpgradeType
 from kraft.operations.errors import check, not_found
 from kraft.operations.requests import ask_all, ask_controller, timeout_ms, wait_until_visible
 from kraft.operations.target import Target
 
-_VERSIONS: Final = ApiKey.API_VERSIONS, ApiVersionsRequest("kraft-admin", "1"), ApiVersionsResponse
+_VERSIONS: Final = ApiKey.API_VERSIONS, ApiVersionsRequest("kraft-admin", "1"), BrokerVersions
 
 
 class ClusterFeature(msgspec.Struct, frozen=True):
@@ -52,7 +52,7 @@ async def list_features(target: Target) -> FeatureList:
     return feature_list(asked.responses, asked.gaps)
 
 
-def feature_list(responses: Mapping[int, ApiVersionsResponse], gaps: tuple[str, ...] = ()) -> FeatureList:
+def feature_list(responses: Mapping[int, BrokerVersions], gaps: tuple[str, ...] = ()) -> FeatureList:
     """Combine the responses of brokers."""
     levels = {name: level for each in responses.values() for name, level in each.features}
     ranges = [

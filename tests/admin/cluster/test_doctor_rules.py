@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kafkawire.frequent.client_versions import ApiVersionsResponse
+from kafkawire.frequent.client_versions import BrokerVersions
 from kraft.operations.cluster.features import feature_list
 from kraft.operations.cluster.log_dirs import BrokerDirectory
 from kraft.operations.cluster.overview import overview_of
@@ -22,7 +22,6 @@ from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, surve
 
 HEALTHY = survey()
 GROUP = GroupDetails("-orders 'eu'", "classic", "Stable", 1, lag=10_001)
-RELEASE = ApiVersionsResponse(0, ((1, 4, 17),), (("metadata.version", 25),), (("metadata.version", 7, 25),))
 RACKS = tuple(replace(each, rack=rack) for each, rack in zip(brokers(), "aab", strict=True))
 THROTTLED = {"orders": {"leader.replication.throttled.replicas": "0:1"}}
 GIB = 1 << 30
@@ -37,6 +36,12 @@ def evidence(state=HEALTHY, **details: Any) -> Evidence:
         topics=state.topics,
         **details,
     )
+
+
+def release(versions=((1, 4, 17),), level=25) -> BrokerVersions:
+    response = BrokerVersions(0, versions, (("metadata.version", level),))
+    response.supported_features = (("metadata.version", 7, 25),)
+    return response
 
 
 def min_isr(value: int) -> dict[str, dict[str, str]]:
@@ -54,11 +59,11 @@ CASES = [
     ("note loopback-address", evidence(survey(brokers=brokers(host="localhost")))),
     (
         "warning mixed-versions",
-        evidence(features=feature_list({1: RELEASE, 2: RELEASE._replace(versions=((1, 4, 18),))})),
+        evidence(features=feature_list({1: release(), 2: release(versions=((1, 4, 18),))})),
     ),
     (
         "note old-metadata-version",
-        evidence(features=feature_list({1: RELEASE._replace(features=(("metadata.version", 21),))})),
+        evidence(features=feature_list({1: release(level=21)})),
     ),
     ("critical disk-failed", evidence(directories=[BrokerDirectory(1, "/d", 0, None, None, "offline")])),
     ("note disk-full", evidence(directories=[BrokerDirectory(1, "/d", 0, 100 * GIB, 14 * GIB)])),
@@ -93,7 +98,7 @@ def test_a_problem_gives_its_finding_and_no_other(expected, given):
     "given",
     [
         evidence(configs=min_isr(2), clock_skew_ms=900, groups=[replace(GROUP, lag=50)], rebalances={"g": 2}),
-        evidence(features=feature_list({1: RELEASE, 2: RELEASE._replace(versions=((1, 4, 17), (71, 0, 0)))})),
+        evidence(features=feature_list({1: release(), 2: release(versions=((1, 4, 17), (71, 0, 0)))})),
         evidence(
             survey(brokers=brokers()[:1], topics=orders((1,), 50), quorum=quorum(size=1)), configs=min_isr(1)
         ),
