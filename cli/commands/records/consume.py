@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import select
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from io import UnsupportedOperation
 from pathlib import Path
@@ -99,10 +99,20 @@ async def consume(
     return UNAVAILABLE if scan.resolved.offline else 0
 
 
+async def _steps(session: Invocation, scan: TopicScan) -> AsyncGenerator[list[Match], None]:
+    """Yield the matches, and warn as soon as the filter meets undecodable records."""
+    warned: tuple[str, ...] = ()
+    async with aclosing(scan.matches()) as steps:
+        async for matches in steps:
+            session.warn(*(each for each in scan.decoder.doubts if each not in warned))
+            warned = scan.decoder.doubts
+            yield matches
+
+
 async def _print(session: Invocation, scan: TopicScan, layout: RecordLayout) -> None:
     terminal = session.terminal
     is_filtered = scan.decoder.query.filter != RecordFilter()
-    async with aclosing(scan.matches()) as steps:
+    async with aclosing(_steps(session, scan)) as steps:
         matches: list[Match] | None = []
         if terminal.is_screen:
             with session.progress("searching", scan.total) as bar:
@@ -125,7 +135,7 @@ async def _print(session: Invocation, scan: TopicScan, layout: RecordLayout) -> 
 async def _export(session: Invocation, scan: TopicScan, layout: RecordLayout, path: Path) -> None:
     count = 0
     with _new_file(path) as file, session.progress(f"writing {path.name}", scan.total) as bar:
-        async with aclosing(scan.matches()) as steps:
+        async with aclosing(_steps(session, scan)) as steps:
             async for matches in steps:
                 text = await _text(scan, layout, matches)
                 file.write(text)

@@ -108,8 +108,8 @@ async def produce(
     split_at = os.fsencode((separator or "").replace(r"\t", "\t"))
     maker = DraftMaker(form, flags, split_at, FieldCondition(key_field) if key_field else None, repartition)
     drafts = [flags] if tombstone else [maker.of_value(os.fsencode(each)) for each in values or ()]
-    if tombstone:
-        session.confirm(f"delete key {key!r} of {topic}")
+    if any(each.value is None for each in drafts):
+        session.confirm(f"delete keys of {topic}" if key is None else f"delete key {key!r} of {topic}")
     with counted_when_interrupted(session):
         async with TopicWriter(session.target, topic, rate) as writer:
             for draft in drafts:
@@ -129,17 +129,18 @@ def _header(text: str) -> tuple[str, bytes]:
 async def _send_input(session: Invocation, writer: TopicWriter, maker: DraftMaker, file: Path | None) -> None:
     stream = _open(session, file)
     is_typed = file is None and session.terminal.stdin.isatty()
+    may_ask = session.context.protected and session.terminal.is_interactive  # a bar would erase the question
     if is_typed:
         session.note("type one record a line; Ctrl-D ends")
     with (
         nullcontext(ProgressBar(None))
-        if is_typed
+        if is_typed or may_ask
         else session.progress("producing", stream.size, "bytes") as bar
     ):
         if maker.format is InputFormat.WHOLE:
             await writer.send(maker.of_value(await stream.read_all()))
         else:
-            await _send_lines(writer, maker, stream, bar)
+            await _send_lines(session, writer, maker, stream, bar)
 
 
 def _open(session: Invocation, file: Path | None) -> InputStream:
@@ -149,7 +150,9 @@ def _open(session: Invocation, file: Path | None) -> InputStream:
     return InputStream(getattr(stdin, "buffer", None) or BytesIO(stdin.read().encode()))
 
 
-async def _send_lines(writer: TopicWriter, maker: DraftMaker, stream: InputStream, bar: ProgressBar) -> None:
+async def _send_lines(
+    session: Invocation, writer: TopicWriter, maker: DraftMaker, stream: InputStream, bar: ProgressBar
+) -> None:
     splitter, number = LineSplitter(), 0
     while True:
         chunk = await stream.read()
@@ -157,7 +160,10 @@ async def _send_lines(writer: TopicWriter, maker: DraftMaker, stream: InputStrea
         for index, line in enumerate(lines, 1):
             try:
                 if line.strip():
-                    await writer.send(maker.of_line(line))
+                    draft = maker.of_line(line)
+                    if draft.value is None:
+                        session.confirm(f"delete keys of {writer.topic.name}")
+                    await writer.send(draft)
             except OperationError as error:
                 error.reason = f"line {number + index}: {error.reason}"
                 if error.kind is FailureKind.NOT_FOUND and maker.flags.partition is None:

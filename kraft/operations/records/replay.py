@@ -68,7 +68,7 @@ async def plan_replay(
             on_progress(scan)
     if keep_partitions:
         select_partitions(receiving, ranges)
-    notes = scan.resolved.notes
+    notes = scan.resolved.notes + scan.decoder.doubts
     if scan.cursor and scan.matched != query.last:
         notes += (
             f"the search stopped after {scan.done:,} of {scan.total:,} offsets; the rest is not replayed",

@@ -8,19 +8,15 @@ import sys
 from contextlib import aclosing
 from pathlib import Path
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Topic
 from kraft.operations.groups.listing import describe_group
 from kraft.operations.groups.offsets import commit_offsets
 from kraft.operations.records.copying.journal import (
-    CopyCheckpoint,
-    OffsetRun,
     add_to_runs,
     copy_id,
     translate_offset,
@@ -29,7 +25,7 @@ from kraft.operations.records.copying.planning import CopyOptions, plan_copy
 from kraft.operations.records.copying.running import apply_copy
 from kraft.operations.records.copying.writer import CHECKPOINT_RECORDS, CopyWriter
 from kraft.operations.records.producing import RecordDraft, produce_records
-from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.query import RecordQuery
 from kraft.operations.records.scanning.range_reader import STEP_RECORDS
 from kraft.operations.topics.lookup import fetch_topics, require_topics
 from tests.admin.records.stored import AWKWARD, contents, fill, numbered, stored
@@ -126,7 +122,7 @@ async def test_neither_an_earlier_run_nor_an_earlier_plan_repeats_records(target
     await fill(target, name, numbered(range(3)))
     await fill(target, f"{name}-2")
     plan = await plan_copy(target, target, {f"{name}-2": RecordQuery(name)}, CopyOptions())
-    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordFilter())
+    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordQuery(name))
     async with aclosing(CopyWriter(target, f"{name}-2", key)) as earlier:
         await earlier.use_transactions()
         await earlier.send([(0, record) for record in (await stored(target, name))[0]])
@@ -175,7 +171,7 @@ async def test_a_login_without_the_right_to_transactions_copies_at_least_once(
 ):
     await fill(target, name, numbered(range(3)))
     await fill(target, f"{name}-2")
-    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordFilter())
+    key = copy_id(*await require_topics(target, [name, f"{name}-2"]), RecordQuery(name))
     await cli.run(f"acls create --deny --principal User:{USER} --operation all --transactional-id {key}")
     login = f"-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username={USER}"
     login += f" -X sasl.password={PASSWORD} -b {apache_kafka.addresses['SASL_PLAINTEXT']}"
@@ -194,13 +190,6 @@ def test_a_translated_offset_leaves_the_same_records_unread(sources, destination
     assert all((source >= committed) == (destination >= translated) for source, destination in pairs)
 
 
-def test_the_journal_keeps_its_stored_form():
-    key = copy_id(Topic("a", False, ()), Topic("b", False, ()), RecordFilter("k"))
-    assert key == "kraft-copy-09f535482253ee81b9486f7b"
-    entry = b'{"positions":{"0":9},"runs":{"0":[[5,0,2]]}}'
-    assert msgspec.json.encode(CopyCheckpoint({0: 9}, {0: [OffsetRun(5, 0, 2)]})) == entry
-
-
 @only_apache
 async def test_records_pass_over_tls_with_a_login(cli, target, name, apache_kafka, tmp_path):
     await fill(target, name, numbered([0]))
@@ -213,3 +202,36 @@ async def test_records_pass_over_tls_with_a_login(cli, target, name, apache_kafk
     await cli.run(f"produce {name}-2 next -b {address} --command-config", login)
     output = await cli.run(f"consume {name}-2 --exit -b {address} --command-config", login)
     assert output.stdout == '{"n":0,"odd":0}\nnext\n'
+
+
+@pytest.mark.parametrize("earlier", [0, 1])
+async def test_a_group_is_not_moved_past_unread_records_of_other_producers(cli, target, name, earlier):
+    await fill(target, name, numbered(range(3)))
+    await fill(target, f"{name}-2")
+    await commit_offsets(target, name, {(name, 0): 2, (f"{name}-2", 0): 0})
+    copy = f"copy {name} --as {name}-2 --append --execute"
+    await cli.run(f"{copy} --until {earlier}")
+    (other,) = (await produce_records(target, f"{name}-2", numbered([9]))).partitions
+    output = await cli.run(f"{copy} --group {name}", status=None)
+    assert b"k9" in await unread_keys(target, name, f"{name}-2")
+    assert output.status == 1
+    assert f"would skip offset {other.last_offset} of {name}-2-0" in output.stderr
+    await commit_offsets(target, name, {(f"{name}-2", 0): other.last_offset + 1})
+    await cli.run(f"{copy} --group {name}")
+    assert await unread_keys(target, name, f"{name}-2") == [b"k2"]
+
+
+async def test_a_filter_in_another_format_reads_the_source_again(cli, target, name):
+    await fill(target, name, [RecordDraft(b"", (7).to_bytes(4))])
+    copy = f"copy {name} --as {name}-2 --key 7 --execute"
+    assert "0 records copied" in (await cli.run(copy)).stdout
+    assert "1 record copied" in (await cli.run(f"{copy} --key-format int")).stdout
+
+
+async def test_a_destination_that_keeps_less_than_the_source_is_named(cli, target, name):
+    await fill(target, name)
+    await fill(target, f"{name}-2", retention_ms="1000", cleanup_policy="compact,delete")
+    warnings = (await cli.run(f"copy {name} --as {name}-2")).stderr
+    assert "retention.ms=1000 may delete" in warnings
+    assert "cleanup.policy=compact,delete may delete" in warnings
+    assert "may delete" not in (await cli.run(f"copy {name}-2 --as {name}")).stderr

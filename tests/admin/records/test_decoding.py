@@ -17,10 +17,13 @@ from cli.commands.records.rendering import RecordLayout
 from cli.terminal.documents import OutputFormat
 from kafkawire.records import Record
 from kraft.operations.errors import OperationError
+from kraft.operations.records.decoding import decoders
 from kraft.operations.records.decoding.decoders import MAX_UNKNOWN_SCHEMAS, RecordDecoder, ValueDecoder
+from kraft.operations.records.decoding.protobuf import MAX_IMPORTS
 from kraft.operations.records.json_lines import format_line, parse_line
 from kraft.operations.records.producing import RecordDraft
-from kraft.operations.records.query import RecordQuery
+from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.search import find_records
 from kraft.operations.safe_text import printable
 from kraft.operations.target import REGISTRY_URL, Target
 from kraft.sdk.schemas.prefix import prefix_of
@@ -171,3 +174,47 @@ async def test_consume_filters_all_formats_of_a_real_registry(cli, target, name,
         await topic.send(kind(file_name="b"))
     output = await cli.run(f"consume {name} --exit --field file_name=b -X {REGISTRY_URL}={registry_url}")
     assert output.stdout == '{"file_name":"b"}\n' * 3
+
+
+async def test_a_filter_warns_of_the_values_that_it_cannot_decode(cli, target, name, small):
+    await fill(target, name, [RecordDraft(prefix_of(1) + b"\x0e")])
+    for command in ("consume --exit", "replay", f"copy --as {name}-2 --execute"):
+        output = await cli.run(f"{command} {name} --field id=7 -X {REGISTRY_URL}={small.url}")
+        assert "the filter may miss records: schema 1: the registry does not have" in output.stderr
+    page = await find_records(target, RecordQuery(name, filter=RecordFilter(fields=("id=7",))))
+    assert REGISTRY_URL in page.notes[0]
+
+
+@pytest.mark.cluster
+async def test_a_schema_imports_the_built_in_files_of_a_registry_without_references(small):
+    schema = """syntax = "proto3";
+    import "confluent/meta.proto"; import "confluent/type/decimal.proto"; import "google/type/date.proto";
+    message Sale {
+      google.type.Date day = 1;
+      confluent.type.Decimal total = 2 [(confluent.field_meta) = {params: [{key: "scale", value: "2"}]}];
+    }"""
+    small.schemas.append({"schemaType": "PROTOBUF", "schema": schema})
+    body = b"\0\x0a\x02\x18\x07\x12\x05\x0a\x01\x09\x18\x02"
+    (text,) = await shown("auto", prefix_of(1) + body, registry=small.url)
+    assert json.loads(text) == {
+        "day": {"year": 0, "month": 0, "day": 7},
+        "total": {"value": "CQ==", "precision": 0, "scale": 2},
+    }
+
+
+async def test_a_search_fetches_a_limited_number_of_schemas(small, monkeypatch):
+    monkeypatch.setattr(decoders, "MAX_SCHEMAS", 2)
+    small.schemas += [{"schemaType": "JSON", "schema": "{}"}] * 3
+    assert await shown("auto", *(prefix_of(n) + b"{}" for n in (1, 2, 3)), registry=small.url) == [
+        "{}",
+        "{}",
+        "<binary> 0x00000000037b7d <schema 3: the search has met too many schemas>",
+    ]
+    assert len(small.requests) == 2
+
+
+async def test_a_schema_has_a_limited_number_of_imports(small):
+    references = [{"name": f"{n}.proto", "subject": "money", "version": 1} for n in range(MAX_IMPORTS + 1)]
+    small.schemas += [{"schema": MONEY}, {"schemaType": "PROTOBUF", "schema": SHOP, "references": references}]
+    (text,) = await shown("auto", prefix_of(2) + b"\0", registry=small.url)
+    assert f"more than {MAX_IMPORTS} imports" in text

@@ -129,3 +129,12 @@ def test_percentiles_and_buckets():
     summary = summarize_latencies([4.0, *[1.0] * 90, *[1.2] * 9])
     assert (summary.p50_ms, summary.p90_ms, summary.p99_ms, summary.max_ms) == (1, 1, 1.2, 4)
     assert {each.up_to_ms: each.count for each in summary.histogram} == {1: 90, 1.5: 9, 2: 0, 3: 0, 5: 1}
+
+
+async def test_a_protected_cluster_asks_before_a_tombstone_of_the_input(protected_cli, target, name):
+    await fill(target, name)
+    produce, tombstone = f"produce {name} -i records", '{"key":"k","value":null}'
+    await protected_cli.run(produce, tombstone, status=7)
+    await protected_cli.run(produce, input=tombstone, status=7)
+    await protected_cli.run(f"{produce} --confirm live", input=tombstone)
+    assert await has_records(target, name, 1)

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from kraft.client.producing.transactions import TransactionalProducer
 from kraft.operations.errors import OperationError
 from kraft.operations.records.producing import produce_records
-from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.query import MAX_LAST, RecordFilter, RecordQuery
+from kraft.operations.records.scanning import scan
 from kraft.operations.records.search import find_records, read_record, search_records
 from tests.admin.records.stored import fill, numbered, transactions_ended
 
@@ -72,3 +73,15 @@ async def test_markers_and_aborted_records_are_neither_shown_nor_counted(target,
         assert numbers(page) == [1, 2]
         assert page.notes == (f"an open transaction hides {name}-0 from offset 43 on",)
         assert numbers(await find_records(target, RecordQuery(name, last=2, uncommitted=True))) == [39, 40]
+
+
+async def test_the_last_records_are_limited_in_number_and_in_bytes(target, name, monkeypatch):
+    await fill(target, name, numbered(range(3)))
+    assert numbers(await find_records(target, RecordQuery(name, last=MAX_LAST))) == [0, 1, 2]
+    for last in (0, MAX_LAST + 1):
+        with pytest.raises(OperationError, match=f"cannot take the last {last} records"):
+            await find_records(target, RecordQuery(name, last=last))
+    monkeypatch.setattr(scan, "MAX_HELD_BYTES", 2 * len('k1{"n":1,"odd":1}'))
+    assert numbers(await find_records(target, RecordQuery(name, last=2))) == [1, 2]
+    with pytest.raises(OperationError, match="the last 3 records exceed"):
+        await find_records(target, RecordQuery(name, last=3))

@@ -12,6 +12,7 @@ from kraft.operations.groups.listing import describe_group, find_group, list_gro
 from kraft.operations.groups.members import SHARE
 from kraft.operations.groups.offsets import commit_offsets
 from kraft.operations.records.copying.journal import CopyCheckpoint, CopyJournal, translate_offset
+from kraft.operations.records.copying.other_records import OtherRecords
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, require_topics
 from kraft.operations.topics.offsets import EARLIEST, list_offsets
@@ -62,9 +63,9 @@ async def plan_groups(
 
 
 async def translate_groups(
-    receiver: Target, groups: Sequence[GroupCopy], copies: Mapping[str, TopicPair]
+    receiver: Target, groups: Sequence[GroupCopy], copies: Mapping[str, TopicPair], others: OtherRecords
 ) -> list[GroupCopy]:
-    """The groups with their offsets in the destinations. `copies` are given by their id."""
+    """The groups with their offsets in the destinations. `copies` are given by their id. Fills `others`."""
     topics = await require_topics(receiver, (pair.destination for pair in copies.values()))
     firsts = (await list_offsets(receiver, topics, EARLIEST)).complete()
     results = [GroupCopy(group.group_id, {}) for group in groups]
@@ -78,6 +79,8 @@ async def translate_groups(
                 readers.setdefault(key, []).append((committed, result.offsets[destination]))
 
     def advance(key: str, entry: CopyCheckpoint) -> None:
+        if key in readers:
+            others.add(copies[key].destination, entry)
         for committed, offsets in readers.get(key, ()):
             for each in offsets.keys() & entry.runs.keys():
                 offsets[each] = max(offsets[each], translate_offset(entry.runs[each], committed[each]))
@@ -86,8 +89,8 @@ async def translate_groups(
     return results
 
 
-async def commit_group(receiver: Target, group: GroupCopy) -> GroupCopy:
-    """Commit translated offsets. A group that has read further in the copy is not moved back."""
+async def commit_group(receiver: Target, group: GroupCopy, others: OtherRecords) -> GroupCopy:
+    """Commit translated offsets. A group is moved neither back, nor past other producers' records."""
     try:
         known = await find_group(receiver, group.group_id)
         current = {(each.topic, each.partition): each.committed for each in known.offsets} if known else {}
@@ -100,6 +103,8 @@ async def commit_group(receiver: Target, group: GroupCopy) -> GroupCopy:
         if ahead:
             if known is not None:
                 require_inactive(known)
+            for place, offset in ahead.items():
+                await others.require_none(place, range(current.get(place) or 0, offset))
             await commit_offsets(receiver, group.group_id, ahead)
     except OperationError as error:
         return msgspec.structs.replace(group, problem=str(error))

@@ -16,7 +16,7 @@ import msgspec
 
 from kraft.client.cluster import Topic
 from kraft.operations.errors import FailureKind, OperationError
-from kraft.operations.records.query import RecordFilter, RecordPosition, RecordQuery
+from kraft.operations.records.query import RecordPosition, RecordQuery
 from kraft.operations.records.scanning.ranges import offsets_at
 from kraft.operations.records.scanning.scan import TopicScan
 from kraft.operations.requests import repeat_until
@@ -47,11 +47,16 @@ class CopyCheckpoint(msgspec.Struct, frozen=True):
     runs: dict[int, list[OffsetRun]]
 
 
-def copy_id(source: Topic, destination: Topic, wanted: RecordFilter) -> str:
+def copy_id(source: Topic, destination: Topic, query: RecordQuery) -> str:
     """The key of a copy's entries, and its transactional id. A recreated topic makes another copy."""
     topics = [(each.name, each.topic_id.hex()) for each in (source, destination)]
+    wanted = query.filter
+    filtered = [query.key_decoding] if wanted.key is not None else []
+    filtered += [query.value_decoding] if wanted.value or wanted.fields else []
+    # A schema's path is left out, because a copy may continue on another machine.
+    formats = [(each.format, each.schema_file is not None, each.message) for each in filtered]
     identity = msgspec.json.encode(
-        [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields)]
+        [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
     )
     return f"kraft-copy-{hashlib.sha256(identity).hexdigest()[:24]}"
 

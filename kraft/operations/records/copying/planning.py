@@ -12,7 +12,7 @@ from kraft.client.cluster import Topic
 from kraft.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
-from kraft.operations.records.copying.topic_configs import PINNED_KEYS, TIMESTAMP_TYPE, configs_of_copy
+from kraft.operations.records.copying.topic_configs import PINNED_KEYS, configs_of_copy, notes_on_existing
 from kraft.operations.records.query import RecordQuery
 from kraft.operations.records.scanning.ranges import format_cursor, require_online, resolve_ranges
 from kraft.operations.records.scanning.scan import TopicScan
@@ -106,7 +106,7 @@ class _Planner(msgspec.Struct, frozen=True):
         if existing is None:
             create, notes = await self._new_topic(topic)
         else:
-            key = copy_id(topic, existing, query.filter)
+            key = copy_id(topic, existing, query)
             positions = self.journal.positions.get(key)
             notes = await self._check_existing(topic, existing, resumes=positions is not None)
             notes += self._gaps(key, ranges)
@@ -168,9 +168,7 @@ class _Planner(msgspec.Struct, frozen=True):
         notes = []
         if len(existing.partitions) > partitions:
             notes.append("with its additional partitions, new records of a key may go to another partition")
-        if (
-            "LogAppendTime"
-            in (await Admin(self.receiver.cluster).effective_configs(name, [TIMESTAMP_TYPE])).values()
-        ):
-            notes.append(f"{TIMESTAMP_TYPE}=LogAppendTime replaces the timestamps")
-        return notes
+        return notes + notes_on_existing(
+            await Admin(self.source.cluster).effective_configs(topic.name, PINNED_KEYS),
+            await Admin(self.receiver.cluster).effective_configs(name, PINNED_KEYS),
+        )

@@ -19,6 +19,7 @@ from kraft.operations.records.copying.group_offsets import (
     translate_groups,
 )
 from kraft.operations.records.copying.journal import CopyJournal, copy_id, wait_until_stable
+from kraft.operations.records.copying.other_records import OtherRecords
 from kraft.operations.records.copying.planning import CopyPlan, NewTopicCopy, TopicCopy, ranges_after
 from kraft.operations.records.copying.topic_configs import refused_keys
 from kraft.operations.records.copying.writer import CopyWriter
@@ -83,8 +84,9 @@ class _Run:
         }
         await self._journal.settle()
         if self._plan.groups:
-            for group in await translate_groups(self._receiver, self._plan.groups, copies):
-                self._update(groups=(*self._report.groups, await commit_group(self._receiver, group)))
+            others = OtherRecords(self._receiver, exactly_once=self._report.exactly_once)
+            for group in await translate_groups(self._receiver, self._plan.groups, copies, others):
+                self._update(groups=(*self._report.groups, await commit_group(self._receiver, group, others)))
         return self._report
 
     def _update(self, **changes: object) -> None:
@@ -92,14 +94,15 @@ class _Run:
         self._on_progress(self._report)
 
     def _note(self, note: str) -> None:
-        self._update(notes=(*self._report.notes, note))
+        if note not in self._report.notes:
+            self._update(notes=(*self._report.notes, note))
 
     async def _copy(self, copy: TopicCopy) -> str:
         """Copy one topic, and return the copy's id."""
         topic = await require_planned_topic(self._source, copy.query.topic, copy.topic_id)
         if copy.create is not None:
             await self._create(copy, copy.create)
-        key = copy_id(topic, await known_topic(self._receiver, copy.destination), copy.query.filter)
+        key = copy_id(topic, await known_topic(self._receiver, copy.destination), copy.query)
         if copy.query.cursor is None:
             return key
         async with aclosing(CopyWriter(self._receiver, copy.destination, key)) as writer:
@@ -145,6 +148,8 @@ class _Run:
             self._note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
+                for doubt in scan.decoder.doubts:
+                    self._note(f"{name}: {doubt}")
                 await writer.send(matches)
                 left = scan.total - scan.done
                 if writer.is_due or not left:

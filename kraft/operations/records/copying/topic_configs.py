@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -35,6 +36,26 @@ def configs_of_copy(source: Mapping[str, str], replication_factor: int) -> tuple
         configs["min.insync.replicas"] = str(replication_factor)
         notes.append(f"min.insync.replicas becomes {replication_factor}, the number of replicas")
     return configs, notes
+
+
+def notes_on_existing(source: Mapping[str, str], destination: Mapping[str, str]) -> list[str]:
+    """A note for each config by which an existing destination deletes or changes copied records."""
+    stricter = [
+        key for key in ("retention.ms", "retention.bytes") if _kept(destination, key) < _kept(source, key)
+    ]
+    if "compact" in destination.get("cleanup.policy", "") and "compact" not in source.get(
+        "cleanup.policy", ""
+    ):
+        stricter.append("cleanup.policy")
+    notes = [f"{key}={destination[key]} may delete records that the source keeps" for key in stricter]
+    if destination.get(TIMESTAMP_TYPE) == "LogAppendTime":
+        notes.append(f"{TIMESTAMP_TYPE}=LogAppendTime replaces the timestamps")
+    return notes
+
+
+def _kept(configs: Mapping[str, str], key: str) -> float:
+    limit = int(configs.get(key, -1))
+    return limit if limit >= 0 and "delete" in configs.get("cleanup.policy", "") else math.inf
 
 
 def refused_keys(configs: Mapping[str, str], message: str) -> list[str]:

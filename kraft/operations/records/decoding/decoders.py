@@ -67,6 +67,8 @@ class ValueDecoder:
     """Decodes either keys or values. Await `prepare` for payloads before decoding them."""
 
     def __init__(self, target: Target, form: ValueFormat, fixed: _Reader | None) -> None:
+        self.doubt: str | None = None
+        """The problem of the first value that a filter has seen undecoded."""
         self._format = form
         self._fixed = fixed
         self._registry = None if fixed else target.registry
@@ -90,6 +92,10 @@ class ValueDecoder:
             raise invalid(f"{form} needs a schema", f"Name a schema file, or pass -X {REGISTRY_URL}=URL.")
         return cls(target, form, None)
 
+    @property
+    def _is_full(self) -> bool:
+        return len(self._schemas) >= MAX_SCHEMAS or len(self._problems) >= MAX_UNKNOWN_SCHEMAS
+
     async def prepare(self, payloads: Iterable[bytes | None]) -> None:
         """Fetch the schemas that the payloads name. An unreachable registry raises OperationError."""
         if self._registry is None:
@@ -100,7 +106,7 @@ class ValueDecoder:
             schema_id = schema_id_of(prefix)
             if not schema_id or prefix in self._schemas or prefix in self._problems:
                 continue
-            if len(self._schemas) >= MAX_SCHEMAS or len(self._problems) >= MAX_UNKNOWN_SCHEMAS:
+            if self._is_full:
                 return
             try:
                 with translated():
@@ -118,6 +124,8 @@ class ValueDecoder:
             return reader.decode(data)
         if prefix in self._problems:
             return plain_value(data, self._problems[prefix])
+        if self._is_full and (schema_id := schema_id_of(prefix)):
+            return plain_value(data, f"schema {schema_id}: the search has met too many schemas")
         if self._format != ValueFormat.AUTO:
             return plain_value(data, f"not {self._format}: no known schema id precedes the value")
         return values.recognised_value(data)
@@ -127,6 +135,9 @@ class ValueDecoder:
         if self._fixed is None and data and 0 < data[0] < 0x80:  # neither a schema id nor MessagePack
             return data
         decoded = self.decode(data)
+        self.doubt = self.doubt or decoded.problem
+        if self.doubt is None and decoded.format == "binary" and schema_id_of(data):
+            self.doubt = f"some seem to have a schema id, and {REGISTRY_URL} is not set"
         return data if decoded.format == "binary" else decoded.text.encode()
 
 
@@ -142,6 +153,13 @@ class RecordDecoder(NamedTuple):
         """Load both decoders; raises OperationError."""
         keys = await ValueDecoder.load(target, query.key_decoding)
         return cls(query, keys, await ValueDecoder.load(target, query.value_decoding))
+
+    @property
+    def doubts(self) -> tuple[str, ...]:
+        """Warnings of the keys and values that the filter could not decode so far."""
+        return tuple(
+            f"the filter may miss records: {each.doubt}" for each in (self.keys, self.values) if each.doubt
+        )
 
     async def decode(self, records: Sequence[tuple[int, Record]]) -> tuple[FoundRecord, ...]:
         """Decode records, each given with its partition."""

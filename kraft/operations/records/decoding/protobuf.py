@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
 from kafkawire.errors import KafkaError
+from kraft.operations.records.decoding.confluent_imports import CONFLUENT_IMPORTS
 from kraft.operations.records.decoding.values import to_json
 from kraft.sdk.schemas.api import RegistryApi, StoredSchema
 from kraft.sdk.schemas.proto_text import declared_messages
@@ -99,9 +100,9 @@ async def registered_messages(registry: RegistryApi, schema: StoredSchema) -> Pr
         if reference.name not in texts and (imported := await registry.referenced(reference)):
             texts[reference.name] = imported.schema
             references += imported.references or ()
-        if len(texts) > MAX_IMPORTS:
+        if len(texts) - 1 > MAX_IMPORTS:
             raise ValueError(f"the schema has more than {MAX_IMPORTS} imports")
-    return ProtobufMessages(await asyncio.to_thread(_compile_texts, texts))
+    return ProtobufMessages(await asyncio.to_thread(_compile_texts, CONFLUENT_IMPORTS | texts))
 
 
 def _compile_texts(texts: dict[str, str]) -> bytes:
@@ -121,6 +122,10 @@ def _compile(path: Path, *other_roots: Path) -> bytes:
     with TemporaryDirectory() as scratch:
         output = Path(scratch, "descriptors")
         roots = [f"--proto_path={root.resolve()}" for root in (path.parent, *other_roots)]
+        if common_types := find_spec("google.type"):
+            roots += [
+                f"--proto_path=google/type={each}" for each in common_types.submodule_search_locations or ()
+            ]
         command = [*_protoc(), *roots, "--include_imports", f"--descriptor_set_out={output}", str(path)]
         try:
             subprocess.run(command, capture_output=True, check=True, timeout=_COMPILE_SECONDS, cwd=scratch)
