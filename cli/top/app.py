@@ -70,6 +70,7 @@ class TopApp(App[None]):
     def on_mount(self) -> None:
         """Called by Textual."""
         self.cockpit.end.add_done_callback(lambda _: self.exit())
+        self.app_resume_signal.subscribe(self, lambda _: self.canvas.refresh())
         self.begin_capture_print(self)
         self.cockpit.spawn("drawing", self._keep_drawing())
 
@@ -88,6 +89,8 @@ class TopApp(App[None]):
         match event:
             case events.Key(key="ctrl+z"):
                 self.action_suspend_process()
+            case events.Key(key="ctrl+l"):
+                self.canvas.refresh()
             case events.Key() if not self.cockpit.end.done():
                 keys.press(
                     self.cockpit, event.character if event.character and event.is_printable else event.key

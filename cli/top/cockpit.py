@@ -24,7 +24,7 @@ _HISTORY: Final = 200
 _RETRY_PAUSE: Final = 2.0
 _LOAD_SHARE: Final = 0.01
 """The part of a core for reloading a view. A large view is reloaded less often than its `interval`."""
-_LONGEST_PAUSE: Final = 60.0
+_MOST_INTERVALS: Final = 5
 
 
 class Cockpit:
@@ -240,7 +240,8 @@ class Cockpit:
             try:
                 await view.load()
                 view.problem = ""
-                pause = pause and min(max(pause, (time.thread_time() - began) / _LOAD_SHARE), _LONGEST_PAUSE)
+                affordable = (time.thread_time() - began) / _LOAD_SHARE
+                pause = pause and min(max(pause, affordable), pause * _MOST_INTERVALS)
             except FAILURES as failure:
                 error = explain_failure(failure)
                 view.problem = str(error)

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from cli.frame.connection import ConnectionOptions
 from cli.terminal.streams import Terminal
 from cli.terminal.tables import Block, Styled, escaped
+from kraft.operations.errors import invalid
 from kraft.operations.safe_text import printable, shortened
 
 MAX_LINES: Final = 20_000
@@ -25,6 +26,9 @@ _CONTROL: Final = re.compile(r"(\n|\r|\x1b\[(?:1A|2?K|\?25[hl]))")
 class _Keyboard(io.StringIO):
     def isatty(self) -> bool:
         return True
+
+    def read(self, _size: int | None = -1, /) -> str:
+        raise invalid("kraft top has no standard input", "Give the values as arguments, or name a file.")
 
 
 class CommandTranscript(io.StringIO):
@@ -73,7 +77,7 @@ class CommandQuestion(NamedTuple):
 
 
 class InnerTerminal(Terminal):
-    """Collects the output, and hands questions to the prompt. The standard input is empty."""
+    """Collects the output, and hands questions to the prompt."""
 
     def __init__(self, defaults: ConnectionOptions, width: int) -> None:
         self.transcript = CommandTranscript()

@@ -51,7 +51,7 @@ class DashboardView(TextView):
             _traffic(cluster, width, rows),
             table_lines(node_columns(self.navigator), overview.brokers, width) + quorum_facts(cluster, width),
             self._rankings(width, rows),
-            table_lines(EVENT_COLUMNS, cluster.events[::-1][:rows], width),
+            table_lines(EVENT_COLUMNS, cluster.events[::-1][: 2 * rows], width),
             table_lines(_LAGGING, overview.lagging[: 4 * rows], width),
         )
         self.pane.content = [each for section in sections if section for each in (BLANK, *section)][1:]

@@ -90,7 +90,11 @@ class NodesView(TableView[NodeOverview]):
             yield KeyAction("enter", "configs", lambda: go.push(ConfigsView(go, ConfigScope.BROKER, name)))
             yield KeyAction("l", "log dirs", lambda: go.run(draft(f"log-dirs --broker {name}")))
             drain = draft(f"reassign plan --drain {name}")
-            yield KeyAction("D", "drain", lambda: go.propose(drain, "Plans the moves, and changes nothing."))
+            yield KeyAction(
+                "D",
+                "drain",
+                lambda: go.propose(drain, "Add --throttle 50MB to limit the copying. A preview comes first."),
+            )
         yield KeyAction("v", "voters", lambda: go.run(draft("quorum")))
         yield _elect_action(go)
 
@@ -124,5 +128,5 @@ class ElectionsView(TableView[ClusterEvent]):
 
 
 def _elect_action(go: Navigator) -> KeyAction:
-    advice = "Returns partitions to their preferred leaders."
+    advice = "Returns partitions to their preferred leaders. A preview comes first."
     return KeyAction("e", "elect", lambda: go.propose(draft("elect"), advice))

@@ -61,7 +61,7 @@ async def chart_grows(seat: Seat, bars: int) -> None:
 async def main() -> None:
     async with showcase() as shop:
         await CommandRunner().run("context add shop -b", shop.bootstrap)
-        async with top("shop", size=(100, 31)) as seat:
+        async with top("shop", size=(100, 30)) as seat:
             await chart_grows(seat, CALM_BARS)
             await shop.kill_broker()
             await seat.sees("2/3 brokers")

@@ -43,6 +43,10 @@ class Tmux:
         command = ["tmux", "-u", "-f", os.devnull, "-S", self.folder / "socket", *words]
         return subprocess.check_output(command, encoding="utf-8", timeout=PATIENCE, cwd=self.folder)
 
+    @property
+    def pid(self) -> int:
+        return int((self.folder / "pid").read_text())
+
     def start(self, *variables: str, program: tuple[str, str] = ("-m", "kraft")) -> None:
         words = ["env", "LC_ALL=C.UTF-8", *variables, sys.executable, *program, "top", "nodes"]
         self("new-session", "-d", "-x", "80", "-y", "24", "sh", "-c", SCRIPT, "sh", *words)
@@ -106,14 +110,14 @@ def test_sigterm_restores_the_terminal_and_tells_of_the_interrupted_command(tmux
     tmux.start()
     tmux("send-keys", f":produce {name} --file lines --rate 10", "Enter")
     eventually(lambda: offline_cli("consume --exit", name).stdout)
-    os.kill(int((tmux.folder / "pid").read_text()), signal.SIGTERM)
+    os.kill(tmux.pid, signal.SIGTERM)
     tmux.is_restored(128 + signal.SIGTERM)
     tmux.sees("interrupted: produce")
 
 
 def test_top_ends_when_its_terminal_is_gone(tmux) -> None:
     tmux.start()
-    process = os.pidfd_open(int((tmux.folder / "pid").read_text()))
+    process = os.pidfd_open(tmux.pid)
     try:
         tmux("respawn-pane", "-k", "cat")
         assert select.select([process], [], [], PATIENCE)[0]
@@ -121,6 +125,15 @@ def test_top_ends_when_its_terminal_is_gone(tmux) -> None:
         with contextlib.suppress(ProcessLookupError):
             signal.pidfd_send_signal(process, signal.SIGKILL)
         os.close(process)
+
+
+def test_the_whole_screen_returns_after_ctrl_z(tmux) -> None:
+    tmux.start()
+    tmux("send-keys", "C-z")
+    eventually(lambda: "(stopped)" in Path(f"/proc/{tmux.pid}/status").read_text())
+    eventually(lambda: "? help" not in tmux("capture-pane", "-p"))
+    os.kill(tmux.pid, signal.SIGCONT)
+    tmux.sees("? help")
 
 
 def test_a_bug_restores_the_terminal_and_prints_no_variables(tmux) -> None:

@@ -11,8 +11,9 @@ import kraft
 from cli.top.views.messages import MAX_ROWS, PAGE
 from cli.top.views.record import MAX_TEXT
 from kraft.testing import Cluster
-from tests.admin.support import only_kraft
+from tests.admin.support import only_apache, only_kraft
 from tests.admin.top.seat import top
+from tests.sdk.servers.apache import FORBIDDEN, PASSWORD, USER
 
 
 @pytest.fixture
@@ -127,6 +128,53 @@ async def test_the_prompt_completes_runs_and_interrupts_commands(bootstrap, orde
         await seat.sees("Create a topic")
         await seat.enter(":configs check missing.properties")
         await seat.sees("No such file", "Exit status")
+
+
+@pytest.mark.long
+async def test_the_keys_write_commands_that_work(cli, bootstrap, name, tmp_path) -> None:
+    async def finish(keys: str, outcome: str = "Done") -> None:
+        await seat.enter(keys)
+        await seat.sees(outcome)
+        await seat.press("escape")
+
+    saved = tmp_path / "found.jsonl"
+    async with top(bootstrap, "topics") as seat:
+        await finish(f"n{name} -p 1")
+        await cli.run("groups reset --to 0 --execute --topic", name, name)
+        await seat.enter(f"/{name}")
+        await seat.sees(f"{name} +1")
+        await finish("e--partitions 2")
+        await seat.press("enter")
+        await finish("p", "Exit status 2")
+        await finish("pfirst second")
+        await seat.enter("/seco")
+        await seat.sees("1 found in 2")
+        await finish("R", r"(?s)records +1 .*Press x")
+        await finish(f"w{saved}")
+        assert len(saved.read_text().splitlines()) == 1
+        await finish("2T", "Press x")
+        await seat.press("l")
+        await seat.sees(f"{name} +Empty")
+        await seat.press("ctrl+d")
+        await finish("y")
+        await seat.sees("No groups")
+
+
+@only_apache
+async def test_views_and_commands_share_the_login_and_show_a_refusal(cli, apache_kafka) -> None:
+    settings = {
+        "security.protocol": "SASL_SSL",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": USER,
+        "sasl.password": PASSWORD,
+        "ssl.truststore.location": f"{apache_kafka.certificates}/ca.pem",
+    }
+    flags = [f"-X{key}={value}" for key, value in settings.items()]
+    await cli.run("context add secure -b", apache_kafka.addresses["SASL_SSL"], *flags)
+    async with top("secure", "messages", FORBIDDEN) as seat:
+        await seat.sees("3/3 brokers", "TOPIC_AUTHORIZATION_FAILED")
+        await seat.enter(f":topics describe {FORBIDDEN}")
+        await seat.sees("Exit status 5")
 
 
 @pytest.mark.long
