@@ -67,6 +67,10 @@ class TopApp(App[None]):
         """Called by Textual."""
         yield self.canvas
 
+    def on_load(self) -> None:
+        """Called by Textual, which has made tasks eager. The SDK expects a new task to start later."""
+        asyncio.get_running_loop().set_task_factory(None)
+
     def on_mount(self) -> None:
         """Called by Textual."""
         self.cockpit.end.add_done_callback(lambda _: self.exit())

@@ -71,10 +71,12 @@ class MessagesView(TableView[FoundRecord]):
                     rows = [*reversed(step.records), *rows][:MAX_ROWS]
                 else:
                     rows = [*rows, *step.records][-MAX_ROWS:]
-                self.loaded, self.gaps, self._step, self.problem = rows, step.notes, step, ""
+                if rows or not self.loaded or step.following:  # a reload keeps the old rows meanwhile
+                    self.loaded = rows
+                self.gaps, self._step, self.problem = step.notes, step, ""
                 self.empty = "No record yet."
                 self.navigator.changed()
-        self._is_complete = True
+        self.loaded, self._is_complete = rows, True
         self.empty = "No record matches." if self._search.text else "The topic has no records."
 
     def summary(self, width: int) -> list[Strip]:

@@ -45,7 +45,7 @@ async def test_a_message_is_found_opened_and_replayed_after_a_preview(cli, boots
     async with top(bootstrap, "messages", orders) as seat:
         await seat.sees(r"(?s)A-3.*A-2.*A-1")
         await seat.enter("/.total=20")
-        await seat.sees("1 found in 3")
+        await seat.sees("1 found in 3", "enter open")
         await seat.press("enter")
         await seat.sees('  "total": 20')
         await seat.enter("r")
@@ -148,7 +148,7 @@ async def test_the_keys_write_commands_that_work(cli, bootstrap, name, tmp_path)
         await finish("p", "Exit status 2")
         await finish("pfirst second")
         await seat.enter("/seco")
-        await seat.sees("1 found in 2")
+        await seat.sees("1 found in 2", "enter open")
         await finish("R", r"(?s)records +1 .*Press x")
         await finish(f"w{saved}")
         assert len(saved.read_text().splitlines()) == 1
