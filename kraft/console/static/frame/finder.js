@@ -9,6 +9,7 @@ import { closeDialog, openDialog } from "../parts/dialog.js";
 import { filtered } from "../parts/filters.js";
 import { icon } from "../parts/icons.js";
 import { muted } from "../parts/page.js";
+import { loaded } from "../parts/states.js";
 
 /** @typedef {{ screen: "topics" | "messages" | "groups", name: string }} Place */
 
@@ -48,7 +49,7 @@ function finder(state) {
   });
   const options = found.map((place, index) => option(place, index, index === state.index));
   const list = h("ul.choices", { id: "places", role: "listbox", "aria-label": "Places" }, options);
-  return h("div.stack", {}, box, list, !found.length && muted("No topic or group matches."));
+  return h("div.stack", {}, box, list, !found.length && loaded(topicList(), () => muted("No topic or group matches.")));
 }
 
 /** @returns {Place[]} */

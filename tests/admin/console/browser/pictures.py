@@ -33,7 +33,7 @@ async def main() -> None:
         Target(shop.bootstrap) as target,
         console_page(target, ConsoleOptions(name="shop", writable=True), device_scale_factor=1.5) as page,
     ):
-        await visit(page, "#/messages?topic=orders&field=cents>=15000&value=Osaka")
+        await visit(page, "#/messages?topic=orders&field=cents>=15000&value=grace")
         await page.emulate_media(color_scheme="dark")
         await record_keys(page).nth(3).click()
         await expect(page.get_by_role("heading", name="Headers")).to_be_visible()

@@ -62,13 +62,22 @@ export function groupDetail(id) {
         muted(outlook(history)),
         chart(
           "Lag",
-          history.map((point) => [point.time_ms, point.lag]),
+          lagPoints(history, group.lag),
           compact,
         ),
       ),
       h("div.columns", {}, offsetsPanel(group), membersPanel(group.members)),
     ]),
   ];
+}
+
+/**
+ * The sampled lag, and then the present lag. The samples of a large cluster are minutes apart.
+ * @type {(history: Api.LagPoint[], lag: number | null) => import("../../parts/chart.js").Point[]}
+ */
+function lagPoints(history, lag) {
+  const time_ms = Math.max(Date.now(), history.at(-1)?.time_ms ?? 0);
+  return (lag === null ? history : [...history, { time_ms, lag }]).map((point) => [point.time_ms, point.lag]);
 }
 
 /**
