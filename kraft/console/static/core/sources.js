@@ -5,7 +5,7 @@ import { apiUrl } from "./api.js";
 import { resource } from "./resource.js";
 import { queryString } from "./route.js";
 
-const OFTEN_MS = 3000;
+const OFTEN_MS = 5000;
 const SELDOM_MS = 60_000;
 /** For requests that examine every topic. */
 const RARELY_MS = 600_000;

@@ -49,7 +49,13 @@ function finder(state) {
   });
   const options = found.map((place, index) => option(place, index, index === state.index));
   const list = h("ul.choices", { id: "places", role: "listbox", "aria-label": "Places" }, options);
-  return h("div.stack", {}, box, list, !found.length && loaded(topicList(), () => muted("No topic or group matches.")));
+  return h(
+    "div.stack",
+    {},
+    box,
+    list,
+    !found.length && loaded(topicList(), () => muted("No topic or group matches.")),
+  );
 }
 
 /** @returns {Place[]} */

@@ -14,7 +14,7 @@ from tests.admin.console.browser.chromium import console_page, visit
 from tests.admin.console.browser.gestures import button, fill, open_dialog, preview, record_keys, rows
 
 PICTURES = Path(__file__).parents[4] / "docs" / "pictures"
-CALM_REFRESHES, OUTAGE_REFRESHES = 14, 4
+CALM_REFRESHES, OUTAGE_REFRESHES = 9, 3
 
 
 async def watch(page: Page, refreshes: int) -> None:

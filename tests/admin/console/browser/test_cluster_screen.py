@@ -70,3 +70,4 @@ async def test_the_screen_follows_a_cluster_that_starts_degrades_and_stops(tmp_p
         await nodes.stop(survivor)
         await expect(page.get_by_text("The cluster does not answer")).to_be_visible()
         await expect(figure(page, "Partitions")).to_be_visible()
+        await expect(page.get_by_role("heading", name="Doctor")).to_be_hidden()

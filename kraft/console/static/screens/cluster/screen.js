@@ -50,7 +50,7 @@ export function clusterScreen() {
         "div.columns",
         { class: health === "unknown" && "stale" },
         h("div.stack", {}, nodesPanel(view), timelinePanel(view), laggingPanel(view.overview)),
-        h("div.stack", {}, ratePanel(view.rates), findingsPanel(view.overview)),
+        h("div.stack", {}, ratePanel(view.rates), health !== "unknown" && findingsPanel(view.overview)),
       ),
     ]),
   ];

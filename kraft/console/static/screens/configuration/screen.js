@@ -61,7 +61,7 @@ function comparisonView(comparison) {
     },
     {
       title: `Values by ${scope}`,
-      class: "name links-in-text",
+      class: "name half links-in-text",
       cell: (row) => variantsView(row, comparison),
     },
   ];

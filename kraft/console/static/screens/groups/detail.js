@@ -57,15 +57,7 @@ export function groupDetail(id) {
         ["Assignor", group.assignor || UNKNOWN],
         ["Coordinator", `Broker ${group.coordinator}`],
       ),
-      panel(
-        "Lag over time",
-        muted(outlook(history)),
-        chart(
-          "Lag",
-          lagPoints(history, group.lag),
-          compact,
-        ),
-      ),
+      panel("Lag over time", muted(outlook(history)), chart("Lag", lagPoints(history, group.lag), compact)),
       h("div.columns", {}, offsetsPanel(group), membersPanel(group.members)),
     ]),
   ];
