@@ -35,7 +35,7 @@ TRANSIENT: Final = frozenset(
 
 _GRACE: Final = 1.0
 """Seconds to wait beyond the timeout for the broker's own timeout error."""
-_MAX_STRING_BYTES: Final = 2**15 - 1
+MAX_STRING_BYTES: Final = 2**15 - 1
 _FIRST_PAUSE: Final = 0.01
 _LONGEST_PAUSE: Final = 0.25
 _READS: Final = ("DESCRIBE", "LIST", "FETCH", "FIND", "METADATA", "API_VERSIONS")
@@ -61,8 +61,8 @@ def timeout_ms(target: Target) -> int:
 def check_lengths(texts: Iterable[str]) -> None:
     """Raise OperationError for text that no request can hold. A broker would just close the connection."""
     for text in texts:
-        if len(text.encode(errors="replace")) > _MAX_STRING_BYTES:
-            raise invalid(f"{shortened(text, 20)} is too long", f"Use at most {_MAX_STRING_BYTES:,} bytes.")
+        if len(text.encode(errors="replace")) > MAX_STRING_BYTES:
+            raise invalid(f"{shortened(text, 20)} is too long", f"Use at most {MAX_STRING_BYTES:,} bytes.")
 
 
 async def repeat_until(

@@ -80,5 +80,7 @@ def _view(report: DoctorReport) -> Iterator[Block]:
         yield ""
     if report.findings:
         yield f"{counted(len(report.findings), 'finding')} in {len(report.checked)} checks."
+    elif report.gaps:
+        yield Styled("No findings, but some checks are incomplete.", "bold yellow")
     else:
         yield [Styled("No findings. ", "bold green"), Styled(f"Checked: {', '.join(report.checked)}.", "dim")]

@@ -122,11 +122,13 @@ async def apply(
     """
     rate = _rate(throttle)
     plan = await plan_replicas(session.target, parse_plan_file(_read(session, file)))
-    if rollback is not None:
-        _write(rollback, plan_file({each.key: each.before for each in plan.moves}), replacing=False)
+    if rollback is not None and rollback.exists():
+        raise invalid(
+            f"{rollback} exists, and may be the way back from an earlier run", "Choose another name."
+        )
     _show(session, plan)
-    if plan.moves and not dry_run:
-        await _carry_out(session, plan.moves, rate, wait=not no_wait)
+    if not dry_run:
+        await _carry_out(session, plan.moves, rate, wait=not no_wait, rollback=rollback)
 
 
 @noun.command("status", task="list the reassignments", examples=["kraft reassign status"])
@@ -186,10 +188,20 @@ async def _ongoing(session: Invocation, topics: list[str] | None) -> MoveList:
 
 
 async def _carry_out(
-    session: Invocation, moves: Sequence[PartitionMove], rate: int | None, *, wait: bool
+    session: Invocation,
+    moves: Sequence[PartitionMove],
+    rate: int | None,
+    *,
+    wait: bool,
+    rollback: Path | None = None,
 ) -> None:
     partitions = counted(len(moves), "partition")
-    session.confirm(f"reassign {partitions}")
+    if moves:
+        session.confirm(f"reassign {partitions}")
+    if rollback is not None:
+        _write(rollback, plan_file({each.key: each.before for each in moves}))
+    if not moves:
+        return
     session.done("`kraft reassign status` shows the moves and throttles that were started", key="moves")
     await start_moves(session.target, moves, rate)
     session.done(f"the reassignment of {partitions} goes on in the cluster: {_GOES_ON}", key="moves")
@@ -241,7 +253,5 @@ def _read(session: Invocation, file: Path) -> str | bytes:
     return session.terminal.stdin.read() if file == Path("-") else file.read_bytes()
 
 
-def _write(file: Path, document: PlanFile, *, replacing: bool = True) -> None:
-    if not replacing and file.exists():
-        raise invalid(f"{file} exists, and may be the way back from an earlier run", "Choose another name.")
+def _write(file: Path, document: PlanFile) -> None:
     file.write_text(as_json(document), encoding="utf-8")

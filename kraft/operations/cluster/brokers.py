@@ -8,7 +8,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.cluster.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kafkawire.protocol.cluster.unregister_broker import UnregisterBrokerRequest, UnregisterBrokerResponse
 from kraft.operations.cluster.log_dirs import BrokerDirectory, list_log_dirs
-from kraft.operations.cluster.overview import NodeOverview, describe_cluster
+from kraft.operations.cluster.overview import ClusterOverview, NodeOverview, describe_cluster
 from kraft.operations.configs.reading import ConfigScope, DescribedConfig, describe_configs
 from kraft.operations.errors import FailureKind, OperationError, check, not_found
 from kraft.operations.requests import api_version, ask_controller, wait_until_visible
@@ -27,7 +27,7 @@ class BrokerDetail(msgspec.Struct, frozen=True):
 
 async def describe_broker(target: Target, broker_id: int) -> BrokerDetail:
     """Describe a broker. The details of a dead broker are a gap."""
-    node = await _find(target, broker_id)
+    node = _find(await describe_cluster(target), broker_id)
     if node is None:
         raise not_found("broker", str(broker_id), ())
     try:
@@ -40,7 +40,11 @@ async def describe_broker(target: Target, broker_id: int) -> BrokerDetail:
 
 async def plan_unregistration(target: Target, broker_id: int, *, force: bool = False) -> NodeOverview:
     """The broker to unregister. Raises OperationError if it runs or, without `force`, has replicas."""
-    node = await _find(target, broker_id)
+    overview = await describe_cluster(target)
+    if overview.partitions is None:
+        reason = "the partitions could not be listed, so the broker's replicas are unknown"
+        raise OperationError(FailureKind.UNAVAILABLE, reason, "Raise --timeout, or see `kraft cluster`.")
+    node = _find(overview, broker_id)
     if node is None:
         if await api_version(target, ApiKey.DESCRIBE_CLUSTER) >= 2:  # older versions omit fenced brokers
             raise not_found("broker", str(broker_id), ())
@@ -73,7 +77,5 @@ async def apply_unregistration(target: Target, node: NodeOverview) -> None:
     )
 
 
-async def _find(target: Target, broker_id: int) -> NodeOverview | None:
-    return next(
-        (each for each in (await describe_cluster(target)).brokers if each.node_id == broker_id), None
-    )
+def _find(overview: ClusterOverview, broker_id: int) -> NodeOverview | None:
+    return next((each for each in overview.brokers if each.node_id == broker_id), None)

@@ -12,6 +12,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kraft.client.cluster import Partition
 from kraft.operations.cluster.partitions import (
+    decision_batches,
     indexes_by_topic,
     named_or_all_topics,
     partitions_by_key,
@@ -20,7 +21,7 @@ from kraft.operations.cluster.partitions import (
 from kraft.operations.errors import check, invalid, refusal
 from kraft.operations.requests import ask_controller, timeout_ms
 from kraft.operations.target import Target
-from kraft.operations.topics.lookup import fetch_topics, select_partitions
+from kraft.operations.topics.lookup import PartitionKey, fetch_topics, select_partitions
 
 
 class PlannedElection(msgspec.Struct, frozen=True):
@@ -66,9 +67,24 @@ async def plan_elections(
 async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
     """Hold the possible elections. The result has the actual leaders, and each refusal as an obstacle."""
     before = {(each.topic, each.partition): each.before for each in plan.possible}
-    topics = indexes_by_topic(before)
-    listed = [ElectLeadersRequest.TopicPartitions(*each) for each in topics.items()]
-    request = ElectLeadersRequest(int(plan.unclean), listed, timeout_ms(target))
+    refused: dict[PartitionKey, str] = {}
+    for keys in decision_batches(list(before)):
+        refused |= await _elect(target, keys, unclean=plan.unclean)
+    await wait_for_partitions(target, before, lambda key, now: key in refused or now.leader != before[key])
+    current = partitions_by_key(await fetch_topics(target, indexes_by_topic(before)))
+
+    def outcome(election: PlannedElection) -> PlannedElection:
+        key = election.topic, election.partition
+        after = current[key].leader if key in current else election.before
+        return replace(election, after=after, obstacle=refused.get(key, election.obstacle))
+
+    return ElectionPlan(plan.unclean, tuple(map(outcome, plan.elections)))
+
+
+async def _elect(target: Target, keys: Sequence[PartitionKey], *, unclean: bool) -> dict[PartitionKey, str]:
+    """The reasons of the refused elections."""
+    listed = [ElectLeadersRequest.TopicPartitions(*each) for each in indexes_by_topic(keys).items()]
+    request = ElectLeadersRequest(int(unclean), listed, timeout_ms(target))
     response = await ask_controller(
         target,
         ApiKey.ELECT_LEADERS,
@@ -78,21 +94,12 @@ async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
         codes=lambda got: [got.error_code],
     )
     check(response.error_code)
-    refused = {
+    return {
         (topic.topic, each.partition_id): refusal(each.error_code, each.error_message).reason
         for topic in response.replica_election_results
         for each in topic.partition_result
         if each.error_code not in (ErrorCode.NONE, ErrorCode.ELECTION_NOT_NEEDED)
     }
-    await wait_for_partitions(target, before, lambda key, now: key in refused or now.leader != before[key])
-    current = partitions_by_key(await fetch_topics(target, topics))
-
-    def outcome(election: PlannedElection) -> PlannedElection:
-        key = election.topic, election.partition
-        after = current[key].leader if key in current else election.before
-        return replace(election, after=after, obstacle=refused.get(key, election.obstacle))
-
-    return ElectionPlan(plan.unclean, tuple(map(outcome, plan.elections)))
 
 
 def _preferred(topic: str, partition: Partition) -> PlannedElection | None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from typing import Final, TypeVar
 
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
@@ -10,6 +11,10 @@ from kraft.client.cluster import Partition, Topic, describe_topics
 from kraft.operations.requests import wait_until_visible
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topics
+
+T = TypeVar("T")
+
+PARTITIONS_AT_ONCE: Final = 1000
 
 
 async def named_or_all_topics(target: Target, names: Sequence[str]) -> list[Topic]:
@@ -28,6 +33,12 @@ def indexes_by_topic(keys: Iterable[PartitionKey]) -> dict[str, list[int]]:
     for topic, index in keys:
         grouped.setdefault(topic, []).append(index)
     return grouped
+
+
+def decision_batches(changes: Sequence[T]) -> Iterator[Sequence[T]]:
+    """Split changes of partitions into requests. A controller limits the records of one decision."""
+    for first in range(0, len(changes), PARTITIONS_AT_ONCE):
+        yield changes[first : first + PARTITIONS_AT_ONCE]
 
 
 async def wait_for_partitions(

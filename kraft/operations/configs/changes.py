@@ -23,7 +23,7 @@ from kraft.operations.configs.reading import (
     resource_configs,
 )
 from kraft.operations.errors import OperationError, invalid, refusal, suggestion
-from kraft.operations.requests import ask_broker, ask_brokers, ask_controller, repeat_until
+from kraft.operations.requests import MAX_STRING_BYTES, ask_broker, ask_brokers, ask_controller, repeat_until
 from kraft.operations.target import Target
 
 NewValues = Mapping[str, Mapping[str, str | None]]
@@ -122,6 +122,9 @@ async def alter_configs(
     """Change each resource atomically. After a partial failure, the error names the changed resources."""
     if not values:
         return
+    for key, value in (item for configs in values.values() for item in configs.items()):
+        if value and len(value.encode(errors="replace")) > MAX_STRING_BYTES:  # unquoted: it may be a password
+            raise invalid(f"the value of {key} is too long", f"Use at most {MAX_STRING_BYTES:,} bytes.")
     batches = [{name: values[name]} for name in values] if scope is ConfigScope.BROKER else [values]
     outcomes = await asyncio.gather(*(_send(target, scope, each, validate_only) for each in batches))
     failures = {name: error for each in outcomes for name, error in each.items()}

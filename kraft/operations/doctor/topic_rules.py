@@ -25,6 +25,10 @@ MIN_SPREAD: Final = 10
 
 def replicas(evidence: Evidence) -> Iterator[Finding]:
     """Finds partitions that lack a leader or in-sync replicas. The new replicas of a move may lag."""
+    if evidence.overview.partitions is None:
+        summary = "The partitions could not be listed: some may be offline."
+        advice = "Raise --timeout, or check the network to the brokers."
+        yield Finding("unknown-partitions", "warning", summary, (), advice, "kraft cluster")
     adding = {each.key: each.adding for each in evidence.moves}
     for state, consequence in CONSEQUENCES.items():
         found = [each for each in evidence.overview.lagging if each.state == state]

@@ -14,7 +14,12 @@ from kafkawire.protocol.topics.alter_partition_reassignments import (
     AlterPartitionReassignmentsResponse,
 )
 from kraft.client.cluster import Partition
-from kraft.operations.cluster.partitions import indexes_by_topic, partitions_by_key, wait_for_partitions
+from kraft.operations.cluster.partitions import (
+    decision_batches,
+    indexes_by_topic,
+    partitions_by_key,
+    wait_for_partitions,
+)
 from kraft.operations.errors import FailureKind, OperationError, check, refusal
 from kraft.operations.reassignment.status import PartitionMove, measure_moves, ongoing_moves, topics_of
 from kraft.operations.reassignment.throttling import release_throttles, throttle_moves
@@ -23,8 +28,6 @@ from kraft.operations.safe_text import counted
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics
 
-MOVES_AT_ONCE: Final = 1000
-"""Partitions in one request. A controller limits the records of one decision."""
 _FIRST_PAUSE: Final = 0.02
 _LONGEST_PAUSE: Final = 1.0
 
@@ -81,8 +84,8 @@ async def follow_moves(
 async def _alter(target: Target, moves: Sequence[PartitionMove], *, cancel: bool) -> None:
     accepted: dict[PartitionKey, PartitionMove] = {}
     refused: list[OperationError] = []
-    for first in range(0, len(moves), MOVES_AT_ONCE):
-        batch = {each.key: each for each in moves[first : first + MOVES_AT_ONCE]}
+    for part in decision_batches(moves):
+        batch = {each.key: each for each in part}
         errors = await _send(
             target, {key: None if cancel else list(each.after) for key, each in batch.items()}
         )
@@ -99,11 +102,8 @@ async def _alter(target: Target, moves: Sequence[PartitionMove], *, cancel: bool
 
     await wait_for_partitions(target, accepted, is_shown)
     if refused:
-        refused[
-            0
-        ].next_step = (
-            f"{len(accepted)} of {counted(len(moves), 'partition')} changed. See `kraft reassign status`."
-        )
+        changed = f"{len(accepted)} of {counted(len(moves), 'partition')} changed"
+        refused[0].next_step = f"{changed}. See `kraft reassign status`."
         raise refused[0]
 
 

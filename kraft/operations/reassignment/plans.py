@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import Partition, Topic
 from kraft.operations.cluster.partitions import indexes_by_topic, named_or_all_topics, partitions_by_key
 from kraft.operations.configs.reading import ConfigScope, describe_configs
 from kraft.operations.errors import FailureKind, OperationError
@@ -22,7 +22,7 @@ from kraft.operations.reassignment.status import (
     topics_of,
 )
 from kraft.operations.target import Target
-from kraft.operations.topics.lookup import require_topics, select_partitions
+from kraft.operations.topics.lookup import fetch_topics, require_topics, select_partitions
 
 
 class BrokerShare(msgspec.Struct, frozen=True):
@@ -109,11 +109,19 @@ async def _plan(target: Target, partitions: Sequence[PartitionMove], gaps: Seque
     return ReassignmentPlan(moves, _shares(target, partitions), (*gaps, *await _risks(target, moves)))
 
 
+def _stall(move: PartitionMove, now: Partition) -> str | None:
+    """The reason why a move may not end."""
+    if now.leader < 0:
+        return "without a leader, which move only when a leader returns"
+    if len(move.after) < len(move.before) and set(move.after).difference(now.isr, move.adding):
+        return "that keep a replica which is out of sync, and may move only when that replica catches up"
+    return None
+
+
 async def _risks(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
-    risks = [
-        f"topic {name!r} has partitions without a live replica, which move only when a replica returns"
-        for name in topics_of(each for each in moves if target.cluster.brokers.keys().isdisjoint(each.before))
-    ]
+    current = partitions_by_key(await fetch_topics(target, topics_of(moves)))
+    stalls = ((each.topic, _stall(each, current[each.key])) for each in moves if each.key in current)
+    risks = [f"topic {name!r} has partitions {stall}" for name, stall in dict.fromkeys(stalls) if stall]
     shrunk = {each.topic: len(each.after) for each in moves if len(each.after) < len(each.before)}
     if shrunk:
         key = "min.insync.replicas"

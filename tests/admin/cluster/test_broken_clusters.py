@@ -73,6 +73,8 @@ async def test_a_broker_dies_returns_and_is_retired(own, offline_cli):
     assert {"broker-down", "under-replicated", "under-min-isr"} <= set(await findings(cli, status=4))
     assert "broker 3 is not in sync" in (await cli.run("elect --execute", status=1)).stdout
     assert "down" in (await cli.run("brokers describe 3")).stderr
+    onto_dead = json.dumps({"partitions": [{"topic": "loose", "partition": 0, "replicas": [3]}]})
+    assert "out of sync" in (await cli.run("reassign apply - --dry-run", input=onto_dead)).stderr
     await own.start({3: {}})
     assert (await until_found(cli, "uneven-leaders"))["uneven-leaders"]["command"] == "kraft elect"
     await own.stop(3)
@@ -89,6 +91,7 @@ async def test_an_unclean_election_ends_an_outage(own, offline_cli):
     await own.stop(3)
     assert "no replica is alive" in (await offline_cli.run("elect --unclean")).stdout
     await own.start({2: {}})
+    assert "without a leader" in (await offline_cli.run("reassign plan --drain 3")).stderr
     await follow(offline_cli, (await findings(offline_cli, status=4))["offline"])
     assert "offline" not in await findings(offline_cli, status=3)
 

@@ -59,6 +59,7 @@ def test_brokers_differ_in_their_identity_only_on_request(cli):
 def test_a_refused_or_unconfirmed_change_changes_nothing(cli, bootstrap, name):
     cli("topics create", name)
     cli("configs set retention.ms=1 cleanup.policy=never --topic", name, status=1)
+    assert "too long" in cli("configs set --topic", name, "cleanup.policy=" + "x" * 2**15, status=2).stderr
     cli("context add prod --protected -b", bootstrap)
     cli("configs set retention.ms=1 --context prod --topic", name, status=7)
     assert cli.json("topics describe", name)["configs"] == {}

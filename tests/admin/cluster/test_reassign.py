@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from cli.embedded import run
+from kraft.operations.cluster.elections import ElectionPlan, PlannedElection, apply_elections
 from kraft.operations.errors import OperationError
 from kraft.operations.reassignment.moving import start_moves
 from kraft.operations.reassignment.status import PartitionMove
@@ -44,7 +45,7 @@ def test_a_saved_plan_is_applied_and_rolled_back(cli, name, tmp_path):
     cli("reassign apply -", input=plan_for(name, [1, 2], [2, 3], [3, 1]))
     before, plan, undo = layout(cli, name), tmp_path / "plan.json", tmp_path / "undo.json"
     assert "2 new replicas" in cli("reassign plan --drain 3 --topic", name, "--save", plan).stdout
-    cli("reassign apply --dry-run", plan)
+    cli("reassign apply --dry-run", plan, "--rollback", undo)
     assert layout(cli, name) == before
     assert "Removed the throttles" in cli("reassign apply --throttle 1GB", plan, "--rollback", undo).stderr
     assert [sorted(each) for each in layout(cli, name)] == [[1, 2]] * 3
@@ -67,7 +68,13 @@ def test_leaders_are_evened_out_and_elected(cli, name):
     assert sorted(layout(cli, name, "leader")) == [1, 2, 3]
 
 
-def test_impossible_and_unconfirmed_plans_move_nothing(cli, bootstrap, name):
+@pytest.mark.long
+async def test_more_elections_than_a_controller_takes_at_once_each_get_a_result(target, name):
+    plan = ElectionPlan(False, tuple(PlannedElection(name, index, 1, 2) for index in range(10_001)))
+    assert all("UNKNOWN_TOPIC" in each.obstacle for each in (await apply_elections(target, plan)).elections)
+
+
+def test_impossible_and_unconfirmed_plans_move_nothing(cli, bootstrap, name, tmp_path):
     cli("topics create -p 1 --replication-factor 3", name)
     assert "only 2 brokers" in cli("reassign plan --drain 1 --topic", name, status=2).stderr
     assert "has no rack" in cli("reassign plan --by rack --topic", name, status=1).stderr
@@ -76,6 +83,9 @@ def test_impossible_and_unconfirmed_plans_move_nothing(cli, bootstrap, name):
     cli("context add prod --protected -b", bootstrap)
     shrinking = cli("reassign plan --replication-factor 1 --execute --context prod --topic", name, status=7)
     assert "no replica to spare" in shrinking.stderr
+    undo = tmp_path / "undo.json"
+    cli("reassign apply - --context prod --rollback", undo, input=plan_for(name, [1]), status=7)
+    assert not undo.exists()
     assert len(layout(cli, name)[0]) == 3
 
 
