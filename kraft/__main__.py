@@ -7,12 +7,16 @@ In a checkout, `cli`, `metadata`, `logstore`, `replication`, `coordinator` and `
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import sys
 from pathlib import Path
 
 from kraft.process.signals import exit_on_stop_signals
+
+COLLECT_AFTER = 100_000
+"""New containers between a short-lived command's garbage collections. Large responses have no cycles."""
 
 
 def find_server() -> None:
@@ -40,6 +44,8 @@ def main() -> None:
             from cli.configs import ConfigsOptions, check, show
 
             sys.exit((check if command == "check" else show)(ConfigsOptions(file, os.environ)))
+    if sys.argv[1:2] not in (["run"], ["dev"], ["chaos"], ["top"], ["console"]):
+        gc.set_threshold(COLLECT_AFTER)
     from cli.app import app
     from kraft.usage import invoke
 

@@ -50,10 +50,10 @@ class DirectoryList(msgspec.Struct, frozen=True):
 
 
 async def list_log_dirs(
-    target: Target, brokers: Collection[int] = (), topics: Sequence[str] = ()
+    target: Target, brokers: Collection[int] = (), topics: Sequence[str] = (), *, replicas: bool = True
 ) -> DirectoryList:
     """The directories of `brokers` with the replicas of `topics`; by default all of either."""
-    asked = await ask_log_dirs(target, await require_topics(target, topics) or None)
+    asked = await ask_log_dirs(target, (await require_topics(target, topics) or None) if replicas else ())
     for broker in brokers or (() if asked.responses else asked.failures):
         if broker not in asked.responses:
             raise asked.failures.get(broker) or OperationError(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -118,8 +118,21 @@ async def describe_configs(
     resources = tuple(resource_configs(each) for each in results if not each.error_code)
     if failures and (names or not resources):
         raise failures[0]
-    gaps = (each.reason for each in failures if each.kind is not FailureKind.NOT_FOUND)
-    return ConfigList(scope, resources, tuple(dict.fromkeys(gaps)))
+    return ConfigList(scope, resources, _gaps(failures))
+
+
+async def topic_values(target: Target, names: Sequence[str], keys: Sequence[str]) -> ConfigList:
+    """Describe `keys` of listed topics, without defaults. A failed topic is a gap."""
+    request = describe_request(ConfigScope.TOPIC, names, keys)
+    request.include_synonyms = False
+    response = await ask_any(target, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)
+    failures = (_failure(ConfigScope.TOPIC, each) for each in response.results if each.error_code)
+    resources = tuple(resource_configs(each) for each in response.results if not each.error_code)
+    return ConfigList(ConfigScope.TOPIC, resources, _gaps(failures))
+
+
+def _gaps(failures: Iterable[OperationError]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(each.reason for each in failures if each.kind is not FailureKind.NOT_FOUND))
 
 
 def describe_request(

@@ -8,6 +8,7 @@ from typing import Final
 
 from kraft.operations.doctor.findings import Evidence, Finding, topic_flags
 from kraft.operations.groups.listing import GroupDetails
+from kraft.operations.groups.members import Roster
 from kraft.operations.safe_text import counted
 from kraft.operations.units import format_duration
 
@@ -62,13 +63,11 @@ def rebalances(evidence: Evidence) -> Iterator[Finding]:
         )
 
 
-def membership_changes(before: GroupDetails, after: GroupDetails) -> int:
+def membership_changes(before: Roster, after: Roster) -> int:
     """The changes between two samples: one if members have left, and one if members have joined.
 
     With the same members, an epoch that has grown shows members that came and went in between.
     """
-    if before.gaps or after.gaps:
-        return 0
     old, new = ({member.member_id for member in each.members} for each in (before, after))
     if old == new and before.epoch is not None and after.epoch is not None:
         return max(0, after.epoch - before.epoch)

@@ -3,27 +3,31 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable
 from typing import Final, TypeVar, get_args
 
 import msgspec
 from msgspec.structs import replace
 
+from kraft.client.coordinators import CoordinatorType
 from kraft.clock import SystemClock
 from kraft.operations.cluster.features import FeatureList, list_features
 from kraft.operations.cluster.log_dirs import list_log_dirs
 from kraft.operations.cluster.overview import overview_of
 from kraft.operations.cluster.survey import Survey, Unknown, take_survey
-from kraft.operations.configs.reading import ConfigScope, describe_configs
+from kraft.operations.configs.reading import topic_values
+from kraft.operations.coordinators import Coordinators
 from kraft.operations.doctor import client_rules, node_rules, topic_rules
 from kraft.operations.doctor.findings import DoctorLimits, Evidence, Finding, Severity
 from kraft.operations.errors import FAILURES, explain_failure
-from kraft.operations.groups.listing import GroupDetails, list_groups
+from kraft.operations.groups.listing import list_groups
+from kraft.operations.groups.members import Roster, fetch_rosters
 from kraft.operations.reassignment.status import ongoing_moves
 from kraft.operations.target import Target
 from kraft.operations.topics.offsets import list_offsets
-from kraft.operations.transactions.hanging import find_hanging
+from kraft.operations.transactions.hanging import hanging_in
 
 T = TypeVar("T")
 
@@ -48,7 +52,7 @@ RULES: Final = {
 FUTURE_MS: Final = 600_000
 """A timestamp counts as wrong this far in the future."""
 _LONGEST_PAUSE: Final = 2.0
-_FEWEST_SAMPLES: Final = 5
+_FEWEST_PAUSES: Final = 5
 
 
 class DoctorReport(msgspec.Struct, frozen=True):
@@ -92,17 +96,20 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
             gaps.append(explain_failure(failure).reason)
             return None
 
-    configs, disks, features, hanging, future, observed = await asyncio.gather(
-        attempt(describe_configs(target, ConfigScope.TOPIC, keys=topic_rules.EXAMINED_KEYS)),
-        attempt(list_log_dirs(target)),
-        attempt(list_features(target)),
-        attempt(find_hanging(target, evidence.limits.transaction_age_ms)),
-        attempt(list_offsets(target, evidence.topics, now_ms + FUTURE_MS)),
-        attempt(_observe_groups(target, evidence.limits.observe_ms / 1000, gaps)),
+    topics, limits = evidence.topics, evidence.limits
+    rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
+        attempt(_count_rebalances(target, limits.observe_ms / 1000)),
+        asyncio.gather(
+            attempt(topic_values(target, [each.name for each in topics], topic_rules.EXAMINED_KEYS)),
+            attempt(list_log_dirs(target, replicas=False)),
+            attempt(list_features(target)),
+            attempt(hanging_in(target, topics, limits.transaction_age_ms)),
+            attempt(list_offsets(target, topics, now_ms + FUTURE_MS)),
+            attempt(list_groups(target, topics=topics)),
+        ),
     )
     moves = None if evidence.lacks_quorum else await attempt(ongoing_moves(target))
-    gaps += (gap for each in (configs, disks, features, hanging, future) if each for gap in each.gaps)
-    groups, rebalances = observed or ((), {})
+    gaps += (gap for each in (configs, disks, features, hanging, future, groups) if each for gap in each.gaps)
     return replace(
         evidence,
         configs={each.name: each.values() for each in configs.resources} if configs else {},
@@ -110,29 +117,34 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
         directories=disks.directories if disks else (),
         features=features or FeatureList(),
         hanging=hanging.transactions if hanging else (),
-        groups=groups,
-        rebalances=rebalances,
+        groups=groups.groups if groups else (),
+        rebalances=rebalances or {},
         future_topics=sorted({topic for (topic, _), at in future.offsets.items() if at >= 0})
         if future
         else (),
     )
 
 
-async def _observe_groups(
-    target: Target, seconds: float, gaps: list[str]
-) -> tuple[Sequence[GroupDetails], dict[str, int]]:
-    """All groups, and the changes of membership in the groups that had members at first."""
+async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
+    """The changes of membership in the groups that have members. Late samples are made up for."""
+    if not seconds:
+        return {}
     now = asyncio.get_running_loop().time
-    deadline, first = now() + seconds, await list_groups(target)
-    gaps += first.gaps
-    latest = {each.group_id: each for each in first.groups if each.is_active}
+    began, pauses = now(), max(_FEWEST_PAUSES, math.ceil(seconds / _LONGEST_PAUSE))
+    active = (await list_groups(target, lag=False, where=lambda each: each.is_active)).groups
+    brokers = {each.group_id: each.coordinator for each in active}
+    coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, target.patience)
+    types = {each.group_id: each.type for each in active}
+    latest: dict[str, Roster] = {}
     changes = Counter[str]()
-    while latest and now() < deadline:
-        await asyncio.sleep(min(seconds / _FEWEST_SAMPLES, _LONGEST_PAUSE))
-        for group in (await list_groups(target, where=lambda each: each.group_id in latest)).groups:
-            changes[group.group_id] += client_rules.membership_changes(latest[group.group_id], group)
-            latest[group.group_id] = group
-    return first.groups, changes
+    for sample in range(pauses + 1):
+        if not types or now() > began + seconds + target.patience:
+            break
+        await asyncio.sleep(began + seconds * sample / pauses - now())
+        for name, roster in (await fetch_rosters(coordinators, types)).values.items():
+            changes[name] += client_rules.membership_changes(latest.get(name, roster), roster)
+            latest[name] = roster
+    return changes
 
 
 def _clock_skew(survey: Survey, began_ms: int, ended_ms: int) -> int:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
+from kraft.client.cluster import Topic
 from kraft.client.coordinators import CoordinatorType
 from kraft.operations.coordinators import Coordinators, ask_all_coordinators
 from kraft.operations.errors import FailureKind, OperationError, not_found
@@ -69,16 +70,23 @@ class GroupList(msgspec.Struct, frozen=True):
 
 
 async def list_groups(
-    target: Target, *, lag: bool = True, where: Callable[[GroupDetails], bool] | None = None
+    target: Target,
+    *,
+    lag: bool = True,
+    where: Callable[[GroupDetails], bool] | None = None,
+    topics: Sequence[Topic] = (),
 ) -> GroupList:
-    """All groups. Without `lag`, and for the filter `where`, a group has neither members nor offsets."""
+    """All groups. Without `lag`, and for the filter `where`, a group has neither members nor offsets.
+
+    A caller that has just described all `topics` passes them, which saves a large request.
+    """
     responses, gaps = await ask_all_coordinators(
         target, CoordinatorType.GROUP, ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse
     )
     found = {each.group_id: _listed(each, broker) for broker, got in responses.items() for each in got.groups}
     groups = [group for _, group in sorted(found.items()) if where is None or where(group)]
     if lag and groups:
-        groups = await _with_details(target, groups, strict=False)
+        groups = await _with_details(target, groups, topics, strict=False)
         gaps += (gap for group in groups for gap in group.gaps)
     return GroupList(tuple(groups), tuple(dict.fromkeys(gaps)))
 
@@ -116,7 +124,7 @@ def _listed(group: ListGroupsResponse.ListedGroup, broker: int) -> GroupDetails:
 
 
 async def _with_details(
-    target: Target, groups: Sequence[GroupDetails], *, strict: bool
+    target: Target, groups: Sequence[GroupDetails], topics: Sequence[Topic] = (), *, strict: bool
 ) -> list[GroupDetails]:
     """Add members and offsets. With `strict`, a failure to read a group's offsets is raised."""
     brokers = {group.group_id: group.coordinator for group in groups}
@@ -131,7 +139,7 @@ async def _with_details(
         raise next(iter(stored.failures.values()))
     partitions = {key for offsets in stored.values.values() for key in offsets}
     partitions.update(key for roster in rosters.values.values() for key in _owners(roster))
-    ends = await _log_ends(target, partitions)  # after the groups' offsets, so no commit is beyond its end
+    ends = await _log_ends(target, topics, partitions)  # after the offsets, so no commit is beyond its end
     detailed = []
     for group in groups:
         name = group.group_id
@@ -143,9 +151,9 @@ async def _with_details(
     return detailed
 
 
-async def _log_ends(target: Target, partitions: set[PartitionKey]) -> FoundOffsets:
+async def _log_ends(target: Target, topics: Sequence[Topic], partitions: set[PartitionKey]) -> FoundOffsets:
     """The ends of the partitions that still exist."""
-    topics = await fetch_topics(target, (name for name, _ in partitions))
+    topics = topics or await fetch_topics(target, (name for name, _ in partitions))
     counts = {topic.name: len(topic.partitions) for topic in topics}
     existing = sorted(key for key in partitions if key[1] < counts.get(key[0], 0))
     return await list_offsets(target, topics, LATEST, partitions=existing)

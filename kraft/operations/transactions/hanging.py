@@ -18,6 +18,7 @@ from kafkawire.protocol.transactions.describe_producers import (
     DescribeProducersRequest,
     DescribeProducersResponse,
 )
+from kraft.client.cluster import Topic
 from kraft.operations.errors import refusal
 from kraft.operations.requests import ask_brokers, repeat_until
 from kraft.operations.target import Target
@@ -59,7 +60,13 @@ async def find_hanging(
 ) -> PartitionTransactions:
     """The hanging transactions in `topics` or in all topics, without a write for `older_than_ms`."""
     described = await (require_topics(target, topics) if topics else fetch_topics(target))
-    found = await open_transactions(target, [key for topic in described for key in select_partitions(topic)])
+    return await hanging_in(target, described, older_than_ms)
+
+
+async def hanging_in(target: Target, topics: Sequence[Topic], older_than_ms: int) -> PartitionTransactions:
+    """The hanging transactions of topics that are already described."""
+    partitions = [key for topic in topics for key in select_partitions(topic)]
+    found = await open_transactions(target, partitions, topics)
     latest = time.time() * 1000 - older_than_ms
     old = [each for each in found.transactions if not older_than_ms or each.last_write_ms <= latest]
     hanging = await hanging_among(target, old)
@@ -90,14 +97,17 @@ def abandoned(
     ]
 
 
-async def open_transactions(target: Target, partitions: Collection[PartitionKey]) -> PartitionTransactions:
+async def open_transactions(
+    target: Target, partitions: Collection[PartitionKey], described: Sequence[Topic] = ()
+) -> PartitionTransactions:
     """The open transactions of partitions, from one request for each leader. A moved leader is followed."""
     found: list[PartitionTransaction] = []
     failures: dict[PartitionKey, str] = {}
     pending = list(partitions)
 
     async def attempt() -> bool:
-        led = by_leader(await fetch_topics(target, (name for name, _ in pending)), pending)
+        known = () if failures else described
+        led = by_leader(known or await fetch_topics(target, (name for name, _ in pending)), pending)
         pending.clear()
         requests = {leader: _request(topics) for leader, topics in led.items() if leader >= 0}
         asked = await ask_brokers(target, ApiKey.DESCRIBE_PRODUCERS, requests, DescribeProducersResponse)

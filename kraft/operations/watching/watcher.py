@@ -200,7 +200,7 @@ class ClusterWatcher:
         now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
         self.history.take_topics(topics, await measure_topics(self._target, topics), now, now_ms)
         self._list(topics)
-        self.groups = await list_groups(self._target)
+        self.groups = await list_groups(self._target, topics=topics)
         self.history.take_groups(self.groups, now_ms)
         self._measured_ms, self._gaps = now_ms, tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
 

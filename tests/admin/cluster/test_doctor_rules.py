@@ -15,7 +15,7 @@ from kraft.operations.doctor.client_rules import membership_changes
 from kraft.operations.doctor.examination import apply_rules
 from kraft.operations.doctor.findings import MAX_COMMAND_TOPICS, Evidence, topic_flags
 from kraft.operations.groups.listing import GroupDetails
-from kraft.operations.groups.members import GroupMember
+from kraft.operations.groups.members import GroupMember, Roster
 from kraft.operations.reassignment.status import PartitionMove
 from kraft.operations.transactions.hanging import PartitionTransaction
 from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, survey
@@ -119,7 +119,7 @@ def test_a_sound_cluster_has_no_finding(given):
 )
 def test_members_that_start_together_are_one_change(members, epoch, changes):
     before, after = (
-        replace(GROUP, members=tuple(GroupMember(each, None, "", "", {}) for each in names), epoch=number)
+        Roster("Stable", members=tuple(GroupMember(each, None, "", "", {}) for each in names), epoch=number)
         for names, number in (("a", 1), (members, epoch))
     )
     assert membership_changes(before, after) == changes
