@@ -27,8 +27,8 @@ async def measure_console(bench: Bench, cluster: LocalCluster) -> Sequence[Figur
     """Load each screen into an empty tab."""
     if lacks_chromium(bench):
         return []
-    seconds = bench.rounds(180, 60)
-    idle = await cpu_share(node_pids(cluster), seconds / 2)
+    seconds = bench.rounds(300, 60)
+    idle = await cpu_share(node_pids(cluster), seconds / 5)
     async with console_browser(cluster) as browser:
         first = await browser.open(*SCREENS["cluster"])
         figures = [
@@ -36,7 +36,7 @@ async def measure_console(bench: Bench, cluster: LocalCluster) -> Sequence[Figur
         ]
         for name, screen in SCREENS.items():
             figures.append(Figure(f"console: {name}", await browser.open(*screen), "s", 2))
-        for name in ("cluster", "topics", "one topic"):
+        for name in ("cluster", "topics"):
             await browser.open(*SCREENS[name])
             figures.append(await browser.cost(f"console: open page, {name}", seconds, idle))
     return figures

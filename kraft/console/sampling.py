@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Final
 
 from kraft.operations.target import Target
 from kraft.operations.watching.watcher import ClusterView, ClusterWatcher
+
+EFFORT: Final = 0.5
+"""An open page may cost 2 % of a core, of which its requests and the browser take about half."""
 
 
 class SharedSampling:
     """Watches the cluster until `linger` seconds after the latest look. The history outlasts a pause."""
 
     def __init__(self, target: Target, linger: float) -> None:
-        self.watcher = ClusterWatcher(target)
+        self.watcher = ClusterWatcher(target, EFFORT)
         self._linger = linger
         self._watching: asyncio.Task[None] | None = None
         self._wanted_until = 0.0

@@ -55,18 +55,21 @@ class ClusterView(msgspec.Struct, frozen=True):
 
 
 class ClusterWatcher:
-    """Watches while `run` runs. `topics` includes the internal topics. The target need not be open."""
+    """Watches while `run` runs. `topics` includes the internal topics. The target need not be open.
 
-    def __init__(self, target: Target) -> None:
+    `effort` scales the shares of a core, for a caller that has costs of its own.
+    """
+
+    def __init__(self, target: Target, effort: float = 1.0) -> None:
         self.history = TrafficHistory()
         self.topics = TopicList((), ())
         self.groups = GroupList(())
         self._target = target
         self._clock = SystemClock()
         self._timeline = Timeline()
-        self._probes = WorkPace(share=0.003, pause_per_item=0.2)
-        self._surveys = WorkPace(share=0.004, pause_per_item=0.005)
-        self._measurements = WorkPace(share=0.008, pause_per_item=0.015)
+        self._probes = WorkPace(share=0.003 * effort, pause_per_item=0.2)
+        self._surveys = WorkPace(share=0.004 * effort, pause_per_item=0.005)
+        self._measurements = WorkPace(share=0.008 * effort, pause_per_item=0.015)
         self._surveying, self._measuring = asyncio.Lock(), asyncio.Lock()
         self._change = asyncio.Event()
         self._survey: Survey | None = None
