@@ -277,7 +277,7 @@ class Connection(asyncio.BufferedProtocol):
         unanswered, self._unanswered = self._unanswered, {}
         for each in unanswered.values():
             if not each.reply.done():
-                error = DisconnectedError(str(exc) if exc else "the broker closed the connection")
+                error = DisconnectedError(failure_reason(exc) if exc else "the broker closed the connection")
                 error.__cause__ = exc
                 each.reply.set_exception(error)
                 each.reply.exception()  # avoids asyncio's warning if the caller has stopped waiting

@@ -112,7 +112,7 @@ def leader_event(
     if leader < 0:
         text = f"{subject} without a leader after broker {previous}"
     else:
-        text = f"broker {leader} leads {subject}" + (f" after broker {previous}" if previous >= 0 else "")
+        text = f"broker {leader} took over {subject}" + (f" from broker {previous}" if previous >= 0 else "")
     return ClusterEvent(
         time_ms, "leader", text, leader < 0, leader, previous, count, tuple(partitions[:MAX_NAMED])
     )

@@ -151,7 +151,7 @@ async def test_the_watcher_outlasts_an_absent_cluster_and_notices_a_failover(own
         await watcher.refresh()
         running = group.create_task(watcher.run())
         await own.stop(3)
-        await until(lambda: shows("broker 3 is down", "broker 2 leads orders-0 after broker 3"))
+        await until(lambda: shows("broker 3 is down", "broker 2 took over orders-0 from broker 3"))
         running.cancel()
         await own.stop(2)
         await own.stop(1)

@@ -66,7 +66,7 @@ def test_a_failover_is_one_event_for_each_pair_of_leaders():
     lost, elected = events(survey(topics=stale.topics), after, stale, after)
     assert (lost.text, lost.is_loss, lost.time_ms) == ("broker 3 is down", True, 1)
     assert (elected.text, len(elected.partitions)) == (
-        "broker 1 leads 50 partitions after broker 3",
+        "broker 1 took over 50 partitions from broker 3",
         MAX_NAMED,
     )
 

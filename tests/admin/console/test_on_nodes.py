@@ -180,5 +180,5 @@ async def test_controllers_and_brokers_show_elections_from_before_the_first_requ
     for node in (controller, staying):
         api = await stack.enter_async_context(client_of(url_of(node)))
         assert await until(elections) == [
-            f"broker {staying.node_id} leads 4 partitions after broker {leaving.node_id}"
+            f"broker {staying.node_id} took over 4 partitions from broker {leaving.node_id}"
         ]

@@ -240,7 +240,7 @@ async def test_elections_appear_and_an_outage_passes(offline_cli) -> None:
             await seat.sees("healthy", "[1-9] topic")
             leader = cluster.leader("orders")
             leader.kill()
-            await seat.sees(f"leads orders-0 after broker {leader.node_id}", "1/2 brokers")
+            await seat.sees(f"took over orders-0 from broker {leader.node_id}", "1/2 brokers")
             await seat.press(*":messages orders", "enter", "t")
             await seat.sees("live")
             cluster.leader("orders").kill()

@@ -61,7 +61,7 @@ async def test_the_screen_follows_a_cluster_that_starts_degrades_and_stops(tmp_p
         await nodes.stop(victim)
         await expect(figure(page, "Brokers up")).to_have_text("1 of 2")
         await expect(page.get_by_role("list", name="Events")).to_contain_text(
-            f"broker {survivor.node_id} leads orders"
+            f"broker {survivor.node_id} took over orders"
         )
         await expect(rows(page, "Lagging replicas")).to_contain_text([f"{victim.node_id} lagging"] * 2)
         await expect(page.locator(".timeline circle").first).to_be_visible()
