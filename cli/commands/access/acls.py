@@ -100,6 +100,7 @@ async def create(
 ) -> None:
     """Allow or deny operations on resources.
 
+    A consumer in a group needs both --topic and --group.
     With allow.everyone.if.no.acl.found, the first ACL of a resource locks out all other principals.
     """
     resources = _resources(topics, groups, transactional_ids, cluster)
@@ -133,10 +134,15 @@ async def delete(
     ] = None,
     execute: Execute = False,
 ) -> None:
-    """Delete the ACLs that match exactly. Shows a preview unless --execute is given."""
+    """Delete the ACLs that match exactly. Shows a preview unless --execute is given.
+
+    With allow.everyone.if.no.acl.found, a resource that loses its last ACL is open to all principals.
+    """
     resources = _resources(topics, groups, transactional_ids, cluster)
     selection = AclSelection(principals or (), resources, _words(operations), hosts or (), _permission(deny))
     plan = await acls.plan_acl_deletion(session.target, selection)
+    if denials := sum(acl.permission == "deny" for acl in plan):
+        session.warn(f"the deletion lifts {counted(denials, 'denial')}; --allow deletes only grants")
     if not execute:
         _show(session, plan)
         session.note("This is a preview. Add --execute to delete these ACLs.")

@@ -114,4 +114,4 @@ def _effect(change: OffsetChange) -> Styled:
         return Styled(f"skips {change.distance:,}", "red")
     if change.distance < 0:
         return Styled(f"reads {-change.distance:,} again", "yellow")
-    return Styled("first offset" if change.current is None else "none", "dim")
+    return Styled("had no offset" if change.current is None else "none", "dim")

@@ -171,7 +171,10 @@ async def delete(
         list[str], typer.Argument(metavar="GROUP", help="The groups' ids", autocompletion=complete_groups)
     ],
 ) -> None:
-    """Delete groups without members, and their offsets."""
+    """Delete groups without members, and their offsets.
+
+    There is no preview. Only a protected context asks first.
+    """
     plan = await removal.plan_group_deletion(session.target, groups)
     ids = [each.group_id for each in plan.groups]
     session.confirm(f"delete group {', '.join(ids)}")

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
+import struct
 from collections.abc import Sequence
+from ipaddress import IPv4Address, ip_address
 from typing import Final
 
 import msgspec
@@ -88,12 +91,13 @@ class AclSelection(msgspec.Struct, frozen=True):
             raise invalid("an ACL needs a principal, an operation and a resource", advice)
         for resource_type, _ in self.resources:
             self._check_operations(resource_type)
+        self._check_names()
         acls = {
             Acl(_principal(principal), kind, *_pattern(name), self.permission or "allow", operation, host)
             for principal in self.principals
             for kind, name in self.resources
             for operation in self._operations_on(kind)
-            for host in self.hosts or ("*",)
+            for host in self._stored_hosts() or ("*",)
         }
         return tuple(sorted(acls))
 
@@ -109,7 +113,7 @@ class AclSelection(msgspec.Struct, frozen=True):
                 )
             )
             and (not self.operations or acl.operation in self._operations_on(acl.resource_type))
-            and (not self.hosts or acl.host in self.hosts)
+            and (not self.hosts or acl.host in (*self.hosts, *self._stored_hosts()))
             and self.permission in (None, acl.permission)
         )
 
@@ -126,6 +130,24 @@ class AclSelection(msgspec.Struct, frozen=True):
             for operation in (_ROLES[name].get(resource_type, ()) if name in _ROLES else (name,))
         ]
 
+    def _stored_hosts(self) -> list[str]:
+        return [_java_address(host) or host for host in self.hosts]
+
+    def _check_names(self) -> None:
+        """Brokers compare names letter by letter, and would store a denial that denies nothing."""
+        for host in self.hosts:
+            if host != "*" and not _java_address(host):
+                raise invalid(
+                    f"{host!r} is not an IP address",
+                    "Pass each address; Kafka matches no host names or networks.",
+                )
+        for kind, _, name in (_principal(each).partition(":") for each in self.principals):
+            if kind != "User" and kind.lower() == "user":
+                raise invalid(f"no principal has the type {kind!r}", f"Write User:{name}.")
+        for kind, name in self.resources:
+            if kind == "topic" and not re.fullmatch(r"[A-Za-z0-9._-]*\*?", name):
+                raise invalid(f"no topic can match {name!r}", "Repeat --topic, and use * only at the end.")
+
     def _check_operations(self, resource_type: str) -> None:
         """Brokers would store an ACL that no request ever needs."""
         possible = ["all", *(name for name, code in OPERATIONS.items() if code in _POSSIBLE[resource_type])]
@@ -134,6 +156,18 @@ class AclSelection(msgspec.Struct, frozen=True):
                 raise invalid(
                     f"a {resource_type} has no operation {name!r}", f"Choose from {', '.join(possible)}."
                 )
+
+
+def _java_address(host: str) -> str | None:
+    """An IP address as Java spells it, without `::`; None for other text."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return None
+    if isinstance(address, IPv4Address):
+        return host
+    groups = ":".join(f"{group:x}" for group in struct.unpack(">8H", address.packed))
+    return str(address.ipv4_mapped or groups) + (f"%{address.scope_id}" if address.scope_id else "")
 
 
 def _principal(name: str) -> str:

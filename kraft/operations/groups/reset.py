@@ -12,7 +12,14 @@ from kraft.operations.errors import FailureKind, OperationError, invalid
 from kraft.operations.groups.listing import GroupDetails, describe_group, find_group, require_inactive
 from kraft.operations.groups.members import SHARE
 from kraft.operations.groups.offsets import alter_share_offsets, commit_offsets
-from kraft.operations.groups.reset_goals import OffsetChange, ResetGoal, ToSaved, ToTime, move_offset
+from kraft.operations.groups.reset_goals import (
+    OffsetChange,
+    ResetGoal,
+    ToSaved,
+    ToTime,
+    move_offset,
+    refuse_unix_time,
+)
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topics, select_partitions
 from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
@@ -56,6 +63,7 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
 
     timed = await offsets_at(goal.timestamp) if isinstance(goal, ToTime) else {}
     starts, ends = await offsets_at(EARLIEST), await offsets_at(LATEST)
+    refuse_unix_time(goal, max(ends.values(), default=0))
     changes = tuple(
         change
         for key in partitions

@@ -82,6 +82,16 @@ def parse_goal(text: str, now_ms: int) -> ResetGoal:
         raise invalid(f"{text!r} is not an offset, a shift or a time", advice) from None
 
 
+def refuse_unix_time(goal: ResetGoal, highest_end: int) -> None:
+    """Raise OperationError for an offset beyond every log that has the digits of a Unix time.
+
+    The nearest offset would skip all records, although the caller wants to go back.
+    """
+    if isinstance(goal, ToOffset) and goal.offset > highest_end and len(str(goal.offset)) in (10, 13):
+        advice = f"For a Unix time, write @{goal.offset:0<13}. To skip all records, write end."
+        raise invalid(f"no partition has reached offset {goal.offset}", advice)
+
+
 def move_offset(
     goal: ResetGoal, key: tuple[str, int], current: int | None, log: tuple[int, int], at_time: int = -1
 ) -> OffsetChange | None:

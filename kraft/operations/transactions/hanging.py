@@ -24,7 +24,7 @@ from kraft.operations.requests import ask_brokers, repeat_until
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topics, select_partitions
 from kraft.operations.topics.offsets import LEADER_CHANGES, by_leader
-from kraft.operations.transactions.listing import TransactionList, list_transactions
+from kraft.operations.transactions.listing import TransactionList, hides_transactions, list_transactions
 
 DEFAULT_AGE_MS: Final = 900_000
 """Kafka's default of `transaction.max.timeout.ms`."""
@@ -78,6 +78,9 @@ async def hanging_among(target: Target, candidates: Sequence[PartitionTransactio
     if not candidates:
         return PartitionTransactions(())
     known = await list_transactions(target, producer_ids={each.producer_id for each in candidates})
+    if abandoned(candidates, known) and await hides_transactions(target):
+        gap = "this principal may not describe all transactional ids"
+        known = TransactionList(known.transactions, (*known.gaps, gap))
     suspects = {each.position for each in abandoned(candidates, known)}
     again = await open_transactions(target, sorted({position[:2] for position in suspects}))
     hanging = tuple(each for each in again.transactions if each.position in suspects)

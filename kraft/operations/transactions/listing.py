@@ -24,6 +24,7 @@ from kraft.operations.target import Target
 
 ONGOING: Final = "Ongoing"
 _OPEN_STATES: Final = (ONGOING, "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
+_ARBITRARY_ID: Final = "?"
 
 _State = DescribeTransactionsResponse.TransactionState
 
@@ -75,6 +76,15 @@ async def describe_transaction(target: Target, transactional_id: str) -> Transac
         known = (each.transactional_id for each in (await list_transactions(target)).transactions)
         raise not_found("transactional id", transactional_id, known, "See `kraft transactions list`.")
     return _details(found.require(transactional_id), coordinators)
+
+
+async def hides_transactions(target: Target) -> bool:
+    """Whether the caller lacks the permission for an arbitrary id. A listing silently omits such ids."""
+    coordinators = Coordinators(target, CoordinatorType.TRANSACTION, timeout=target.patience)
+    found = await coordinators.ask([_ARBITRARY_ID], _DESCRIBE)
+    return any(
+        each.code is ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED for each in found.failures.values()
+    )
 
 
 def _details(state: _State, coordinators: Coordinators) -> TransactionDetails:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from tests.admin.commands.clients.scenes import fill_topic, open_transaction
+from tests.admin.records.stored import has_records, transactions_ended
 from tests.admin.support import only_apache, only_kraft
 from tests.sdk.servers.apache import USER
 
@@ -46,3 +48,27 @@ def test_roles_are_granted_and_revoked_after_a_confirmation(protected_cli, name)
             "transactional-id describe",
             "transactional-id write",
         ]
+
+
+@only_apache
+def test_a_deletion_warns_that_it_lifts_a_denial(cli, name):
+    cli(f"acls create --principal {name} --operation read --topic {name} --deny")
+    assert "lifts 1 denial" in cli("acls delete --execute --principal", name).stderr
+
+
+@only_apache
+async def test_a_transaction_that_the_caller_may_not_see_does_not_hang(cli, target, name, login):
+    await fill_topic(target, name)
+    await cli.run("users set", name, input="s3cret")
+    await cli.run("acls create --principal * --operation all --transactional-id *")
+    try:
+        await cli.run("acls create --operation all --transactional-id * --deny --principal", name)
+        async with await open_transaction(target, name, name) as producer:
+            abort = f"transactions abort --topic {name} --partition 0 --start-offset 10 --execute"
+            refused = await cli.run(abort, *login(name, "s3cret"), status=None)
+            await producer.commit()
+        await transactions_ended(target, name)
+        assert await has_records(target, name, 21)
+        assert "may not describe all transactional ids" in refused.stderr
+    finally:
+        await cli.run("acls delete --execute --transactional-id * --principal * --principal", name)

@@ -8,7 +8,7 @@ from kraft.operations.errors import OperationError
 from kraft.operations.groups.offsets import commit_offsets
 from kraft.operations.groups.reset import apply_reset, plan_reset
 from kraft.operations.groups.reset_goals import ToOffset
-from tests.admin.commands.clients.scenes import join_classic
+from tests.admin.commands.clients.scenes import FIRST_TIME, join_classic
 
 
 def committed(cli, group: str) -> list[int]:
@@ -98,3 +98,9 @@ async def test_a_refused_commit_counts_the_offsets_that_were_written(target, top
     await join_classic(target, group, topic)
     with pytest.raises(OperationError, match=r"0 of 1 changes took effect\. Stop the group's consumers"):
         await commit_offsets(target, group, {(topic, 0): 2})
+
+
+@pytest.mark.parametrize("number", [FIRST_TIME, FIRST_TIME // 1000])
+def test_a_unix_time_in_place_of_an_offset_skips_nothing(cli, group, number):
+    assert f"@{FIRST_TIME}" in cli("groups reset --execute", group, "--to", number, status=2).stderr
+    assert committed(cli, group) == [4, 7]

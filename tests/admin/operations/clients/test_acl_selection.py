@@ -47,3 +47,26 @@ def test_each_part_narrows_a_deletion(part):
 def test_an_acl_without_effect_is_refused(resource, operations, said):
     with pytest.raises(OperationError, match=said):
         AclSelection(["alice"], [resource], operations).expand()
+
+
+@pytest.mark.parametrize(
+    ("principal", "topic", "host", "said"),
+    [
+        ("bob", "orders", "localhost", "not an IP address"),
+        ("bob", "orders", "127.0.0.0/8", "not an IP address"),
+        ("user:bob", "orders", "*", "User:bob"),
+        ("bob", "*.secret", "*", "no topic"),
+        ("bob", "orders,payments", "*", "no topic"),
+    ],
+)
+def test_a_denial_that_no_request_would_match_is_refused(principal, topic, host, said):
+    with pytest.raises(OperationError, match=said):
+        AclSelection([principal], [("topic", topic)], ["read"], [host], "deny").expand()
+
+
+@pytest.mark.parametrize(("typed", "stored"), [("::1", "0:0:0:0:0:0:0:1"), ("::ffff:127.0.0.1", "127.0.0.1")])
+def test_an_address_is_spelt_as_the_authorizer_compares_it(typed, stored):
+    selection = AclSelection(["bob"], [("topic", "orders")], ["read"], [typed])
+    (acl,) = selection.expand()
+    assert acl.host == stored
+    assert selection.matches(acl)
