@@ -15,19 +15,21 @@ class NounEntry(NamedTuple):
 SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
     "Topics and records": {
         "topics": NounEntry(
-            "cli.commands.topics.topics", "List, describe, create, alter, delete and truncate topics."
+            "cli.commands.topics.topics", "Manage topics: list, describe, create, alter, delete, truncate."
         ),
         "produce": NounEntry(
             "cli.commands.records.produce", "Write records from arguments, stdin or a file."
         ),
-        "consume": NounEntry("cli.commands.records.consume", "Find, decode, tail and export records."),
+        "consume": NounEntry(
+            "cli.commands.records.consume", "Read messages: search, decode, tail and export records."
+        ),
         "replay": NounEntry("cli.commands.records.replay", "Send records again, such as dead letters."),
         "copy": NounEntry("cli.commands.records.copy", "Copy topics or a cluster, with group offsets."),
         "bench": NounEntry("cli.commands.records.bench", "Measure throughput and latency."),
     },
     "Clients and access": {
         "groups": NounEntry(
-            "cli.commands.clients.groups", "Show the lag and members of groups; reset offsets."
+            "cli.commands.clients.groups", "Show the lag and members of consumer groups; reset offsets."
         ),
         "transactions": NounEntry(
             "cli.commands.clients.transactions", "Find and abort open or hanging transactions."
@@ -37,9 +39,7 @@ SECTIONS: Final[dict[str, dict[str, NounEntry]]] = {
         "acls": NounEntry("cli.commands.access.acls", "List, grant and revoke permissions."),
     },
     "Cluster": {
-        "cluster": NounEntry(
-            "cli.commands.cluster.cluster", "Show the nodes, and whether the cluster works."
-        ),
+        "cluster": NounEntry("cli.commands.cluster.cluster", "Show the nodes and the health of the cluster."),
         "doctor": NounEntry(
             "cli.commands.cluster.doctor", "Find problems and risks, each with its next step."
         ),

@@ -8,8 +8,10 @@ from typing import Final
 
 import typer
 from typer._click import Command, Context, Parameter
+from typer._click.exceptions import NoSuchOption
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
+from cli.frame.synonyms import advice_on
 from cli.terminal.streams import current_terminal
 from cli.terminal.tables import Block, Heading, Styled
 from kraft.complaints import MISUSE
@@ -80,6 +82,15 @@ class HelpPage(Command):
 class HelpedCommand(HelpPage, TyperCommand):
     """A command with a HelpPage."""
 
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Called by Typer. The error for another tool's flag names the right flag."""
+        try:
+            return super().parse_args(ctx, args)
+        except NoSuchOption as error:
+            if advice := advice_on(error.option_name, [flag for each in self.params for flag in each.opts]):
+                ctx.fail(f"{error.message}. {advice}")
+            raise
+
 
 class HelpedGroup(HelpPage, TyperGroup):
     """A noun with its verbs."""
@@ -90,6 +101,13 @@ class HelpedGroup(HelpPage, TyperGroup):
             self.show_help(ctx)
             raise typer.Exit(MISUSE)
         return super().parse_args(ctx, args)
+
+    def resolve_command(self, ctx: Context, args: list[str]) -> tuple[str | None, Command | None, list[str]]:
+        """Called by Typer, which goes by spelling and would offer `delete-offsets` for `reset-offsets`."""
+        is_unknown = args[0] not in self.commands and not ctx.resilient_parsing
+        if is_unknown and (advice := advice_on(args[0], self.commands)):
+            ctx.fail(f"No such command {args[0]!r}. {advice}")
+        return super().resolve_command(ctx, args)
 
     @property
     def examples(self) -> list[str]:

@@ -43,6 +43,17 @@ def parse_size(text: str) -> int:
     raise invalid(f"{text!r} is not a size", "Write it like 512, 10MB or 1GiB.")
 
 
+def parse_config_value(key: str, text: str) -> str:
+    """The value for a broker. A key that ends in `.ms` or `.bytes` may have a unit, as in `7d` or `1GiB`."""
+    if not key.endswith((".ms", ".bytes")) or not re.match(rf"{_NUMBER} *[a-z]", text.lower()):
+        return text
+    if key.endswith(".bytes"):
+        return str(parse_size(text))
+    if re.search(r"m(?![a-z])", text.lower()):  # a retention of six minutes for `6m` would delete records
+        raise invalid(f"{key}={text} may mean minutes or months", "Write it like 30min or 180d.")
+    return str(parse_duration_ms(text))
+
+
 def parse_time_ms(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     """Milliseconds since the epoch of a time. A time without an offset is in `zone`, by default local.
 

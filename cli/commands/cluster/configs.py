@@ -96,7 +96,7 @@ async def get(
     task="set the configs",
     changes=True,
     examples=[
-        "kraft configs set --topic orders retention.ms=2592000000",
+        "kraft configs set --topic orders retention.ms=30d",
         "kraft configs set --cluster message.max.bytes=2000000 --dry-run",
     ],
 )
@@ -197,7 +197,7 @@ def check_file(file: _File = None, set_: _Overrides = None, topic: _OfTopic = Fa
     "show", examples=["kraft configs show --topic", "kraft configs show server.properties  # needs the file"]
 )
 def show_file(file: _File = None, set_: _Overrides = None, topic: _OfTopic = False) -> None:
-    """Show the effective value of each key of a file, and its origin."""
+    """Show each key of a local file with its value and origin. For a cluster, use `get`."""
     from cli.configs import ConfigsOptions, show
 
     raise typer.Exit(show(ConfigsOptions(file, os.environ, set_ or (), topic)))

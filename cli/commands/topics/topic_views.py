@@ -28,9 +28,7 @@ def topic_table(topics: Iterable[TopicSummary]) -> Table:
         )
         for each in topics
     )
-    return Table(
-        ("topic", "partitions", "replicas", "records", "size", "in/s", "leaders", "health"), rows, "no topics"
-    )
+    return Table(("topic", "partitions", "replicas", "records", "size", "in/s", "leaders", "health"), rows)
 
 
 def topic_page(topic: TopicDetail) -> Iterator[Block]:

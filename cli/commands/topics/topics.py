@@ -29,7 +29,12 @@ noun = Noun()
 
 Configs = Annotated[
     list[str] | None,
-    typer.Option("--config", "-c", metavar="KEY=VALUE", help="A topic config; can be repeated"),
+    typer.Option(
+        "--config",
+        "-c",
+        metavar="KEY=VALUE",
+        help="Like retention.ms=7d or retention.bytes=1GiB; can be repeated",
+    ),
 ]
 
 
@@ -88,8 +93,11 @@ async def list_(
     ]
     if sort is not TopicOrder.NAME:
         shown.sort(key=lambda each: getattr(each, sort) or 0, reverse=True)
+    empty = "no topic matches" if only_ailing or pattern != "*" else "no topics"
     session.show(
-        TopicList(tuple(shown), listed.gaps), lambda: [topic_table(shown)], (each.name for each in shown)
+        TopicList(tuple(shown), listed.gaps),
+        lambda: [topic_table(shown) if shown else empty],
+        (each.name for each in shown),
     )
     session.warn(*listed.gaps)
 
@@ -164,7 +172,7 @@ async def create(
     task="alter topic {name!r}",
     changes=True,
     examples=[
-        "kraft topics alter orders --config retention.ms=86400000",
+        "kraft topics alter orders --config retention.ms=7d",
         "kraft topics alter orders --partitions 6 --unset retention.ms",
     ],
 )
@@ -181,7 +189,7 @@ async def alter(
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only validate and show the change")] = False,
 ) -> None:
-    """Add partitions to a topic, or change its configs.
+    """Add partitions to a topic, or change its retention and other configs.
 
     `kraft reassign` changes the replication factor.
     """

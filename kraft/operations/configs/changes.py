@@ -25,6 +25,7 @@ from kraft.operations.configs.reading import (
 from kraft.operations.errors import OperationError, invalid, refusal, suggestion
 from kraft.operations.requests import MAX_STRING_BYTES, ask_broker, ask_brokers, ask_controller, repeat_until
 from kraft.operations.target import Target
+from kraft.operations.units import parse_config_value
 
 NewValues = Mapping[str, Mapping[str, str | None]]
 """Values by resource and key. None removes a key."""
@@ -76,6 +77,7 @@ async def plan_config_change(
 
     Brokers store unknown keys for the sake of plugins, and would so accept a misspelt key.
     """
+    values = {key: value and parse_config_value(key, value) for key, value in values.items()}
     resources = (await describe_configs(target, scope, names)).resources
     brokers = (
         (await describe_configs(target, ConfigScope.BROKER)).resources if scope is ConfigScope.CLUSTER else ()

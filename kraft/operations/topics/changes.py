@@ -18,6 +18,7 @@ from kraft.operations.errors import OperationError, check, invalid
 from kraft.operations.requests import ask_controller, check_lengths, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import require_planned_topic, require_topic, topic_id_of, wait_for_topic
+from kraft.operations.units import parse_config_value
 
 MAX_PARTITIONS: Final = 2**31 - 1
 MAX_REPLICATION_FACTOR: Final = 2**15 - 1
@@ -58,7 +59,8 @@ async def create_topic(
     check_lengths(chain([name], *(configs or {}).items()))
     topic_class = CreateTopicsRequest.CreatableTopic
     values = [
-        topic_class.CreatableTopicConfig(name=key, value=value) for key, value in (configs or {}).items()
+        topic_class.CreatableTopicConfig(name=key, value=parse_config_value(key, value))
+        for key, value in (configs or {}).items()
     ]
     wanted = topic_class(
         name=name, num_partitions=partitions, replication_factor=replication_factor, configs=values

@@ -62,3 +62,23 @@ def test_a_formula_stays_text_and_a_number_stays_a_number() -> None:
     for text in ("=1+1", " @SUM(A1)", "-1+1", "+A1", "\tx"):
         assert spreadsheet_cell(text) == f"'{text}"
     assert list(map(spreadsheet_cell, ["-1.5", "a=b", ""])) == ["-1.5", "a=b", ""]
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "value"),
+    [
+        ("retention.ms", "7d", "604800000"),
+        ("segment.ms", "5min", "300000"),
+        ("retention.bytes", "1KiB", "1024"),
+        ("retention.ms", "-1", "-1"),
+        ("ssl.key.password", "7d", "7d"),
+    ],
+)
+def test_a_config_in_milliseconds_or_bytes_may_have_a_unit(key: str, text: str, value: str) -> None:
+    assert units.parse_config_value(key, text) == value
+
+
+@pytest.mark.parametrize("text", ["6m", "6M", "6m2d", "6 months"])
+def test_a_retention_of_months_is_not_taken_for_minutes(text: str) -> None:
+    with pytest.raises(OperationError):
+        units.parse_config_value("retention.ms", text)

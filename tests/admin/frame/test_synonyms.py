@@ -1,0 +1,30 @@
+"""A word of Kafka's scripts leads to the word that `kraft` has for it."""
+
+from __future__ import annotations
+
+import io
+
+import pytest
+
+from cli.embedded import run
+from cli.terminal.streams import Terminal
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ("groups reset-offsets billing", "Did you mean 'reset'? See `kraft groups --help`."),
+        ("topics delete-records orders", "'truncate'?"),
+        ("lag", "'groups list'?"),
+        ("users add bob", "'set'?"),
+        ("acls add", "'create'?"),
+        ("groups reset billing --to-earliest", "'--to beginning'?"),
+        ("groups reset billing --dry-run", "only shows a preview"),
+        ("groups delete billing --dry-run", "--dry-run. See"),
+    ],
+)
+def test_the_error_names_the_right_word(words, said):
+    errors = io.StringIO()
+    assert run(words.split(), Terminal(io.StringIO(), errors, io.StringIO())) == 2
+    (line,) = errors.getvalue().splitlines()
+    assert said in line
