@@ -48,6 +48,8 @@ class RootGroup(HelpedGroup):
             depth = 2 if isinstance(self.commands.get(rest[0]), HelpedGroup) else 1
             if len(rest) >= depth and not rest[depth - 1].startswith("-"):
                 rest[depth:depth] = flags
+            elif "--" in rest:  # without the flags, the command would run on the default cluster
+                rest = words
         return super().parse_args(ctx, rest)
 
     def verb_sections(self) -> HelpSections:

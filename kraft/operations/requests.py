@@ -38,6 +38,9 @@ _GRACE: Final = 1.0
 MAX_STRING_BYTES: Final = 2**15 - 1
 _FIRST_PAUSE: Final = 0.01
 _LONGEST_PAUSE: Final = 0.25
+_UNKNOWN_OUTCOME: Final = (
+    "The change may still take effect. Check the brokers and the quorum with `kraft cluster`."
+)
 _READS: Final = ("DESCRIBE", "LIST", "FETCH", "FIND", "METADATA", "API_VERSIONS")
 
 
@@ -74,6 +77,24 @@ async def repeat_until(
     while not is_final(result := await attempt()) and now() + pause < deadline:
         await asyncio.sleep(pause)
         pause = min(2 * pause, _LONGEST_PAUSE)
+    return result
+
+
+async def outlast_outage(target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
+    """Repeat `attempt` while the cluster is unavailable, within the timeout. The attempt may act twice."""
+
+    async def outcome() -> R | OperationError:
+        try:
+            return await attempt()
+        except OperationError as error:
+            if error.kind is not FailureKind.UNAVAILABLE:
+                raise
+            return error
+
+    result = await repeat_until(outcome, lambda each: not isinstance(each, OperationError), target.timeout)
+    if isinstance(result, OperationError):
+        result.next_step = _UNKNOWN_OUTCOME
+        raise result
     return result
 
 
@@ -282,5 +303,5 @@ def _silence(target: Target, broker_id: int, error: OSError, *, may_have_acted: 
         )
         advice = "Check the broker and its advertised.listeners with `kraft doctor`."
     if may_have_acted:
-        advice = "The change may still take effect. Check the brokers and the quorum with `kraft cluster`."
+        advice = _UNKNOWN_OUTCOME
     return OperationError(FailureKind.UNAVAILABLE, reason, advice)

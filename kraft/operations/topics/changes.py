@@ -15,7 +15,7 @@ from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateT
 from kraft.operations.configs.changes import ConfigChange, ConfigPlan, apply_config_change, plan_config_change
 from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError, check, invalid
-from kraft.operations.requests import ask_controller, check_lengths, timeout_ms
+from kraft.operations.requests import ask_controller, check_lengths, outlast_outage, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import require_planned_topic, require_topic, topic_id_of, wait_for_topic
 from kraft.operations.units import parse_config_value
@@ -66,22 +66,38 @@ async def create_topic(
         name=name, num_partitions=partitions, replication_factor=replication_factor, configs=values
     )
     request = CreateTopicsRequest(topics=[wanted], timeout_ms=timeout_ms(target))
-    response = await ask_controller(
-        target,
-        ApiKey.CREATE_TOPICS,
-        request,
-        CreateTopicsResponse,
-        codes=lambda each: [each.topics[0].error_code],
-    )
-    (result,) = response.topics
-    existed = exist_ok and result.error_code == ErrorCode.TOPIC_ALREADY_EXISTS
-    if not existed:
-        check(result.error_code, result.error_message)
+    result = await _request_topic(target, request, exist_ok=exist_ok)
     await wait_for_topic(target, name, lambda topic: topic is not None)
-    if existed:
+    if result.error_code == ErrorCode.TOPIC_ALREADY_EXISTS:
         found = (await require_topic(target, name)).partitions
         return TopicCreation(name, len(found), len(found[0].replicas), created=False)
     return TopicCreation(name, result.num_partitions, result.replication_factor, created=True)
+
+
+async def _request_topic(
+    target: Target, request: CreateTopicsRequest, *, exist_ok: bool
+) -> CreateTopicsResponse.CreatableTopicResult:
+    attempts = 0
+
+    async def attempt() -> CreateTopicsResponse.CreatableTopicResult:
+        nonlocal attempts
+        attempts += 1
+        response = await ask_controller(
+            target,
+            ApiKey.CREATE_TOPICS,
+            request,
+            CreateTopicsResponse,
+            codes=lambda each: [each.topics[0].error_code],
+        )
+        (result,) = response.topics
+        if result.error_code != ErrorCode.TOPIC_ALREADY_EXISTS:
+            check(result.error_code, result.error_message)
+        elif not exist_ok:
+            doubt = "An attempt without a response may have created the topic. See `kraft topics describe`."
+            check(result.error_code, result.error_message, doubt if attempts > 1 else "")
+        return result
+
+    return await outlast_outage(target, attempt)
 
 
 async def plan_topic_change(

@@ -13,7 +13,7 @@ from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, Dele
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.client.cluster import Topic
 from kraft.operations.errors import OperationError, check, invalid, refusal
-from kraft.operations.requests import ask_brokers, ask_controller, timeout_ms
+from kraft.operations.requests import ask_brokers, ask_controller, outlast_outage, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.listing import summarize_topics
 from kraft.operations.topics.lookup import (
@@ -67,14 +67,20 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
     state = DeleteTopicsRequest.DeleteTopicState
     doomed = state(topic_id=UUID(bytes=topic.topic_id)) if any(topic.topic_id) else state(name=plan.name)
     request = DeleteTopicsRequest(topics=[doomed], topic_names=[plan.name], timeout_ms=timeout_ms(target))
-    response = await ask_controller(
-        target,
-        ApiKey.DELETE_TOPICS,
-        request,
-        DeleteTopicsResponse,
-        codes=lambda each: [each.responses[0].error_code],
-    )
-    check(response.responses[0].error_code, response.responses[0].error_message)
+
+    async def attempt() -> None:
+        response = await ask_controller(
+            target,
+            ApiKey.DELETE_TOPICS,
+            request,
+            DeleteTopicsResponse,
+            codes=lambda each: [each.responses[0].error_code],
+        )
+        (result,) = response.responses
+        if result.error_code != ErrorCode.UNKNOWN_TOPIC_ID:  # an earlier attempt has deleted the topic
+            check(result.error_code, result.error_message)
+
+    await outlast_outage(target, attempt)
     await wait_for_topic(target, plan.name, lambda shown: shown is None or shown.topic_id != topic.topic_id)
     return plan
 

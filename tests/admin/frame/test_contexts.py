@@ -149,3 +149,11 @@ def test_a_cluster_that_is_down_can_be_protected(offline_cli: CommandRunner) -> 
         "by its address only"
         in offline_cli(f"context add prod --protected -b 127.0.0.1:{reserve_port()}").stderr
     )
+
+
+@only_kraft
+def test_a_leading_flag_is_never_dropped_for_the_default_cluster(cli: CommandRunner, name: str) -> None:
+    cli("topics create", name)
+    for words in ("-- topics delete", "topics -- delete"):
+        cli(f"-b 127.0.0.1:{reserve_port()} {words}", name, status=2)
+    cli("topics delete", name)
