@@ -32,7 +32,7 @@ class Noun:
     """The commands of one noun. The command without a name is the noun itself, such as `kraft doctor`.
 
     `task` completes "cannot …" in an error, and may name parameters: `delete topic {name!r}`.
-    A test runs the `examples`, except those with a comment that begins with `# needs`.
+    A test runs the `examples`. A comment that begins with `# needs` makes the test prepare more.
     """
 
     def __init__(self) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Iterator
 from pathlib import Path
 
 from typer.main import get_command
@@ -19,6 +17,8 @@ PAGES = [
     *sorted({*ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")} - {REFERENCE}),
 ]
 PROGRAMS = ("kraft", "kraft-node")
+APACHE_NEEDS = ("an authorizer", "Apache Kafka", "Apache Kafka 4", "a hanging one")
+"""Lines with these needs run in tests/admin/commands/test_apache_lines.py."""
 
 _CODE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$|^ {4}([^\n]*)$", re.MULTILINE | re.DOTALL)
 _CALL = re.compile(r"(^|[|;&(] *|\b(until|do) )(\w+=\S+ )*kraft(-node)? [a-z-]")
@@ -36,18 +36,15 @@ def lines_of(page: Path) -> list[str]:
     return lines
 
 
-def calls_in(line: str) -> Iterator[list[str]]:
-    """The arguments of each call of the program in a line."""
-    words = shlex.shlex(line, posix=True, punctuation_chars=True)
-    words.whitespace_split = True
-    command: list[str] = []
-    for word in [*words, ";"]:
-        if word.strip(words.punctuation_chars) or not word:
-            command.append(word)
-            continue
-        if command and command[0] in PROGRAMS:
-            yield command[1:]
-        command = []
+def need_of(line: str) -> str:
+    """The words after `# needs`, if any."""
+    return line.partition("# needs ")[2]
+
+
+def all_scripts() -> dict[str, list[str]]:
+    """The lines of each page and of each `--help`."""
+    pages = {str(page.relative_to(ROOT)): lines_of(page) for page in PAGES}
+    return pages | {f"{name} --help": command.examples for name, command in all_commands().items()}
 
 
 def all_commands() -> dict[str, HelpPage]:

@@ -1,87 +1,102 @@
 """The command lines of each page and of each `--help` run in bash, against a new cluster of three brokers.
 
 The cluster has the topic `orders` and the group `billing`, unless the lines create `orders` themselves.
-A line that ends in `# needs …` is only parsed, unless this test has what the line needs.
+Before a line that ends in `# needs …`, the stage prepares what the line needs.
 """
 
 from __future__ import annotations
 
 import io
-import json
 import re
+import subprocess
 import sys
 import threading
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from typer.main import get_command
 
-from chaos.__main__ import app as chaos_app
-from cli.app import app
 from cli.embedded import run
 from cli.frame.execution import DEGRADED, INTERRUPTED, UNAVAILABLE
 from cli.terminal.streams import Terminal
-from kraft.local_cluster import ClusterPlan, NodePlan
-from kraft.operations.groups.offsets import commit_offsets
-from kraft.operations.target import Target
-from kraft.operations.topics.changes import create_topic
 from kraft.processes import reserve_port
 from tests.admin.frame.keyboard import on_terminal
-from tests.admin.support import PATIENCE, isolate, settled
+from tests.admin.support import PATIENCE, isolate
 from tests.cli.dev_process import dev_cluster
 from tests.docs import command_reference
-from tests.docs.command_lines import PAGES, REFERENCE, all_commands, calls_in, lines_of
+from tests.docs.command_lines import (
+    APACHE_NEEDS,
+    REFERENCE,
+    all_commands,
+    all_scripts,
+    need_of,
+)
 from tests.docs.shell import run_lines
 from tests.docs.snippets import ROOT
-from tests.own_nodes import OwnNodes
-from tests.sdk.servers.apache import BROKER_SETTINGS
-from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+from tests.docs.stage import PREPARATIONS, Stage, new_stage
 from tests.sdk.servers.entering import entered
 
 COMMANDS = all_commands()
-SCRIPTS = {str(page.relative_to(ROOT)): lines_of(page) for page in PAGES}
-SCRIPTS |= {f"{name} --help": command.examples for name, command in COMMANDS.items()}
-
-ONLY_PARSED = re.compile(r"# needs (?!Ctrl-C|a terminal|the file|kraft-node)|kraft chaos |/etc/")
-"""Chaos runs take minutes, and have their own tests. The files in /etc name other machines."""
 ADDRESS = re.compile(r"[A-Za-z0-9][\w.-]*:\d{4,5}\b|\w+://\S+")
-FILES = {"server.properties": "node.id=1\n", "orders.properties": "retention.ms=1000\n"}
+KRAFT = (sys.executable, "-m", "kraft")
+FILES = {"secret": "0" * 32, "server.properties": "node.id=1\n", "orders.properties": "retention.ms=1000\n"}
+SMALL_CHAOS = {
+    "sim": "--histories 1",
+    "run": "--for 1s --nodes 1+1 --seed 1 --workload produce --clients kraft",
+}
+"""Flags that shorten the documented runs, which take minutes."""
 RUNNABLE = {
     name: kept
-    for name, lines in SCRIPTS.items()
-    if (kept := [line for line in lines if not ONLY_PARSED.search(line)])
+    for name, lines in all_scripts().items()
+    if (kept := [line for line in lines if need_of(line) not in APACHE_NEEDS])
 }
 
 
-@asynccontextmanager
-async def new_cluster(directory: Path, *, with_orders: bool) -> AsyncIterator[str]:
-    roles = {1: "controller,broker", 2: "broker", 3: "broker"}
-    plan = ClusterPlan(
-        tuple(NodePlan(*node, reserve_port(), reserve_port()) for node in roles.items()), directory
-    )
-    settings = (
-        BROKER_SETTINGS
-        | STEADY_SETTINGS
-        | {"offsets.topic.replication.factor": "2", "transaction.state.log.replication.factor": "2"}
-    )
-    async with AsyncExitStack() as stack:
-        await OwnNodes(plan, stack, directory, settings).start(plan.nodes)
-        for address in plan.bootstrap.split(","):
-            await settled(address)
-        if with_orders:
-            async with Target(plan.bootstrap, timeout=PATIENCE) as target:
-                await add_orders(target)
-        yield plan.bootstrap
+class Machine:
+    """Serves the calls of a script. Nodes with a file in /etc run on loopback until `stack` closes."""
+
+    def __init__(self, script: str, stage: Stage, stack: ExitStack) -> None:
+        self._page = ROOT / script
+        self._stage = stage
+        self._stack = stack
+        self._controller = f"127.0.0.1:{reserve_port()}"
+
+    def __call__(self, arguments: list[str], terminal: Terminal) -> int:
+        match arguments:
+            case ["prepare", need]:
+                self._stage.prepare(need)
+            case ["run", "--config", path] if path.startswith("/etc/"):
+                command = [*KRAFT, "run", "--config", self._local_copy(Path(path))]
+                self._stack.enter_context(on_terminal(command, {})).expect("node.ready")
+            case _:
+                return kraft(arguments, terminal)
+        return 0
+
+    def _local_copy(self, path: Path) -> str:
+        """Write the file as the page shows it, with this test's addresses and paths."""
+        block = self._page.read_text(encoding="utf-8").partition(f"`{path}`")[2].split("\n\n")[1]
+        shown = dict(line.split("=", 1) for line in block.split())
+        node, listener = f"127.0.0.1:{reserve_port()}", f"PLAINTEXT://127.0.0.1:{reserve_port()}"
+        own = {
+            "controller.quorum.voters": f"101@{self._controller}",
+            "log.dirs": path.stem,
+            "cluster.secret.file": "secret",
+            **dict.fromkeys(("node.listener", "advertised.node.listener"), node),
+            **dict.fromkeys(("listeners", "advertised.listeners"), listener),
+        }
+        Path(path.name).write_text("".join(f"{key}={own.get(key, value)}\n" for key, value in shown.items()))
+        return path.name
 
 
-async def add_orders(target: Target) -> None:
-    await create_topic(target, "orders", partitions=3, replication_factor=2)
-    for number in range(12):
-        value = json.dumps({"id": number, "status": ("paid", "failed")[number % 2], "total": 20 * number})
-        await target.client.topic("orders").send(value.encode(), key=f"order-{number}", partition=number % 3)
-    await commit_offsets(target, "billing", {("orders", index): 1 for index in range(3)})
+def staged(line: str, stage: Stage) -> str:
+    """The line with the stage's addresses, after the preparation that the line needs."""
+    command, need = (
+        ADDRESS.sub(lambda found: stage.addresses[found[0]], line.partition(" # ")[0]),
+        need_of(line),
+    )
+    if need == "a password":
+        return f"echo s3cret | {command}"
+    return f"kraft prepare '{need}'; {command}" if need in PREPARATIONS else command
 
 
 def kraft(arguments: list[str], terminal: Terminal) -> int:
@@ -96,6 +111,9 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
         case ["run", *_]:
             own = f"--listeners=PLAINTEXT://127.0.0.1:0 --node-listener=127.0.0.1:{reserve_port()}"
             return run_until("node.ready", *arguments, *own.split(), "--log-dirs=data")
+        case ["chaos", verb, *_]:
+            command = [*KRAFT, *arguments, *SMALL_CHAOS[verb].split()]
+            return subprocess.run(command, stdout=terminal.out, stderr=terminal.err, check=False).returncode
         case ["console", *_]:
             return run_until("http://", *arguments, "--port=0", "--listen=127.0.0.1")
         case ["top", *_]:
@@ -113,7 +131,7 @@ def kraft(arguments: list[str], terminal: Terminal) -> int:
 
 
 def run_until(text: str, *arguments: str) -> int:
-    with on_terminal([sys.executable, "-m", "kraft", *arguments], {"TERM": "xterm", "LINES": "24"}) as screen:
+    with on_terminal([*KRAFT, *arguments], {"TERM": "xterm", "LINES": "24"}) as screen:
         screen.expect(text)
     return 0
 
@@ -122,31 +140,17 @@ def run_until(text: str, *arguments: str) -> int:
 @pytest.mark.long
 @pytest.mark.parametrize("script", list(RUNNABLE))
 def test_the_lines_run(script: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    text = "\n".join(RUNNABLE[script])
-    assert set(ADDRESS.findall(re.sub(r" # .*", "", text))) <= {"localhost:9092"}, (
-        "end the line with `# needs …`"
-    )
+    lines = RUNNABLE[script]
     isolate(monkeypatch, tmp_path)
     monkeypatch.chdir(tmp_path)
     for name, content in FILES.items():
         (tmp_path / name).write_text(content)
     (tmp_path / "bin").mkdir()
-    with entered(
-        new_cluster(tmp_path, with_orders=not re.search(r"topics create orders(?!\S)", text))
-    ) as bootstrap:
-        monkeypatch.setenv("KRAFT_BOOTSTRAP", bootstrap)
+    with_orders = not re.search(r"topics create orders(?!\S)", "\n".join(lines))
+    with entered(new_stage(tmp_path, with_orders=with_orders)) as stage, ExitStack() as stack:
+        monkeypatch.setenv("KRAFT_BOOTSTRAP", stage.plan.bootstrap)
         monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
-        run_lines(text.replace("localhost:9092", bootstrap).splitlines(), tmp_path / "bin", kraft)
-
-
-def test_the_lines_that_cannot_run_here_are_valid() -> None:
-    lines = [line for lines in SCRIPTS.values() for line in lines if ONLY_PARSED.search(line)]
-    calls = [call for line in lines for call in calls_in(line)]
-    assert len(calls) >= len(lines) > 0
-    nouns = {**get_command(app).commands, "chaos": get_command(chaos_app)}
-    for noun, *words in calls:
-        command = nouns[noun].commands[words.pop(0)] if hasattr(nouns[noun], "commands") else nouns[noun]
-        command.make_context(noun, words).close()
+        run_lines([staged(line, stage) for line in lines], tmp_path / "bin", Machine(script, stage, stack))
 
 
 def test_each_help_explains_every_flag_and_has_an_example() -> None:

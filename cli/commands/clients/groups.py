@@ -210,7 +210,7 @@ async def delete_offsets(
     "remove-member",
     task="remove members of group {group!r}",
     changes=True,
-    examples=["kraft groups remove-member billing worker-2  # needs a member with this instance id"],
+    examples=["kraft groups remove-member billing worker-1  # needs a member with this instance id"],
 )
 async def remove_member(
     session: Invocation,

@@ -121,7 +121,7 @@ async def hanging(
     changes=True,
     examples=[
         "kraft transactions abort checkout-1 --execute  # needs an ongoing transaction",
-        "kraft transactions abort --topic orders --partition 0 --start-offset 7  # needs a hanging one",
+        "kraft transactions abort --topic orders --partition 0 --start-offset 10  # needs a hanging one",
     ],
 )
 async def abort(

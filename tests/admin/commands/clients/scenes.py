@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
+import time
 import uuid
 
 from kafkawire.apis import ApiKey
+from kafkawire.batches.builder import build_batch
 from kafkawire.consumer_protocol import Subscription, write_assignment, write_subscription
 from kafkawire.messages import response_class
+from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.protocol.groups.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kafkawire.protocol.groups.join_group import JoinGroupRequest
 from kafkawire.protocol.groups.sync_group import SyncGroupRequest
 from kraft.client.coordinators import CoordinatorType, top_error
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
+from kraft.operations.configs.changes import alter_configs
+from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.coordinators import Coordinators
 from kraft.operations.target import Target
 from kraft.operations.topics.changes import create_topic
-from tests.admin.support import until
+from tests.admin.support import PATIENCE, until
 
 FIRST_TIME = 1_700_000_000_000
 """2023-11-14T22:13:20Z."""
+VERIFICATION = "transaction.partition.verification.enable"
 _LONG_MS = 600_000
 
 
@@ -80,3 +86,20 @@ async def open_transaction(target: Target, transactional_id: str, topic: str) ->
     producer.begin()
     await (await producer.send(topic, b"undecided", partition=0))
     return producer
+
+
+async def write_without_coordinator(target: Target, topic: str) -> None:
+    """Write as a faulty producer could before KIP-890. From version 12 on, Produce is always verified."""
+    record = (int(time.time() * 1000), None, b"undecided")
+    batch = build_batch([record], producer_id=2**40, producer_epoch=0, base_sequence=0, transactional=True)
+    request = ProduceRequest(topic, -1, 60_000, [ProducePartition(topic, 0, memoryview(batch))])
+    leader = await target.cluster.connection((await target.cluster.leader(topic, 0)).node_id)
+
+    async def is_accepted() -> bool:
+        return not (await leader.call(ApiKey.PRODUCE, request, PATIENCE, newest=11)).results[0].error_code
+
+    await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: "false"}})
+    try:
+        await until(is_accepted)
+    finally:
+        await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: None}})

@@ -3,31 +3,23 @@
 from __future__ import annotations
 
 import shutil
-import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
 from cli.embedded import complete
-from kafkawire.apis import ApiKey
-from kafkawire.batches.builder import build_batch
 from kafkawire.errors import KafkaError
-from kafkawire.produce import ProducePartition, ProduceRequest
 from kraft.local_cluster import plan_cluster
-from kraft.operations.configs.changes import alter_configs
-from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics
 from kraft.operations.topics.offsets import LATEST, list_offsets
 from kraft.operations.transactions import aborting
-from tests.admin.commands.clients.scenes import fill_topic, open_transaction
+from tests.admin.commands.clients.scenes import fill_topic, open_transaction, write_without_coordinator
 from tests.admin.support import PATIENCE, only_apache, until
 from tests.own_nodes import OwnNodes
 from tests.sdk.servers.apache import BROKER_SETTINGS
-
-VERIFICATION = "transaction.partition.verification.enable"
 
 
 @pytest.fixture
@@ -122,23 +114,6 @@ async def test_a_transaction_hangs_after_its_coordinator_has_lost_its_log(offlin
             await wait_for_stable_offset(target, "orders", 10)
             monkeypatch.setenv("KRAFT_BOOTSTRAP", plan.bootstrap)
             await find_and_abort(offline_cli, target, "orders")
-
-
-async def write_without_coordinator(target: Target, topic: str) -> None:
-    """Write as a faulty producer could before KIP-890. From version 12 on, Produce is always verified."""
-    record = (int(time.time() * 1000), None, b"undecided")
-    batch = build_batch([record], producer_id=2**40, producer_epoch=0, base_sequence=0, transactional=True)
-    request = ProduceRequest(topic, -1, 60_000, [ProducePartition(topic, 0, memoryview(batch))])
-    leader = await target.cluster.connection((await target.cluster.leader(topic, 0)).node_id)
-
-    async def is_accepted() -> bool:
-        return not (await leader.call(ApiKey.PRODUCE, request, PATIENCE, newest=11)).results[0].error_code
-
-    await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: "false"}})
-    try:
-        await until(is_accepted)
-    finally:
-        await alter_configs(target, ConfigScope.CLUSTER, {"": {VERIFICATION: None}})
 
 
 @only_apache

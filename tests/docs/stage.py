@@ -1,0 +1,141 @@
+"""The cluster on which documented command lines run, and the preparation for each `# needs …`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+from aiohttp.test_utils import RawTestServer
+
+from cli.contexts.store import ClusterContext, editing_contexts
+from kafkawire.apis import ApiKey
+from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
+from kraft.local_cluster import HOST, ClusterPlan, NodePlan, plan_cluster
+from kraft.operations.groups.offsets import commit_offsets
+from kraft.operations.requests import ask_brokers
+from kraft.operations.target import Target
+from kraft.operations.topics.changes import create_topic
+from kraft.processes import reserve_port
+from tests.admin.commands.clients.scenes import fill_topic, join_classic, open_transaction
+from tests.admin.support import PATIENCE, settled, until
+from tests.own_nodes import OwnNodes
+from tests.sdk.schemas.conftest import SmallRegistry
+from tests.sdk.servers.apache import BROKER_SETTINGS
+from tests.sdk.servers.apache_cluster import STEADY_SETTINGS
+
+_SETTINGS = (
+    BROKER_SETTINGS
+    | STEADY_SETTINGS
+    | {"offsets.topic.replication.factor": "2", "transaction.state.log.replication.factor": "2"}
+)
+
+
+class Stage:
+    """Three brokers, and the servers that a line asks for. All stop with `stack`."""
+
+    def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
+        roles = {1: "controller,broker", 2: "broker", 3: "broker", 4: "broker"}
+        *three, self._fourth = (NodePlan(*node, reserve_port(), reserve_port()) for node in roles.items())
+        self.plan = ClusterPlan(tuple(three), directory)
+        self._stack = stack
+        self._loop = asyncio.get_running_loop()
+        self._nodes = OwnNodes(self.plan, stack, directory, _SETTINGS)
+        second = directory / "second"
+        self._second = OwnNodes(plan_cluster(1, 1, second), stack, second, BROKER_SETTINGS)
+        self._registry_port = reserve_port()
+        self._target = Target(self.plan.bootstrap, timeout=PATIENCE)
+        self.addresses = {
+            "localhost:9092": self.plan.bootstrap,
+            "localhost:9094": self.plan.bootstrap,
+            "new-host:9092": self._second.plan.bootstrap,
+            "http://localhost:8081": f"http://{HOST}:{self._registry_port}",
+        }
+        """The real address for each address that a line may name."""
+
+    def prepare(self, need: str) -> None:
+        """Meet a need. Called from another thread."""
+        asyncio.run_coroutine_threadsafe(PREPARATIONS[need](self), self._loop).result()
+
+    async def start(self) -> None:
+        await self._nodes.start(self.plan.nodes)
+        for address in self.plan.bootstrap.split(","):
+            await settled(address)
+        await self._stack.enter_async_context(self._target)
+
+    async def add_orders(self) -> None:
+        await create_topic(self._target, "orders", partitions=3, replication_factor=2)
+        orders = self._target.client.topic("orders")
+        for number in range(12):
+            value = json.dumps({"id": number, "status": ("paid", "failed")[number % 2], "total": 20 * number})
+            await orders.send(value.encode(), key=f"order-{number}", partition=number % 3)
+        await commit_offsets(self._target, "billing", {("orders", index): 1 for index in range(3)})
+
+    async def add_dead_letters(self) -> None:
+        await fill_topic(self._target, "orders.dead-letters", partitions=1)
+
+    async def add_member(self) -> None:
+        await join_classic(self._target, "billing", "orders")
+
+    async def add_transaction(self) -> None:
+        await (await open_transaction(self._target, "checkout-1", "orders")).close()
+
+    async def add_registry(self) -> None:
+        server = RawTestServer(SmallRegistry().respond, port=self._registry_port)
+        await self._stack.enter_async_context(server)
+
+    async def add_second_cluster(self) -> None:
+        await self._second.start(self._second.plan.nodes)
+        with editing_contexts() as stored:
+            stored.put(ClusterContext("old", self.plan.bootstrap))
+            stored.put(ClusterContext("new", self._second.plan.bootstrap))
+
+    async def add_fourth_broker(self) -> None:
+        await self._nodes.start([self._fourth])
+        await self._wait_for_brokers(4)
+
+    async def add_loaded_broker(self) -> None:
+        await self.add_fourth_broker()
+        await fill_topic(self._target, "spread", partitions=4)
+
+    async def stop_fourth_broker(self) -> None:
+        await self._nodes.stop(self._fourth)
+        await self._wait_for_brokers(3)
+
+    async def add_stopped_broker(self) -> None:
+        await self.add_fourth_broker()
+        await self.stop_fourth_broker()
+
+    async def _wait_for_brokers(self, count: int) -> None:
+        async def all_agree() -> bool:
+            requests = {node.node_id: MetadataRequest(()) for node in self.plan.nodes}
+            asked = await ask_brokers(self._target, ApiKey.METADATA, requests, MetadataResponse)
+            return not asked.failures and all(len(each.brokers) == count for each in asked.responses.values())
+
+        await until(all_agree)
+
+
+PREPARATIONS: dict[str, Callable[[Stage], Awaitable[None]]] = {
+    "a topic of dead letters": Stage.add_dead_letters,
+    "a member with this instance id": Stage.add_member,
+    "a producer with this transactional.id": Stage.add_transaction,
+    "an ongoing transaction": Stage.add_transaction,
+    "a registry": Stage.add_registry,
+    "a second cluster": Stage.add_second_cluster,
+    "two contexts": Stage.add_second_cluster,
+    "a fourth broker": Stage.add_loaded_broker,
+    "that broker to be stopped": Stage.stop_fourth_broker,
+    "a stopped broker": Stage.add_stopped_broker,
+}
+
+
+@asynccontextmanager
+async def new_stage(directory: Path, *, with_orders: bool) -> AsyncIterator[Stage]:
+    async with AsyncExitStack() as stack:
+        stage = Stage(directory, stack)
+        await stage.start()
+        if with_orders:
+            await stage.add_orders()
+        yield stage
