@@ -160,10 +160,14 @@ class Cluster:
         tasks += self._order.checks.values()
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        closed, self._connections = self._connections.values(), {}
-        for connection in closed:
-            connection.close()
+        try:
+            await asyncio.gather(*tasks, return_exceptions=True)
+            if self._opening:  # since Python 3.12, a gather of finished tasks returns before `_opened` runs
+                await asyncio.sleep(0)
+        finally:
+            closed, self._connections = self._connections.values(), {}
+            for connection in closed:
+                connection.close()
         await asyncio.gather(*(each.renewal for each in closed if each.renewal), return_exceptions=True)
 
     def _refuse_if_closed(self) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
 from typing import Self, TypeVar
 
 import msgspec
@@ -102,7 +103,9 @@ class Surveyor:
     async def close(self) -> None:
         """Disconnect. A later survey connects again."""
         clients, self._clients = self._clients, {}
-        await asyncio.gather(*(each.close() for each in clients.values()))
+        async with AsyncExitStack() as closing:  # goes on after a cancellation
+            for client in clients.values():
+                closing.push_async_callback(client.close)
 
     async def survey(self, topics_of: Survey | None = None) -> Survey:
         """Raises OperationError if no broker responds. With `topics_of`, only the nodes are asked about."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar, get_args
 
 import msgspec
@@ -89,26 +89,26 @@ def apply_rules(evidence: Evidence) -> tuple[Finding, ...]:
 
 
 async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: list[str]) -> Evidence:
-    async def attempt(reading: Awaitable[T]) -> T | None:
+    async def attempt(read: Callable[[], Awaitable[T]]) -> T | None:
         try:
-            return await reading
+            return await read()
         except FAILURES as failure:
             gaps.append(explain_failure(failure).reason)
             return None
 
     topics, limits = evidence.topics, evidence.limits
     rebalances, (configs, disks, features, hanging, future, groups) = await asyncio.gather(
-        attempt(_count_rebalances(target, limits.observe_ms / 1000)),
+        attempt(lambda: _count_rebalances(target, limits.observe_ms / 1000)),
         asyncio.gather(
-            attempt(topic_values(target, [each.name for each in topics], topic_rules.EXAMINED_KEYS)),
-            attempt(list_log_dirs(target, replicas=False)),
-            attempt(list_features(target)),
-            attempt(hanging_in(target, topics, limits.transaction_age_ms)),
-            attempt(list_offsets(target, topics, now_ms + FUTURE_MS)),
-            attempt(list_groups(target, topics=topics)),
+            attempt(lambda: topic_values(target, [each.name for each in topics], topic_rules.EXAMINED_KEYS)),
+            attempt(lambda: list_log_dirs(target, replicas=False)),
+            attempt(lambda: list_features(target)),
+            attempt(lambda: hanging_in(target, topics, limits.transaction_age_ms)),
+            attempt(lambda: list_offsets(target, topics, now_ms + FUTURE_MS)),
+            attempt(lambda: list_groups(target, topics=topics)),
         ),
     )
-    moves = None if evidence.lacks_quorum else await attempt(ongoing_moves(target))
+    moves = None if evidence.lacks_quorum else await attempt(lambda: ongoing_moves(target))
     gaps += (gap for each in (configs, disks, features, hanging, future, groups) if each for gap in each.gaps)
     return replace(
         evidence,
