@@ -84,7 +84,7 @@ test-apache:
 test-apache-sdk: $(TOOLS) bytecode
 	$(BESIDE_APACHE) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
 
-# One test at a time, because some tests change the whole cluster.
+# One test at a time, because some tests change the whole cluster. The console's tests also need Chromium.
 test-apache-admin: $(TOOLS) bytecode
 	$(BESIDE_APACHE) --cluster -- $(BIN)/python -m pytest -m apache $(or $(ARGS),tests/admin)
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import shlex
-import time
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -16,13 +17,13 @@ from typer.testing import CliRunner
 from cli.app import app
 from kraft.client.cluster import Cluster, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
+from kraft.operations.requests import repeat_until
 from tests.sdk.servers.apache_cluster import BROKER_IDS
 
 T = TypeVar("T")
 
 PATIENCE = 60.0
 """Seconds after which a condition counts as never met."""
-_POLL_INTERVAL = 0.02
 
 KRAFT = pytest.param("kraft", marks=pytest.mark.cluster)
 APACHE = pytest.param("apache", marks=pytest.mark.apache)
@@ -71,20 +72,14 @@ class CommandRunner:
 
 def eventually(condition: Callable[[], T]) -> T:
     """Call `condition` until its result is true, and return the result."""
-    deadline = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition was never met"
-        time.sleep(_POLL_INTERVAL)
-    return result
+    with ThreadPoolExecutor(1) as thread:  # the caller and the condition may each run an event loop
+        return thread.submit(asyncio.run, until(lambda: asyncio.to_thread(condition))).result()
 
 
 async def until(condition: Callable[[], Awaitable[T]]) -> T:
     """Await `condition` until its result is true, and return the result."""
     async with asyncio.timeout(PATIENCE):
-        while True:
-            if result := await condition():
-                return result
-            await asyncio.sleep(_POLL_INTERVAL)
+        return await repeat_until(condition, bool, math.inf)
 
 
 async def settled(address: str) -> None:
