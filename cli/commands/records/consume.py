@@ -100,12 +100,12 @@ async def consume(
 
 
 async def _steps(session: Invocation, scan: TopicScan) -> AsyncGenerator[list[Match], None]:
-    """Yield the matches, and warn as soon as the filter meets undecodable records."""
+    """Yield the matches, and warn at once of vanished and undecodable records."""
     warned: tuple[str, ...] = ()
     async with aclosing(scan.matches()) as steps:
         async for matches in steps:
-            session.warn(*(each for each in scan.decoder.doubts if each not in warned))
-            warned = scan.decoder.doubts
+            session.warn(*(each for each in scan.warnings if each not in warned))
+            warned = scan.warnings
             yield matches
 
 

@@ -71,6 +71,9 @@ _Append = Annotated[bool, typer.Option("--append", help="Allow a destination tha
 _Plain = Annotated[
     bool, typer.Option("--no-transactions", help="Copy at least once, for a cluster without transactions")
 ]
+_Skip = Annotated[
+    bool, typer.Option("--skip-undecodable", help="Go on after records that the filter cannot decode")
+]
 
 
 @noun.command(
@@ -102,6 +105,7 @@ async def copy(
     replicas: _Replicas = None,
     append: _Append = False,
     plain: _Plain = False,
+    skip: _Skip = False,
     execute: Execute = False,
 ) -> None:
     """Copy topics exactly once, with configs, partitions and timestamps. Shows a preview without --execute.
@@ -122,9 +126,9 @@ async def copy(
     )
     queries = _by_destination(query, topics or await copyable_topics(session.target), pattern)
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
-    choices = CopyOptions(None if all_groups else tuple(groups or ()), replicas, append, not plain)
+    choices = CopyOptions(None if all_groups else tuple(groups or ()), replicas, append, not plain, skip)
     plan = await plan_copy(session.target, receiver.target, queries, choices)
-    session.warn(*(note for each in plan.topics for note in each.notes), *plan.notes)
+    session.warn(*plan.warnings)
     if execute:
         await _apply(session, receiver, plan)
     else:
@@ -141,7 +145,7 @@ def _by_destination(query: RecordQuery, topics: list[str], pattern: str) -> dict
 
 async def _apply(session: Invocation, receiver: Invocation, plan: CopyPlan) -> None:
     receiver.confirm("copy records into it")
-    warned = 0
+    warned = len(plan.warnings)
 
     def on_progress(report: CopyReport) -> None:
         nonlocal warned

@@ -229,6 +229,10 @@ class Fetcher:
                     self._tracked[partition] = self._tracked.pop(partition)
         return fetched
 
+    def take_reset(self, partition: TopicPartition) -> int | None:
+        """The offset to which the log's start or a truncation has newly moved a position, if any."""
+        return self._tracked[partition].take_reset()
+
     # -- fetches ----------------------------------------------------------------------------------
 
     def _fetch(self, node_id: int, led: LedPartitions, max_wait: float) -> None:
@@ -353,8 +357,7 @@ class Fetcher:
         """The position under a new leader: unchanged, or the offset at which the leader's log diverges."""
         if epoch < tracked.ahead.epoch:  # a committed offset may be newer than the metadata
             await self._leaders.ask_all()
-        ends = await self.lookup.epoch_ends({partition: tracked.ahead.epoch})
-        end = ends[partition]
+        end = (await self.lookup.epoch_ends({partition: tracked.ahead.epoch}))[partition]
         is_there = end.offset >= tracked.ahead.offset and end.epoch >= 0
         if not is_there and self._options.reset is None:
             where = f"{partition.topic}-{partition.partition} at {tracked.ahead.offset}"

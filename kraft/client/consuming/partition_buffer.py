@@ -37,12 +37,20 @@ class PartitionBuffer(msgspec.Struct):
     error: KafkaError | None = None
     size: int = 0
     """Decompressed bytes of `chunks`."""
+    _reset: int | None = None
 
     def go_to(self, position: Found) -> None:
         """Discard buffered records and continue at `position`."""
+        if position.offset != self.position.offset:
+            self._reset = position.offset
         self.position = self.ahead = position
         self.chunks.clear()
         self.size = 0
+
+    def take_reset(self) -> int | None:
+        """The offset to which `go_to` has moved the position since the previous call, if any."""
+        offset, self._reset = self._reset, None
+        return offset
 
     def add(self, decoded: Decoded, high_watermark: int) -> None:
         """Buffer the records that follow `ahead`."""

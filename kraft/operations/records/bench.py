@@ -22,7 +22,13 @@ import msgspec
 from kraft.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.operations.records.producing import RecordDraft, TopicWriter
 from kraft.operations.records.query import RecordQuery
-from kraft.operations.records.scanning.range_reader import ENDLESS, STEP_RECORDS, RangeReader, fetch_size
+from kraft.operations.records.scanning.range_reader import (
+    ENDLESS,
+    STEP_RECORDS,
+    RangeReader,
+    ReadTrail,
+    fetch_size,
+)
 from kraft.operations.records.scanning.ranges import TopicRanges, require_online, resolve_ranges
 from kraft.operations.target import Target
 from kraft.operations.topics.changes import create_topic
@@ -138,7 +144,7 @@ class _Bench(msgspec.Struct, frozen=True):
         resolved = await resolve_ranges(self.target, RecordQuery(self.name))
         require_online(self.name, resolved.offline)
         async with aclosing(
-            RangeReader(self.target, resolved.topic, fetch_size(self.options.partitions))
+            RangeReader(self.target, resolved.topic, fetch_size(self.options.partitions), ReadTrail())
         ) as reader:
             consume = await self._consume(reader, resolved)
             acknowledged, arrived = await self._latencies(reader, resolved)

@@ -9,8 +9,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kraft.client.admin import Admin
 from kraft.client.producing.outbox import ignore
-from kraft.operations.errors import FailureKind, OperationError
+from kraft.operations.errors import FAILURES, FailureKind, OperationError
 from kraft.operations.records.decoding.decoders import FoundRecord
 from kraft.operations.records.known_topics import known_topic
 from kraft.operations.records.producing import ProduceReport, RecordDraft, TopicWriter
@@ -68,7 +69,7 @@ async def plan_replay(
             on_progress(scan)
     if keep_partitions:
         select_partitions(receiving, ranges)
-    notes = scan.resolved.notes + scan.decoder.doubts
+    notes = scan.resolved.notes + scan.warnings + await _notes_on_compaction(target, destination)
     if scan.cursor and scan.matched != query.last:
         notes += (
             f"the search stopped after {scan.done:,} of {scan.total:,} offsets; the rest is not replayed",
@@ -84,6 +85,15 @@ async def plan_replay(
         await scan.decoder.decode(sample),
         notes,
     )
+
+
+async def _notes_on_compaction(target: Target, name: str) -> tuple[str, ...]:
+    effect = "each replayed record replaces the newest value of its key"
+    try:
+        configs = await Admin(target.cluster).effective_configs(name, ["cleanup.policy"])
+    except FAILURES:  # a login that may write need not have the right to describe configs
+        return (f"the configs of {name} cannot be read; in a compacted topic, {effect}",)
+    return (f"{name} is compacted: {effect}",) if "compact" in configs.get("cleanup.policy", "") else ()
 
 
 async def apply_replay(
@@ -114,4 +124,7 @@ async def apply_replay(
                     RecordDraft(record.value, record.key, tuple(record.headers), place, timestamp)
                 )
             on_progress(scan)
+        if scan.matched < plan.count:
+            reason = f"only {scan.matched:,} of the {plan.count:,} previewed records are left"
+            raise OperationError(FailureKind.CONFLICT, reason, "Check the topic's retention and compaction.")
     return writer.report

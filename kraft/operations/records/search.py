@@ -54,7 +54,7 @@ async def search_records(target: Target, query: RecordQuery) -> AsyncGenerator[S
                 scan.total,
                 scan.cursor,
                 scan.following,
-                scan.resolved.notes + scan.decoder.doubts,
+                scan.resolved.notes + scan.warnings,
                 scan.resolved.offline,
             )
 

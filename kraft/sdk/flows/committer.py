@@ -47,8 +47,8 @@ _AFTER_DELETION = (
 """Errors of a commit for a deleted topic. A transaction retries its offsets until a timeout."""
 
 _UNDECIDED = (
-    "A commit got no answer, and its input topic was deleted with the offsets that tell the outcome. "
-    "Check whether the output of the last records is stored."
+    "A commit got no answer, and no offset tells the outcome: the input topic was deleted, or a seek back "
+    "led to the stored offsets again. Check whether the output of the last records is stored."
 )
 
 
@@ -56,8 +56,8 @@ class _Progress(msgspec.Struct):
     offsets: dict[TopicPartition, int] = msgspec.field(default_factory=dict)
     output: list[EncodedRecord] = msgspec.field(default_factory=list)
     size: int = 0
-    sources: set[TopicPartition] = msgspec.field(default_factory=set)
-    """The partitions whose records have output. The offset of another partition may not have moved."""
+    moved: set[TopicPartition] = msgspec.field(default_factory=set)
+    """The partitions whose stored offset the commit changes. Only their offsets tell the commit's outcome."""
     may_be_committed: bool = False
 
     @property
@@ -81,6 +81,7 @@ class ProgressCommitter:
         self._interval = interval
         self._patience = patience
         self._now = asyncio.get_running_loop().time
+        self._stored: dict[TopicPartition, int] = {}
         self._collected = _Progress()
         self._writing: _Progress | None = None
         self._began = -math.inf
@@ -105,7 +106,6 @@ class ProgressCommitter:
             self._due.ring()
         collected.offsets[partition] = offset
         if output:
-            collected.sources.add(partition)
             collected.output += output
             collected.size += sum(map(encoded_size, output))
 
@@ -130,7 +130,8 @@ class ProgressCommitter:
         return task is self._task
 
     def forget(self, partitions: Sequence[TopicPartition]) -> None:
-        """Keep the offsets of deleted partitions from a new topic of the same name. The output stays."""
+        """Drop the offsets of revoked or deleted partitions, which may return changed. The output stays."""
+        self._stored.clear()
         for progress in filter(None, (self._collected, self._writing)):
             for partition in partitions:
                 progress.offsets.pop(partition, None)
@@ -139,6 +140,7 @@ class ProgressCommitter:
         """Forget all uncommitted progress, and abort its transaction."""
         task, self._task = self._task, None
         self._collected, self._writing = _Progress(), None
+        self._stored.clear()
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
@@ -157,6 +159,7 @@ class ProgressCommitter:
             progress = self._writing = self._collected
             self._collected, self._began = _Progress(), self._now()
             await self._commit(progress)
+            self._stored |= progress.offsets
             self._writing = None
             self.written += len(progress.output)
             self._attempted.set()
@@ -211,7 +214,9 @@ class ProgressCommitter:
         if progress.may_be_committed:
             stored = await self._consumer.committed(offsets)
             if {each: found.offset for each, found in stored.items()} == offsets:
-                return not progress.output or not progress.sources.isdisjoint(offsets)
+                return not progress.output or not progress.moved.isdisjoint(offsets)
+        elif progress.output:
+            progress.moved = await self._moved(offsets)
         check = partial(self._check_topics, {each.topic: ids[each.topic] for each in offsets})
         with self._writer.side_topics.restoring(each.topic for each in progress.output):
             try:
@@ -220,6 +225,14 @@ class ProgressCommitter:
                 progress.may_be_committed = True
                 raise
         return True
+
+    async def _moved(self, offsets: Mapping[TopicPartition, int]) -> set[TopicPartition]:
+        """The partitions with another stored offset. After a seek back, the stored offset comes again."""
+        if unknown := [each for each in offsets if each not in self._stored]:
+            self._stored |= {
+                each: at.offset for each, at in (await self._consumer.committed(unknown)).items()
+            }
+        return {each for each, offset in offsets.items() if offset != self._stored.get(each)}
 
     async def _check_topics(self, ids: Mapping[str, bytes | None]) -> None:
         """Fail the transaction if an input topic was recreated, since the group would skip its first records.

@@ -180,8 +180,10 @@ class RecordFlow(Generic[K, V]):
     async def _revoked(self, partitions: Partitions) -> None:
         if self._is_open:
             await self._stop_work(partitions, orderly=True)
-            if self._committer is not None and not await self._committer.flush():
-                await self._lost(self._feed.consumer.fetcher.partitions)
+            if self._committer is not None:
+                if not await self._committer.flush():
+                    await self._lost(self._feed.consumer.fetcher.partitions)
+                self._committer.forget(partitions)
             for partition in partitions:
                 self._finished.pop(partition, None)
 

@@ -169,3 +169,26 @@ async def test_a_deleted_input_does_not_count_as_committed(sim: Simulation, lost
             await bill()
             await sim.elapse(0.5)
             assert await sim.values(invoices) == [1]
+
+
+@pytest.mark.long
+@healthy
+async def test_offsets_from_before_a_seek_back_do_not_count_as_committed(sim: Simulation) -> None:
+    async def handler(record) -> None:
+        losses[ApiKey.END_TXN] = "request"
+        asyncio.get_running_loop().call_later(59, losses.clear)  # the producer gives up after 60 s
+        raise ValueError
+
+    async def rewind(partitions) -> None:
+        await records.seek(0, *partitions)
+
+    losses = {}
+    async with lossy_client(losses) as k:
+        orders = await created(k, "orders")
+        await created(k, "failed")
+        await orders.send(1)
+        _ = [tx async for tx in orders.process(group="g", until_end=True)]
+        records = orders.read(group="g", dead_letter="failed", on_assigned=rewind)
+        with pytest.raises(kraft.OutcomeUnknownError, match="seek"):
+            async with records:
+                await records.handle(handler, until_end=True)

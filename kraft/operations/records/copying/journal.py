@@ -15,8 +15,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from kraft.client.cluster import Topic
+from kraft.client.consuming.offset_lookup import NO_EPOCH
 from kraft.operations.errors import FailureKind, OperationError
-from kraft.operations.records.query import RecordPosition, RecordQuery
+from kraft.operations.records.query import RecordFilter, RecordPosition, RecordQuery
 from kraft.operations.records.scanning.ranges import offsets_at
 from kraft.operations.records.scanning.scan import TopicScan
 from kraft.operations.requests import repeat_until
@@ -29,6 +30,7 @@ JOURNAL_TOPIC: Final = "__kraft_copy"
 TRANSACTION_SECONDS: Final = 60.0
 _ABORT_SECONDS: Final = TRANSACTION_SECONDS + 20
 """The time within which a coordinator aborts the transaction of a killed copy."""
+_ID_PREFIX: Final = "kraft-copy-"
 _CONFIGS: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 
 
@@ -40,11 +42,13 @@ class OffsetRun(NamedTuple):
     length: int
 
 
-class CopyCheckpoint(msgspec.Struct, frozen=True):
+class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """A journal's entry: by partition, the next offset to read, and the records since the previous entry."""
 
     positions: dict[int, int]
     runs: dict[int, list[OffsetRun]]
+    epochs: dict[int, int] = msgspec.field(default_factory=dict)
+    """Leader epochs of the source that end at or behind the positions, unless the source is truncated."""
 
 
 def copy_id(source: Topic, destination: Topic, query: RecordQuery) -> str:
@@ -58,7 +62,7 @@ def copy_id(source: Topic, destination: Topic, query: RecordQuery) -> str:
     identity = msgspec.json.encode(
         [topics, wanted.key, wanted.value, sorted(wanted.headers), sorted(wanted.fields), formats]
     )
-    return f"kraft-copy-{hashlib.sha256(identity).hexdigest()[:24]}"
+    return f"{_ID_PREFIX}{hashlib.sha256(identity).hexdigest()[:24]}"
 
 
 def add_to_runs(runs: list[OffsetRun], source: int, destination: int) -> None:
@@ -97,6 +101,7 @@ class CopyJournal:
     def __init__(self, target: Target) -> None:
         self.starts: dict[str, dict[int, int]] = {}
         self.positions: dict[str, dict[int, int]] = {}
+        self.epochs: dict[str, dict[int, int]] = {}
         self._target = target
         self._offset = 0
 
@@ -121,7 +126,9 @@ class CopyJournal:
 
     async def read(self, on_entry: Callable[[str, CopyCheckpoint], None] | None = None) -> None:
         """Read the entries that have become visible since the previous call."""
-        query = RecordQuery(JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset))
+        query = RecordQuery(
+            JOURNAL_TOPIC, (0,), RecordPosition("offset", self._offset), filter=RecordFilter(f"{_ID_PREFIX}*")
+        )
         scan = await TopicScan.prepare(self._target, query)
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
@@ -130,11 +137,17 @@ class CopyJournal:
                         (record.key or b"").decode(errors="replace"),
                         _entry(record.value, record.offset),
                     )
-                    self.starts.setdefault(key, entry.positions)
-                    self.positions.setdefault(key, {}).update(entry.positions)
+                    self._add(key, entry)
                     self._offset = record.offset + 1
                     if on_entry is not None:
                         on_entry(key, entry)
+
+    def _add(self, key: str, entry: CopyCheckpoint) -> None:
+        self.starts.setdefault(key, entry.positions)
+        positions, epochs = self.positions.setdefault(key, {}), self.epochs.setdefault(key, {})
+        for each, position in entry.positions.items():
+            if position > positions.get(each, -1):  # a replayed entry must not move the copy back
+                positions[each], epochs[each] = position, entry.epochs.get(each, NO_EPOCH)
 
 
 def _entry(value: bytes | None, offset: int) -> CopyCheckpoint:

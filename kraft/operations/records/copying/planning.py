@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 
 from kraft.client.admin import Admin
 from kraft.client.cluster import Topic
+from kraft.client.consuming.offset_lookup import NO_EPOCH, OffsetLookup, TopicPartition
 from kraft.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
@@ -23,13 +25,15 @@ from kraft.operations.topics.lookup import fetch_topics, topic_id_of
 class CopyOptions(msgspec.Struct, frozen=True):
     """The choices for a copy. `groups` is None for all groups of the copied topics.
 
-    With `append`, a destination may hold other records already.
+    With `append`, a destination may hold other records already. Without `skip_undecodable`, a record that the
+    filter cannot decode stops the copy, because no later run would read that record again.
     """
 
     groups: tuple[str, ...] | None = ()
     replication_factor: int | None = None
     append: bool = False
     transactions: bool = True
+    skip_undecodable: bool = False
 
 
 class NewTopicCopy(msgspec.Struct, frozen=True):
@@ -58,7 +62,13 @@ class CopyPlan(msgspec.Struct, frozen=True):
     topics: tuple[TopicCopy, ...]
     groups: tuple[GroupCopy, ...]
     transactions: bool
+    skip_undecodable: bool
     notes: tuple[str, ...]
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The notes of the plan and of its topics."""
+        return (*(note for each in self.topics for note in each.notes), *self.notes)
 
 
 async def copyable_topics(source: Target) -> list[str]:
@@ -81,7 +91,7 @@ async def plan_copy(
     planner = _Planner(source, receiver, journal, options)
     with translated():
         topics = [await planner.plan(query, name, existing.get(name)) for name, query in queries.items()]
-    return CopyPlan(tuple(topics), groups, options.transactions, notes)
+    return CopyPlan(tuple(topics), groups, options.transactions, options.skip_undecodable, notes)
 
 
 def ranges_after(ranges: Mapping[int, range], positions: Mapping[int, int]) -> dict[int, range]:
@@ -110,6 +120,7 @@ class _Planner(msgspec.Struct, frozen=True):
             positions = self.journal.positions.get(key)
             notes = await self._check_existing(topic, existing, resumes=positions is not None)
             notes += self._gaps(key, ranges)
+            await self._require_untruncated(key, topic.name, name)
         left = ranges_after(ranges, positions or {})
         return TopicCopy(
             replace(query, cursor=format_cursor(left)),
@@ -122,13 +133,25 @@ class _Planner(msgspec.Struct, frozen=True):
             (*unread, *(f"{name}: {note}" for note in notes)),
         )
 
+    async def _require_untruncated(self, key: str, topic: str, destination: str) -> None:
+        """Raise OperationError if the source reuses offsets that the copy has passed (KIP-320)."""
+        known = self.journal.epochs.get(key, {})
+        epochs = {TopicPartition(topic, each): epoch for each, epoch in known.items() if epoch != NO_EPOCH}
+        async with asyncio.timeout(self.source.timeout):
+            ends = await OffsetLookup(self.source.cluster, self.source.patience).epoch_ends(epochs)
+        for (_, each), end in ends.items():
+            if 0 <= end.offset < self.journal.positions[key][each]:
+                reason = f"{topic}-{each} has lost the copied records from offset {end.offset} on"
+                advice = f"Copy to a new topic with --as; only {destination} still has those records."
+                raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
+
     def _gaps(self, key: str, ranges: Mapping[int, range]) -> Iterator[str]:
         """Name the offsets that neither the earlier runs nor this run copy."""
         starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, {})
         for each, span in ranges.items():
             if gap := range(span.start, starts.get(each, 0)):
                 cause = "the first run began behind them"
-            elif gap := range(positions.get(each, span.start), span.start):
+            elif gap := range(positions.get(each, 0 if positions else span.start), span.start):
                 cause = "they are deleted, or before the start"
             else:
                 continue

@@ -72,7 +72,9 @@ class _Run:
         self._plan = plan
         self._on_progress = on_progress
         self._journal = CopyJournal(receiver)
-        self._report = CopyReport({each.destination: 0 for each in plan.topics}, plan.transactions)
+        self._report = CopyReport(
+            {each.destination: 0 for each in plan.topics}, plan.transactions, notes=plan.warnings
+        )
 
     async def run(self) -> CopyReport:
         if not self._plan.transactions:
@@ -148,10 +150,15 @@ class _Run:
             self._note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
-                for doubt in scan.decoder.doubts:
-                    self._note(f"{name}: {doubt}")
+                if scan.decoder.doubts and not self._plan.skip_undecodable:
+                    advice = "Supply the schema, or pass --skip-undecodable."
+                    raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.doubts[0]}", advice)
+                for warning in scan.warnings:
+                    self._note(f"{name}: {warning}")
                 await writer.send(matches)
                 left = scan.total - scan.done
                 if writer.is_due or not left:
-                    count = self._report.records[name] + await writer.commit(scan.positions)
+                    count = self._report.records[name] + await writer.commit(
+                        scan.positions, scan.trail.epochs
+                    )
                     self._update(records=self._report.records | {name: count}, done=final - left)

@@ -86,13 +86,13 @@ class CopyWriter:
             )
             self._pending.append((partition, offset, delivery))
 
-    async def commit(self, positions: dict[int, int]) -> int:
+    async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
         """Store the queued records and the source's positions behind them. Returns the number of records."""
         self._begin()
         runs: dict[int, list[OffsetRun]] = {}
         for partition, offset, delivery in self._pending:
             add_to_runs(runs.setdefault(partition, []), offset, await delivery)
-        producer, entry = self._producer, msgspec.json.encode(CopyCheckpoint(positions, runs))
+        producer, entry = self._producer, msgspec.json.encode(CopyCheckpoint(positions, runs, epochs or {}))
         await producer.send(JOURNAL_TOPIC, entry, key=self._key.encode(), partition=0)
         await (producer.commit() if isinstance(producer, TransactionalProducer) else producer.flush())
         count = len(self._pending)

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from kafkawire.records import Record
@@ -16,7 +17,7 @@ from kraft.client.bell import Bell
 from kraft.client.cluster import Topic
 from kraft.client.consuming.fetcher import Fetcher, FetchOptions
 from kraft.client.consuming.lazy_records import LazyRecords
-from kraft.client.consuming.offset_lookup import EARLIEST, Found, TopicPartition
+from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, NO_EPOCH, Found, TopicPartition
 from kraft.operations.errors import FailureKind, OperationError
 from kraft.operations.target import Target
 
@@ -28,6 +29,7 @@ SMALL_FETCH: Final = 64 * 1024
 _LARGE_FETCH: Final = 1024 * 1024
 _ALL_FETCHES: Final = 32 * 1024 * 1024
 _POLL_SECONDS: Final = 0.5
+_MAX_LOSSES: Final = 100
 
 
 def fetch_size(partitions: int) -> int:
@@ -50,13 +52,29 @@ class RangePart(NamedTuple):
                 yield list(records.part(start, start + STEP_RECORDS))
 
 
+class ReadTrail:
+    """The leader epoch of each partition's last fetched record, and notes on records that have vanished."""
+
+    def __init__(self) -> None:
+        self.epochs: dict[int, int] = {}
+        self.losses: tuple[str, ...] = ()
+
+    def add_loss(self, note: str) -> None:
+        """Keep a note, up to a limit."""
+        if len(self.losses) <= _MAX_LOSSES:
+            self.losses += (note if len(self.losses) < _MAX_LOSSES else "further records have vanished",)
+
+
 class RangeReader:
     """Reads one incarnation of a topic. `unread` has the rest of each range. Use `contextlib.aclosing`."""
 
-    def __init__(self, target: Target, topic: Topic, size: int, *, uncommitted: bool = False) -> None:
+    def __init__(
+        self, target: Target, topic: Topic, size: int, trail: ReadTrail, *, uncommitted: bool = False
+    ) -> None:
         self.unread: dict[int, range] = {}
         self._target = target
         self._topic = topic
+        self._trail = trail
         self._bell = Bell()
         self._silent_seconds = 0.0
         options = FetchOptions(
@@ -72,14 +90,25 @@ class RangeReader:
         """Close the connections."""
         await self._fetcher.close()
 
-    def read(self, partition: int, offsets: range) -> None:
+    def read(self, partition: int, offsets: range, epoch: int = NO_EPOCH) -> None:
         """Begin to read a range."""
         if offsets:
             self.unread[partition] = offsets
             name = self._topic.name
             self._fetcher.add(
-                {TopicPartition(name, partition): Found(offsets.start)}, {name: self._topic.topic_id}
+                {TopicPartition(name, partition): Found(offsets.start, epoch)}, {name: self._topic.topic_id}
             )
+
+    async def follow(self, ends: Mapping[int, int]) -> None:
+        """Begin to wait for new records. The leaders' epochs reveal a truncation before the first record."""
+        places = [TopicPartition(self._topic.name, each) for each in ends]
+        epochs: dict[int, int] = {}
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._target.patience):
+                found = await self._fetcher.lookup.by_time(places, LATEST)
+            epochs = {place.partition: each.epoch for place, each in found.items()}
+        for partition, end in ends.items():
+            self.read(partition, range(end, ENDLESS), epochs.get(partition, NO_EPOCH))
 
     def pause(self, partitions: Iterable[int]) -> None:
         """Hold back exactly these partitions."""
@@ -106,8 +135,11 @@ class RangeReader:
             assert isinstance(fetched.records, LazyRecords)
             responses.setdefault(fetched.partition.partition, []).append(fetched.records)
         parts = []
-        for place, position in self._fetcher.positions.items():
+        for place, (position, epoch) in self._fetcher.exact_positions.items():
             partition = place.partition
+            if (offset := self._fetcher.take_reset(place)) is not None:
+                self._follow_reset(partition, offset)
+            self._trail.epochs[partition] = epoch
             wanted = self.unread[partition]
             if covered := range(wanted.start, min(position, wanted.stop)):
                 parts.append(_part(partition, covered, responses.get(partition, [])))
@@ -116,6 +148,19 @@ class RangeReader:
                 del self.unread[partition]
                 self._fetcher.remove([place])
         return parts
+
+    def _follow_reset(self, partition: int, offset: int) -> None:
+        wanted, place = self.unread[partition], f"{self._topic.name}-{partition}"
+        if gap := range(wanted.start, min(offset, wanted.stop)):
+            self._trail.add_loss(
+                f"offsets {gap[0]} to {gap[-1]} of {place} were deleted before they were read"
+            )
+        elif offset < wanted.start:
+            reason = f"{place} has lost records, as after an unclean election"
+            if wanted.stop != ENDLESS:
+                raise OperationError(FailureKind.CONFLICT, reason, "Start again.")
+            self._trail.add_loss(f"{reason}; the tail goes back to offset {offset}")
+            self.unread[partition] = range(offset, ENDLESS)
 
     def _check_silence(self) -> None:
         name, timeout = self._topic.name, self._target.timeout

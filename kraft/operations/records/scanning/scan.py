@@ -28,6 +28,7 @@ from kraft.operations.records.scanning.range_reader import (
     STEP_RECORDS,
     RangePart,
     RangeReader,
+    ReadTrail,
     fetch_size,
 )
 from kraft.operations.records.scanning.ranges import TopicRanges, format_cursor, resolve_ranges
@@ -65,6 +66,7 @@ class TopicScan:
         self.scanned = self.matched = 0
         self.total = sum(map(len, resolved.ranges.values()))
         self.following = False
+        self.trail = ReadTrail()
         self._target = target
         self._query = query = decoder.query
         self._matcher = RecordMatcher(decoder)
@@ -83,6 +85,11 @@ class TopicScan:
         query.check()
         with translated():
             return cls(target, await RecordDecoder.load(target, query), await resolve_ranges(target, query))
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Notes on the records that have vanished, or that the filter could not decode, so far."""
+        return self.trail.losses + self.decoder.doubts
 
     @property
     def done(self) -> int:
@@ -117,7 +124,9 @@ class TopicScan:
 
     def _reader(self, size: int) -> aclosing[RangeReader]:
         return aclosing(
-            RangeReader(self._target, self.resolved.topic, size, uncommitted=self._query.uncommitted)
+            RangeReader(
+                self._target, self.resolved.topic, size, self.trail, uncommitted=self._query.uncommitted
+            )
         )
 
     async def _range(self) -> AsyncGenerator[list[Match], None]:
@@ -156,8 +165,7 @@ class TopicScan:
         count, checked_at = len(self.resolved.topic.partitions), self._now()
         self.following = True
         async with self._reader(fetch_size(len(ends))) as reader:
-            for partition, end in ends.items():
-                reader.read(partition, range(end, ENDLESS))
+            await reader.follow(ends)
             while reader.unread and self.matched < self._limit and self._now() < self._deadline:
                 yield []
                 for part in await reader.poll():

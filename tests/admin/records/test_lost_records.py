@@ -1,0 +1,131 @@
+"""Sources that lose records during a read or between two copies, by retention or an unclean election."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+
+import pytest
+from msgspec.structs import replace
+
+from kafkawire.apis import ApiKey
+from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
+from kraft.operations.errors import OperationError
+from kraft.operations.records.copying.journal import JOURNAL_TOPIC
+from kraft.operations.records.copying.planning import CopyOptions, plan_copy
+from kraft.operations.records.copying.running import apply_copy
+from kraft.operations.records.producing import RecordDraft, produce_records
+from kraft.operations.records.query import RecordQuery
+from kraft.operations.records.replay import apply_replay, plan_replay
+from kraft.operations.records.search import search_records
+from kraft.operations.topics.lookup import require_topic, wait_for_topic
+from tests.admin.records.stored import contents, fill, numbered
+from tests.admin.support import until
+
+
+async def test_records_that_are_deleted_during_a_search_are_named(cli, target, name):
+    await fill(target, name, numbered(range(3)))
+    async with aclosing(search_records(target, RecordQuery(name))) as steps:
+        await anext(steps)
+        await cli.run(f"topics truncate {name} --execute")
+        *_, last = [step async for step in steps]
+    assert last.notes == (f"offsets 0 to 2 of {name}-0 were deleted before they were read",)
+
+
+async def test_a_replay_fails_if_previewed_records_have_vanished(target, name):
+    await fill(target, name, numbered([0]))
+    plan = replace(await plan_replay(target, RecordQuery(name), name), count=2)
+    with pytest.raises(OperationError, match="only 1 of the 2 previewed records are left; 1 record written"):
+        await apply_replay(target, plan)
+
+
+async def test_a_copy_reports_deleted_records_of_a_partition_that_was_empty(cli, target, name):
+    await fill(target, name, numbered([0], 2), 2)
+    copy = f"copy {name} --as {name}-2 --execute"
+    await cli.run(copy)
+    await produce_records(target, name, numbered([1, 3], 2))
+    await cli.run(f"topics truncate {name} --execute")
+    await produce_records(target, name, numbered([5], 2))
+    (note,) = (await cli.run_json(copy))["notes"]
+    assert "offsets 0 to 1 of partition 1 are not copied" in note
+
+
+async def test_a_copy_does_not_pass_records_that_its_filter_cannot_decode(cli, target, name):
+    await fill(target, name, [RecordDraft(b"\0\0\0\0\1\xff"), *numbered([1])])
+    copy = f"copy {name} --as {name}-2 --field odd=1 --execute"
+    assert "--skip-undecodable" in (await cli.run(copy, status=1)).stderr
+    output = await cli.run(f"{copy} --skip-undecodable")
+    assert "the filter may miss records" in output.stderr
+    assert "1 record copied" in output.stdout
+
+
+@pytest.mark.parametrize(
+    "stray", [f"produce {JOURNAL_TOPIC} x", f"replay {JOURNAL_TOPIC} --limit 1 --execute"]
+)
+async def test_other_records_in_the_journal_neither_stop_nor_repeat_a_copy(own_cluster, offline_cli, stray):
+    target, _ = await own_cluster()
+    await fill(target, "a", numbered([0]))
+    for line in ("copy a --as b --execute", stray, "copy a --as b --execute"):
+        await offline_cli.run(f"{line} -b {target.address} --timeout {target.timeout}")
+    assert await contents(target, "b") == await contents(target, "a")
+
+
+async def test_a_replay_warns_of_a_compacted_destination(cli, target, name):
+    await fill(target, name, numbered([0]), cleanup_policy="compact")
+    await fill(target, f"{name}-2")
+    assert "is compacted" in (await cli.run(f"replay {name}")).stderr
+    assert "is compacted" not in (await cli.run(f"replay {name} --to {name}-2")).stderr
+
+
+@pytest.fixture
+async def diverging(own_cluster):
+    """A target whose topic `a` has k0 to k2, and a function that replaces k1 and k2 by k7 to k9."""
+    target, nodes = await own_cluster(
+        3, unclean_leader_election_enable="true", min_insync_replicas="1", log_retention_ms="-1"
+    )
+    _, leader, follower = nodes.plan.nodes
+
+    async def is_alone(node_id: int) -> bool:
+        (partition,) = (await require_topic(target, "a")).partitions
+        return (partition.leader, *partition.isr) == (node_id, node_id)
+
+    async def diverge() -> None:
+        await nodes.stop(leader)
+        await nodes.start([follower])
+        await until(lambda: is_alone(3))
+        await produce_records(target, "a", numbered([7, 8, 9]))
+
+    topic = CreateTopicsRequest.CreatableTopic
+    replicas = topic.CreatableReplicaAssignment(partition_index=0, broker_ids=[2, 3])
+    placed = topic(name="a", num_partitions=-1, replication_factor=-1, assignments=[replicas])
+    await target.cluster.call_any(ApiKey.CREATE_TOPICS, CreateTopicsRequest(topics=[placed]))
+    await wait_for_topic(target, "a", bool)
+    await produce_records(target, "a", numbered([0]))
+    await nodes.stop(follower)
+    await until(lambda: is_alone(2))
+    await produce_records(target, "a", numbered([1, 2]))
+    return target, diverge
+
+
+@pytest.mark.long
+async def test_a_tail_shows_the_records_of_an_unclean_leader(diverging):
+    target, diverge = diverging
+    keys = []
+    async with aclosing(search_records(target, RecordQuery("a", follow=True))) as steps:
+        while not (step := await anext(steps)).following:
+            keys += [each.key.text for each in step.records]
+        await diverge()
+        while "k9" not in keys:
+            step = await anext(steps)
+            keys += [each.key.text for each in step.records]
+    assert keys == ["k0", "k1", "k2", "k7", "k8", "k9"]
+    assert "a-0 has lost records" in step.notes[0]
+
+
+@pytest.mark.long
+async def test_a_copy_does_not_continue_behind_the_records_of_an_unclean_leader(diverging, target, name):
+    source, diverge = diverging
+    queries = {name: RecordQuery("a")}
+    await apply_copy(source, target, await plan_copy(source, target, queries, CopyOptions()))
+    await diverge()
+    with pytest.raises(OperationError, match="a-0 has lost the copied records from offset 1 on"):
+        await plan_copy(source, target, queries, CopyOptions())
