@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import re
 import textwrap
@@ -85,7 +86,7 @@ class InnerTerminal(Terminal):
         self.width = max(20, width)
         self.last_note = ""
         self._questions: SimpleQueue[CommandQuestion] = SimpleQueue()
-        self._answers: SimpleQueue[str] = SimpleQueue()
+        self._answers: SimpleQueue[str | None] = SimpleQueue()
 
     @property
     def is_interrupted(self) -> bool:
@@ -107,28 +108,31 @@ class InnerTerminal(Terminal):
 
     def ask(self, prompt: str) -> str:
         """Block until `answer` or `interrupt` is called."""
-        return self._wait(CommandQuestion(prompt, is_secret=False)).strip()
+        return (self._wait(CommandQuestion(prompt, is_secret=False)) or "").strip()
 
     def ask_secret(self, prompt: str) -> str:
-        """Like `ask`, but the typed line is neither shown nor stripped."""
-        return self._wait(CommandQuestion(prompt, is_secret=True))
+        """Like `ask`, but the typed line is neither shown nor stripped. No answer interrupts the command."""
+        secret = self._wait(CommandQuestion(prompt, is_secret=True))
+        if secret is None:
+            raise asyncio.CancelledError
+        return secret
 
     def take_question(self) -> CommandQuestion | None:
         """The command's new question, if there is any."""
         return None if self._questions.empty() or self._is_interrupted else self._questions.get()
 
-    def answer(self, text: str) -> None:
-        """Answer the question."""
+    def answer(self, text: str | None) -> None:
+        """Answer the question. None cancels the question."""
         self._answers.put(text)
 
     def interrupt(self) -> None:
-        """Act like Ctrl-C. A question gets an empty answer."""
+        """Act like Ctrl-C. A question is cancelled."""
         super().interrupt()
-        self.answer("")
+        self.answer(None)
 
     def _wrapped(self, text: str) -> list[str]:
         return [text] if len(text) <= self.width else textwrap.wrap(text, self.width, break_on_hyphens=False)
 
-    def _wait(self, question: CommandQuestion) -> str:
+    def _wait(self, question: CommandQuestion) -> str | None:
         self._questions.put(question)
-        return "" if self._is_interrupted else self._answers.get()
+        return None if self._is_interrupted else self._answers.get()

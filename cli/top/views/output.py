@@ -46,7 +46,7 @@ class OutputView(TextView):
                     "> ",
                     self.terminal.answer,
                     advice=[question.text],
-                    on_cancel=lambda: self.terminal.answer(""),
+                    on_cancel=lambda: self.terminal.answer(None),
                     is_secret=question.is_secret,
                 )
             self.navigator.changed()

@@ -86,6 +86,7 @@ class TopicsView(TableView[TopicSummary]):
             yield KeyAction("enter", "messages", lambda: go.push(MessagesView(go, name)))
             yield KeyAction("d", "describe", lambda: go.push(PartitionsView(go, name)))
             yield from _topic_actions(go, name)
+        if topic and not topic.internal:
             yield KeyAction(
                 "T", "truncate", lambda: go.propose(draft("topics truncate", name), _TRUNCATE_ADVICE)
             )

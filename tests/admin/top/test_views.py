@@ -8,6 +8,7 @@ import pytest
 from textual import events
 
 import kraft
+from cli.contexts.store import load_contexts
 from cli.top.views.messages import MAX_ROWS, PAGE
 from cli.top.views.record import MAX_TEXT
 from kraft.testing import Cluster
@@ -77,6 +78,9 @@ async def test_offsets_are_reset_after_a_preview(cli, bootstrap, orders) -> None
         await seat.sees("skips 2", "Done")
         await seat.press("escape")
         await seat.sees("lag 0 ")
+        await seat.enter("2/__consumer_offsets")
+        await seat.sees("d describe")
+        assert "delete" not in seat.screen, "all groups would lose their offsets"
 
 
 async def test_a_protected_cluster_asks_for_its_name(cli, bootstrap, orders) -> None:
@@ -229,6 +233,19 @@ async def test_a_paste_presses_no_key_and_a_password_is_hidden(cli, bootstrap) -
         await seat.press(*"secret")
         await seat.sees(r"> \*{6} ")
     assert seat.app.cockpit.running is None, "quitting ends a command that waits for an answer"
+
+
+@only_kraft
+async def test_a_cancelled_question_keeps_the_stored_password(cli, bootstrap) -> None:
+    login = "-Xsecurity.protocol=SASL_PLAINTEXT -Xsasl.mechanism=PLAIN -Xsasl.username=u -Xsasl.password=old"
+    await cli.run(f"context add other {login} -b", bootstrap)
+    async with top(bootstrap) as seat:
+        await seat.enter(":context alter other --ask-password")
+        await seat.sees("Password:")
+        await seat.press("ctrl+c")
+        await seat.sees("edit the command")
+        assert load_contexts().named("other").client_settings["sasl.password"] == "old"
+        assert "interrupted" in seat.screen
 
 
 @pytest.mark.long

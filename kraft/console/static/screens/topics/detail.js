@@ -30,7 +30,7 @@ export function topicDetail(topic) {
   const actions = data && [
     isWritable() && [
       button("Alter", () => openAlteration(data)),
-      button("Delete", () => openDeletion(topic)),
+      !data.summary.internal && button("Delete", () => openDeletion(topic)),
     ],
     h("a.button.primary", { href: link("messages", { topic }) }, icon("messages"), "Show messages"),
   ];
