@@ -81,5 +81,12 @@ async def console(
         lambda: [f"console of {context.name}: {url}   ({mode}; Ctrl-C stops)"],
         [url],
     )
-    with suppress(asyncio.CancelledError):  # Ctrl-C is the regular end
+    await _until_interrupted(session, allow_writes)
+
+
+async def _until_interrupted(session: Invocation, writable: bool) -> None:
+    """Wait for Ctrl-C, the regular end. Running plans then finish, unless a second Ctrl-C follows."""
+    with suppress(asyncio.CancelledError):
         await asyncio.Event().wait()
+    if writable:
+        session.done("the confirmed changes, but only a part of a replay that was running")
