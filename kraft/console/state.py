@@ -27,7 +27,7 @@ class ConsoleOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The cluster's name for people; by default its address."""
     colour: str | None = None
     protected: bool = False
-    """Whether a plan is applied only with the cluster's name."""
+    """Whether a plan or a tombstone needs the cluster's name."""
     writable: bool = False
     access: AccessRules | None = msgspec.field(default_factory=AccessRules)
     """None behind a node, which has checked each request. Only then are the node's headers trusted."""

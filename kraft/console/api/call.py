@@ -12,6 +12,7 @@ from kafkawire.authorized_operations import AclOperation
 from kraft.console.guard import ApiError
 from kraft.console.permissions import EVERY, ConsoleUser, GuardedResource, ResourceAction
 from kraft.console.state import ConsoleState
+from kraft.operations.errors import FailureKind, OperationError
 from kraft.operations.target import Target
 
 PlanT = TypeVar("PlanT")
@@ -58,6 +59,12 @@ class ApiCall:
             reason = f"{self.user.principal} lacks {wording or action}"
             raise ApiError(403, "denied", reason, "Ask the cluster's operator for this permission.")
         self._required.append(action)
+
+    def require_name(self, given: str | None) -> None:
+        """Raise OperationError if the cluster is protected, and `given` is not its name."""
+        if self.console.options.protected and given != self.console.name:
+            reason = f"cluster {self.console.name!r} is protected, and its name was not given"
+            raise OperationError(FailureKind.DECLINED, reason, "Give the name as `confirm`.")
 
     def preview(
         self, plan: PlanT, apply: Callable[[Target, PlanT], Coroutine[object, None, object]]

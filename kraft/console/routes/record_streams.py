@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 import time
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
@@ -109,8 +110,8 @@ def _row(record: FoundRecord) -> list[object]:
 
 
 def _cell(text: str) -> str:
-    """Neutralise formulas. In many locales, spreadsheets also begin a cell after each semicolon."""
-    return ";".join(map(spreadsheet_cell, printable(text).split(";")))
+    """Neutralise formulas. In many locales, spreadsheets begin a cell after a semicolon and any quotes."""
+    return "".join(map(spreadsheet_cell, re.split('(;"*)', printable(text))))
 
 
 def _csv(rows: Iterable[Iterable[object]]) -> str:

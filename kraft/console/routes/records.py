@@ -9,7 +9,7 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from kraft.console.api.call import ApiCall, PlanPreview
-from kraft.console.api.route import Index, Name, RouteArguments, ShortText, StreamedBody
+from kraft.console.api.route import Index, Name, ProtectedName, RouteArguments, ShortText, StreamedBody
 from kraft.console.routes.record_streams import CSV, JSON_LINES, csv_lines, in_slot, search_lines
 from kraft.operations.records.json_lines import export_records
 from kraft.operations.records.producing import ProduceReport, RecordDraft, produce_records
@@ -98,6 +98,7 @@ class _NewRecord(RouteArguments, frozen=True):
     headers: Annotated[dict[str, str | None], Meta(max_length=1000)] = msgspec.field(default_factory=dict)
     partition: Index | None = None
     timestamp: Annotated[int, Meta(ge=0, le=2**63 - 1)] | None = None
+    confirm: ProtectedName | None = None
 
 
 async def get_records(call: ApiCall, given: _Page) -> SearchStep | StreamedBody:
@@ -134,7 +135,9 @@ async def get_record(call: ApiCall, given: _OneRecord) -> FoundRecord:
 
 
 async def post_record(call: ApiCall, given: _NewRecord) -> ProduceReport:
-    """Produce one record from text. The value null is a tombstone."""
+    """Produce one record from text. The value null is a tombstone, which needs a protected cluster's name."""
+    if given.value is None:
+        call.require_name(given.confirm)
     headers = tuple((name, _encoded(value)) for name, value in given.headers.items())
     draft = RecordDraft(_encoded(given.value), _encoded(given.key), headers, given.partition, given.timestamp)
     return await produce_records(call.target, given.topic, [draft])

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from functools import cache
 from importlib.metadata import version
-from typing import Annotated
 
 import msgspec
 
 from kraft.console.api.call import ApiCall
-from kraft.console.api.route import Name, RouteArguments, ShortText
-from kraft.operations.errors import FailureKind, OperationError
+from kraft.console.api.route import Name, ProtectedName, RouteArguments
 from kraft.operations.groups.reset import ResetPlan
 from kraft.operations.records.producing import ProduceReport
 from kraft.operations.topics.changes import TopicChangePlan
@@ -33,7 +31,7 @@ class ConsoleSession(msgspec.Struct, frozen=True):
 
 class _Application(RouteArguments, frozen=True):
     id: Name
-    confirm: Annotated[ShortText, msgspec.Meta(description="The name of a protected cluster.")] | None = None
+    confirm: ProtectedName | None = None
 
 
 @cache
@@ -66,9 +64,7 @@ async def apply_plan(call: ApiCall, given: _Application) -> PlanOutcome:
     plan = console.plans.find(given.id, call.user.principal)
     for action in plan.actions:
         call.require(action)
-    if console.options.protected and given.confirm != console.name:
-        reason = f"cluster {console.name!r} is protected, and its name was not given"
-        raise OperationError(FailureKind.DECLINED, reason, "Give the name as `confirm`.")
+    call.require_name(given.confirm)
     outcome = await console.plans.apply(plan)
     assert isinstance(outcome, PlanOutcome)
     return outcome

@@ -48,6 +48,14 @@ async def test_a_protected_cluster_needs_its_name(target: Target, topic: str) ->
         await api.get(f"topics/{topic}", 404)
 
 
+async def test_a_tombstone_needs_a_protected_clusters_name(target: Target, topic: str) -> None:
+    async with console_of(target, writable=True, protected=True, name="prod") as api:
+        await api.post(f"topics/{topic}/records", key="k", value="v")
+        await api.post(f"topics/{topic}/records", 428, key="k", value=None)
+        assert await api.values(topic) == ["v"]
+        await api.post(f"topics/{topic}/records", key="k", value=None, confirm="prod")
+
+
 def test_an_unused_plan_expires() -> None:
     now = 0.0
     store = PlanStore(lambda: now)

@@ -87,6 +87,7 @@ async def test_exports_keep_text_inert_and_json_lines_lose_nothing(
         "=1+1": "'=1+1",
         " @SUM(A1)": "' @SUM(A1)",
         "a;=1+1": "a;'=1+1",
+        'a;"=1+1;': "a;\"'=1+1;",
         "-5": "-5",
         'say "é",\n=2': 'say "é",\\n=2',
         "<b>left\u202e": "<b>left\\u202e",
@@ -99,6 +100,8 @@ async def test_exports_keep_text_inert_and_json_lines_lose_nothing(
             assert response.content_disposition.filename == f"{topic}.{kind}"
             exports[kind] = await response.text("utf-8-sig")
             assert not {"\x1b", "\u202e"} & set(exports[kind])
+    by_semicolons = csv.reader(io.StringIO(exports["csv"]), delimiter=";")
+    assert not [cell for row in by_semicolons for cell in row if cell.startswith("=")]
     rows = list(csv.DictReader(io.StringIO(exports["csv"])))
     assert [row["value"] for row in rows[: len(cells)]] == list(cells.values())
     assert {(row["key"], row["headers"]) for row in rows} == {("'+k", "'=h=v")}

@@ -64,7 +64,8 @@ async function request(url, options) {
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
   const reason = error?.reason ?? `The console's server answered with HTTP status ${response.status}`;
-  throw new Problem(reason, error?.next_step, response.status);
+  // A proxy's failure counts as no answer, because the console may still work on the request.
+  throw new Problem(reason, error?.next_step, error || response.status < 500 ? response.status : 0);
 }
 
 /** @returns {never} */

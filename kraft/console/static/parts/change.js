@@ -83,6 +83,9 @@ class ChangeForm {
       this.#problem = asProblem(error);
       // Without an answer the plan may have run. The server applies the same plan only once, unlike a new plan.
       if (this.#problem.status) this.#preview = null;
+      if (this.#preview)
+        this.#problem.nextStep =
+          "The change may be running or done. Confirm again: a preview is applied only once";
       if (writes && this.closed.aborted) toast(`${this.change.title} failed: ${this.#problem.message}`);
     }
     if (writes) reloadAll();
@@ -157,7 +160,7 @@ class ChangeForm {
 }
 
 /** The field in which a protected cluster's name must be typed. */
-function confirmation() {
+export function confirmation() {
   const about = session().data;
   if (!about?.protected) return null;
   /** @param {{ target: HTMLInputElement }} event */

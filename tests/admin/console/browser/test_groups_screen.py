@@ -95,7 +95,7 @@ async def test_a_node_serves_a_read_only_console(kraft_plan: ClusterPlan, orders
 
 
 @only_kraft
-async def test_a_protected_cluster_asks_for_its_name(target: Target, billing: str) -> None:
+async def test_a_protected_cluster_asks_for_its_name(target: Target, orders: str, billing: str) -> None:
     async with console_page(
         target, ConsoleOptions(name="prod", colour="red", protected=True, writable=True)
     ) as page:
@@ -108,3 +108,9 @@ async def test_a_protected_cluster_asks_for_its_name(target: Target, billing: st
         await dialog.get_by_label("Type its name").fill("prod")
         await confirm(dialog, "Reset offsets")
         await expect(figure(page, "Lag")).to_have_text("60")
+
+        await visit(page, f"#/messages?topic={orders}")
+        await open_dialog(page, "Produce", {"Key": "gone"})
+        await dialog.get_by_label("Tombstone").check()
+        await dialog.get_by_label("Type its name").fill("prod")
+        await confirm(dialog, "Produce")

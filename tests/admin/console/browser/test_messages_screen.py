@@ -97,6 +97,10 @@ async def test_a_replay_writes_the_previewed_records_once(page: Page, target: Ta
         await route.fetch()
         await route.abort()
 
+    async def time_out_in_a_proxy(route: Route) -> None:
+        await route.fetch()
+        await route.fulfill(status=504, body="Gateway Timeout")
+
     retries = f"{orders}-retries"
     await create_topic(target, retries, partitions=1, replication_factor=1)
     await visit(page, f"#/messages?topic={orders}&value=failed")
@@ -107,6 +111,11 @@ async def test_a_replay_writes_the_previewed_records_once(page: Page, target: Ta
     await page.route("**/apply", lose_the_answer, times=1)
     await button(dialog, "Replay").click()
     await expect(dialog.get_by_role("alert")).to_contain_text("does not answer")
+    await page.route("**/apply", time_out_in_a_proxy, times=1)
+    await button(dialog, "Replay").click()
+    await expect(dialog.get_by_role("alert")).to_contain_text("504")
+    assert await button(dialog, "Preview").count() == 0, "a new plan would write the records again"
+    await expect(dialog.get_by_role("alert")).to_contain_text("may be running or done")
     await confirm(dialog, "Replay")
 
     await visit(page, f"#/messages?topic={orders}&record=1-3")

@@ -3,7 +3,7 @@
 import { apiUrl, Problem, post } from "../../core/api.js";
 import { h } from "../../core/dom.js";
 import { assignments, optionalNumber } from "../../core/typed_text.js";
-import { openChange } from "../../parts/change.js";
+import { confirmation, openChange } from "../../parts/change.js";
 import { checkbox, field, input, textarea } from "../../parts/controls.js";
 
 /** @param {string} topic */
@@ -21,6 +21,7 @@ export function openProducer(topic) {
       field("Value", textarea("value", { rows: 7, disabled: Boolean(values.tombstone) })),
       checkbox("Tombstone: send null", { name: "tombstone" }),
       field("Headers", textarea("headers", { rows: 2 }), "One name=value a line."),
+      values.tombstone && confirmation(),
     ],
     async send(values) {
       const headers = assignments(values.headers);
@@ -32,6 +33,7 @@ export function openProducer(topic) {
         value: values.tombstone ? null : values.value,
         headers: Object.fromEntries(headers),
         partition: optionalNumber(values.partition),
+        confirm: values.confirm,
       });
       const [{ partition, first_offset }] = report.partitions;
       return { message: `Produced to partition ${partition} at offset ${first_offset}.` };
