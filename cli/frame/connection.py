@@ -17,6 +17,7 @@ from cli.contexts.client_settings import ADDRESS, canonical, of_connections, par
 from cli.contexts.store import ClusterContext, load_contexts
 from kraft.client.cluster import parse_bootstrap
 from kraft.operations.errors import invalid
+from kraft.operations.safe_text import key_only
 from kraft.operations.target import DEFAULT_TIMEOUT, Target
 
 _DEFAULT_ADDRESS: Final = "localhost:9092"
@@ -51,7 +52,7 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
             raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")
         settings |= canonical(assignments(self.client_settings, "-X"))
         if self.bootstrap_server is not None:
-            settings[ADDRESS] = _checked_address(self.bootstrap_server, "--bootstrap-server")
+            settings[ADDRESS] = checked_address(self.bootstrap_server, "--bootstrap-server")
         return settings
 
 
@@ -60,8 +61,8 @@ def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
     values = {}
     for text in texts or ():
         key, equals, value = text.partition("=")
-        if not equals or not key.strip():
-            raise invalid(f"{flag} {text}: not of the form key=value")
+        if not equals or not key.strip() or key_only(key) != key.strip():
+            raise invalid(f"{flag} {key_only(text)}: not of the form key=value")
         values[key.strip()] = value.strip()
     return values
 
@@ -78,7 +79,7 @@ def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | 
         if os.environ.get("KRAFT_CONTEXT"):
             name = os.environ["KRAFT_CONTEXT"]
         elif os.environ.get("KRAFT_BOOTSTRAP"):
-            given[ADDRESS] = _checked_address(os.environ["KRAFT_BOOTSTRAP"], "KRAFT_BOOTSTRAP")
+            given[ADDRESS] = checked_address(os.environ["KRAFT_BOOTSTRAP"], "KRAFT_BOOTSTRAP")
         else:
             name = load_contexts().current
     context = None if name is None else load_contexts().named(name)
@@ -86,7 +87,8 @@ def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | 
     return Target(stored | given, timeout=timeout), context
 
 
-def _checked_address(text: str, origin: str) -> str:
+def checked_address(text: str, origin: str) -> str:
+    """The text, if it lists brokers. Raises OperationError, which names the `origin`."""
     if "@" in text:
         raise invalid(
             f"{origin}: the address holds credentials", "Set sasl.username and sasl.password instead."

@@ -11,7 +11,7 @@ import msgspec
 
 from cli.contexts.protection import protecting_context, remember_cluster_id
 from cli.contexts.store import ClusterContext
-from cli.frame.connection import ConnectionOptions, choose_target
+from cli.frame.connection import ConnectionOptions, checked_address, choose_target
 from cli.terminal.documents import OutputFormat, as_json, as_yaml
 from cli.terminal.progress import ProgressBar, progress_bar
 from cli.terminal.streams import Terminal
@@ -101,8 +101,8 @@ class Invocation:
     async def other(
         self, cluster: str, command_config: Path | None = None, client_settings: Sequence[str] | None = None
     ) -> Invocation:
-        """Connect to a second cluster, given as a context or as `host:port`, until the command ends."""
-        address, context = (cluster, None) if ":" in cluster else (None, cluster)
+        """Connect to the cluster of --to, given as a context or as `host:port`, until the command ends."""
+        address, context = (checked_address(cluster, "--to"), None) if ":" in cluster else (None, cluster)
         options = ConnectionOptions(address, context, command_config, client_settings, self.target.timeout)
         second = Invocation(self.terminal, options, self.output, self._confirmed)
         second.finished, second.resources = self.finished, self.resources

@@ -54,7 +54,8 @@ def from_assignments(assignments: Iterable[str], origin: str = "--set") -> dict[
     settings: dict[str, Setting] = {}
     for assignment in assignments:
         key, equals, value = assignment.partition("=")
-        if not equals or not key.strip():
-            raise ConfigError(f"{origin} {assignment}: not of the form key=value")
-        settings[key.strip()] = Setting(value.strip(), origin)
+        name, *rest = re.split(r"[:\s]", key.strip())  # the rest may be a secret
+        if not equals or not name or rest:
+            raise ConfigError(f"{origin} {name}: not of the form key=value")
+        settings[name] = Setting(value.strip(), origin)
     return settings

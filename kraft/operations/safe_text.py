@@ -38,3 +38,8 @@ def spreadsheet_cell(text: str) -> str:
 def counted(count: int, noun: str) -> str:
     """`1 topic`, `2 topics`."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def key_only(text: str) -> str:
+    """The key at the start of an argument. An ellipsis replaces the rest, which may be a secret."""
+    return re.sub(r"(?s)[:=\s].*", "…", text.strip())

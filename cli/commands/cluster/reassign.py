@@ -29,7 +29,12 @@ from kraft.operations.reassignment.status import (
     ongoing_moves,
     topics_of,
 )
-from kraft.operations.reassignment.throttling import describe_throttles, release_throttles, throttle_moves
+from kraft.operations.reassignment.throttling import (
+    describe_throttles,
+    release_throttles,
+    throttle_moves,
+    throttle_warnings,
+)
 from kraft.operations.safe_text import counted
 from kraft.operations.topics.lookup import require_topics
 from kraft.operations.units import parse_size
@@ -91,11 +96,12 @@ async def plan_moves(
     plan = await plan_reassignment(session.target, goal, topics or ())
     if save is not None:
         _write(save, _document(plan))
-    _show(session, plan)
+    await _show(session, plan, rate)
     if plan.moves and execute:
         await _carry_out(session, plan.moves, rate, wait=True)
     elif plan.moves:
-        step = f"Run `kraft reassign apply {shlex.quote(str(save))}`" if save else "Add --execute"
+        words = [str(save), *(("--throttle", throttle) if throttle else ())]
+        step = f"Run `kraft reassign apply {shlex.join(words)}`" if save else "Add --execute"
         session.note(f"This is a preview. {step} to move the replicas.")
 
 
@@ -126,7 +132,7 @@ async def apply(
         raise invalid(
             f"{rollback} exists, and may be the way back from an earlier run", "Choose another name."
         )
-    _show(session, plan)
+    await _show(session, plan, rate)
     if not dry_run:
         await _carry_out(session, plan.moves, rate, wait=not no_wait, rollback=rollback)
 
@@ -153,9 +159,12 @@ async def wait_for_moves(
 ) -> None:
     """Follow the moves to their end, and remove their throttles. --throttle changes the rate first."""
     rate, moves = _rate(throttle), (await _ongoing(session, topics)).moves
+    await _confirm_release(session, topics)
     if moves:
         session.done(f"the reassignment goes on in the cluster: {_GOES_ON}", key="moves")
         if rate is not None:
+            session.warn(*await throttle_warnings(session.target, moves))
+            session.confirm("change the throttle")
             await throttle_moves(session.target, moves, rate)
     await _finish(session, moves, topics or ())
     session.show(
@@ -177,6 +186,8 @@ async def cancel(session: Invocation, topics: ChosenTopics = None) -> None:
         session.confirm(f"cancel {moves}")
         await cancel_moves(session.target, found.moves)
         session.done(f"cancelled {moves}")
+    else:
+        await _confirm_release(session, topics)
     await _release(session, topics or ())
     line = f"Cancelled {moves}." if found.moves else "No reassignment is in progress."
     session.show(found, lambda: [line], move_names(found.moves))
@@ -228,6 +239,12 @@ async def _finish(
             session.note("`kraft elect --execute` hands partitions to their new preferred leaders.")
 
 
+async def _confirm_release(session: Invocation, topics: list[str] | None) -> None:
+    active = await describe_throttles(session.target)
+    if set(topics).intersection(active.topics) if topics else active.topics or active.rates:
+        session.confirm("remove the throttles")
+
+
 async def _release(session: Invocation, topics: Sequence[str]) -> None:
     if await release_throttles(session.target, topics):
         session.note("Removed the throttles.")
@@ -244,9 +261,11 @@ def _document(plan: ReassignmentPlan) -> PlanFile:
     return plan_file({each.key: each.after for each in plan.moves})
 
 
-def _show(session: Invocation, plan: ReassignmentPlan) -> None:
+async def _show(session: Invocation, plan: ReassignmentPlan, rate: int | None) -> None:
     session.show(_document(plan), lambda: plan_view(plan), move_names(plan.moves))
     session.warn(*plan.warnings)
+    if rate is not None:
+        session.warn(*await throttle_warnings(session.target, plan.moves))
 
 
 def _read(session: Invocation, file: Path) -> str | bytes:

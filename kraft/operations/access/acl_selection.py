@@ -144,6 +144,10 @@ class AclSelection(msgspec.Struct, frozen=True):
         for kind, _, name in (_principal(each).partition(":") for each in self.principals):
             if kind != "User" and kind.lower() == "user":
                 raise invalid(f"no principal has the type {kind!r}", f"Write User:{name}.")
+            if name != "*" and name.endswith("*"):
+                raise invalid(
+                    f"Kafka matches no prefixes of principals, such as {name!r}", "Repeat --principal."
+                )
         for kind, name in self.resources:
             if kind == "topic" and not re.fullmatch(r"[A-Za-z0-9._-]*\*?", name):
                 raise invalid(f"no topic can match {name!r}", "Repeat --topic, and use * only at the end.")

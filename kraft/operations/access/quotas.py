@@ -56,6 +56,7 @@ class ClientQuotas(msgspec.Struct, frozen=True):
 def parse_quotas(entity: QuotaHolder, texts: Mapping[str, str]) -> ClientQuotas:
     """Read limits. A byte rate may have a unit, as in `10MiB` or `10MiB/s`."""
     _check_entity(entity)
+    _check_names(entity)
     known = _CLIENT_KEYS if entity.ip is None else _IP_KEYS
     limits = {}
     for key, text in texts.items():
@@ -109,6 +110,16 @@ def _check_entity(entity: QuotaHolder) -> None:
         raise invalid(
             "a quota belongs to a client or to an address", "Pass --user, --client-id or both, or else --ip."
         )
+
+
+def _check_names(entity: QuotaHolder) -> None:
+    """Brokers would store a name in the spelling of ACLs, and limit nobody."""
+    if entity.user and entity.user.startswith("User:"):
+        raise invalid(
+            "a quota names a user without a type", f"Pass --user {entity.user.removeprefix('User:')}."
+        )
+    if any(name.endswith("*") for name in entity.names.values()):
+        raise invalid("a quota has no wildcards", f"Give a whole name, or '{DEFAULT_NAME}'.")
 
 
 async def _alter(target: Target, entity: QuotaHolder, changes: Mapping[str, float | None]) -> None:

@@ -24,6 +24,7 @@ from kraft.operations.configs.reading import (
 )
 from kraft.operations.errors import OperationError, invalid, refusal, suggestion
 from kraft.operations.requests import MAX_STRING_BYTES, ask_broker, ask_brokers, ask_controller, repeat_until
+from kraft.operations.safe_text import key_only
 from kraft.operations.target import Target
 from kraft.operations.units import parse_config_value
 
@@ -115,7 +116,7 @@ def require_keys(scope: ConfigScope, keys: Collection[str], known: Collection[st
     for key in keys:
         if key not in known and not key.startswith(_UNLISTED):
             near = suggestion(key, known) or "`kraft configs get --all` lists the keys."
-            raise invalid(f"{key!r} is not a {scope} key", near + advice)
+            raise invalid(f"{key_only(key)!r} is not a {scope} key", near + advice)
 
 
 async def alter_configs(

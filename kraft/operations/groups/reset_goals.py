@@ -9,7 +9,7 @@ import msgspec
 
 from kafkawire.versions.offset_positions import EARLIEST, LATEST
 from kraft.operations.errors import OperationError, invalid
-from kraft.operations.units import parse_time_ms
+from kraft.operations.units import format_time, parse_time_ms
 
 _ENDS: Final = {
     "beginning": EARLIEST,
@@ -76,10 +76,14 @@ def parse_goal(text: str, now_ms: int) -> ResetGoal:
     if re.fullmatch(r"[+-]?[0-9]{1,19}", words):
         return ToOffset(int(words)) if words.isdigit() else ShiftBy(int(words))
     try:
-        return ToTime(parse_time_ms(text, now_ms))
+        timestamp = parse_time_ms(text, now_ms)
     except OperationError:
         advice = "Write it like beginning, end, 1500, -100, '2h ago' or 2025-01-31T14:30:00Z."
         raise invalid(f"{text!r} is not an offset, a shift or a time", advice) from None
+    if timestamp > now_ms and not words.startswith("@"):
+        advice = f"Add the day or the zone, as in 'yesterday 23:00'. To insist, write @{timestamp}."
+        raise invalid(f"{format_time(timestamp)} is in the future, and would skip all records", advice)
+    return ToTime(timestamp)
 
 
 def refuse_unix_time(goal: ResetGoal, highest_end: int) -> None:

@@ -44,14 +44,34 @@ async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: i
             if "*" not in entries:
                 entries.update(f"{move.partition}:{broker}" for broker in brokers)
     await _write_lists(target, before, after)
-    live = target.cluster.brokers.keys() & {broker for each in copying for broker in each.before + each.after}
-    await _write_rates(target, live, str(rate))
+    await _write_rates(target, _copying_brokers(target, moves), str(rate))
+
+
+async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> list[str]:
+    """The lasting effects of a throttle for `moves`, each with the command that undoes the effect."""
+    listed, copying = _listed_brokers(await _lists(target)), _copying_brokers(target, moves)
+    warnings = []
+    for broker in (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources:
+        if int(broker.name) not in copying or broker.name in listed:  # a listed broker has a move's rate
+            continue
+        if own := broker.values(ConfigScope.BROKER):
+            rates = " ".join(f"{key}={text or 'RATE'}" for key, text in own.items())
+            warnings.append(
+                f"the throttle replaces the rate of broker {broker.name}; "
+                f"after the move, run `kraft configs set --broker {broker.name} {rates}`"
+            )
+        if "*" in listed and (added := [key for key in RATE_KEYS if key not in own]):
+            warnings.append(
+                f"broker {broker.name} will keep the rate, because a topic throttles all replicas; "
+                f"after the move, run `kraft configs unset --broker {broker.name} {' '.join(added)}`"
+            )
+    return warnings
 
 
 async def release_throttles(target: Target, topics: Collection[str] = ()) -> bool:
     """Unthrottle the partitions of `topics`, or of all topics, that do not move; returns whether any was.
 
-    A broker keeps its rate while any topic lists the broker.
+    A broker keeps its rate while any topic lists the broker, and if `topics` have not listed the broker.
     """
     before = await _lists(target)
     moving = {(each.topic, str(each.partition)) for each in await ongoing_moves(target)}
@@ -61,11 +81,22 @@ async def release_throttles(target: Target, topics: Collection[str] = ()) -> boo
             after[topic, key] = {
                 each for each in entries if each == "*" or (topic, each.partition(":")[0]) in moving
             }
-    listed = {each.rpartition(":")[2] for entries in after.values() for each in entries}
+    listed, formerly = _listed_brokers(after), _listed_brokers(before)
     unused = [broker for broker in await _rates(target) if listed.isdisjoint({"*", str(broker)})]
+    if topics:
+        unused = [broker for broker in unused if str(broker) in formerly]
     await _write_rates(target, unused, None)
     await _write_lists(target, before, after)
     return before != after or bool(unused)
+
+
+def _copying_brokers(target: Target, moves: Sequence[PartitionMove]) -> set[int]:
+    involved = {broker for each in moves if each.adding for broker in each.before + each.after}
+    return target.cluster.brokers.keys() & involved
+
+
+def _listed_brokers(lists: _Lists) -> set[str]:
+    return {each.rpartition(":")[2] for entries in lists.values() for each in entries}
 
 
 async def _lists(target: Target) -> _Lists:

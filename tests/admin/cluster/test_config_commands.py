@@ -70,3 +70,18 @@ def test_the_value_of_an_unlisted_key_may_be_a_password_and_is_hidden(cli, outpu
     shown = cli("configs set --broker 1 plugin.token=s3cret --force --dry-run -o", output).stdout
     assert "(hidden)" in shown
     assert "s3cret" not in shown
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "configs set --broker 1 ssl.key.password:hunter2",
+        "configs set --broker 1 ssl.key.password:hunter2==",
+        "configs unset --broker 1 ssl.key.password=hunter2",
+        "configs check --set ssl.key.password:hunter2==",
+        "topics list -X sasl.password:hunter2==",
+    ],
+)
+def test_a_malformed_argument_is_named_without_its_secret(cli, line):
+    refused = cli(line, status=2)
+    assert "hunter2" not in refused.stdout + refused.stderr

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
@@ -131,3 +131,28 @@ async def test_a_move_outlasts_ctrl_c_and_ends_by_cancel(
     assert said in terminal.err.getvalue()
     assert await asyncio.to_thread(layout, cli, heavy) == [[1]]
     assert await cli.run_json("reassign status") == NOTHING
+
+
+@pytest.fixture
+def lasting_rate(protected_cli, name) -> Iterator[None]:
+    """A topic on a protected cluster, and a rate that an operator has set on broker 3."""
+    key = "leader.replication.throttled.rate"
+    protected_cli("topics create -p 1 --replication-factor 3", name)
+    protected_cli(f"configs set --confirm live --broker 3 {key}=5000000")
+    yield
+    protected_cli(f"configs unset --confirm live --broker 3 {key}")
+
+
+@pytest.mark.usefixtures("lasting_rate")
+@pytest.mark.parametrize("verb", ["wait", "cancel"])
+def test_a_lasting_rate_is_not_removed_unasked(cli, name, verb):
+    cli("reassign", verb, "--topic", name)
+    cli("reassign", verb, status=7)
+    assert list(cli.json("reassign status")["throttles"]["rates"]) == ["3"]
+
+
+@pytest.mark.usefixtures("lasting_rate")
+def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name, is_kafka_3):
+    cli("reassign apply - --confirm live", input=plan_for(name, [1]))
+    said = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
+    assert f"--broker 3 leader.replication.throttled.rate={'RATE' if is_kafka_3 else 5000000}" in said

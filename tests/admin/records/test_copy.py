@@ -235,3 +235,7 @@ async def test_a_destination_that_keeps_less_than_the_source_is_named(cli, targe
     assert "retention.ms=1000 may delete" in warnings
     assert "cleanup.policy=compact,delete may delete" in warnings
     assert "may delete" not in (await cli.run(f"copy {name}-2 --as {name}")).stderr
+
+
+def test_a_malformed_destination_is_blamed_on_its_flag(cli, name):
+    assert "--to: 'bak:x'" in cli("copy --to bak:x", name, status=2).stderr

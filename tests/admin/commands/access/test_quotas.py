@@ -31,6 +31,8 @@ def test_mistakes_give_one_line(cli, name):
         (f"set --user {name} producer_rate=1", 2, "'producer_byte_rate'?"),
         (f"set --user {name} producer_byte_rate=0", 2, "delete the quota"),
         (f"set --user {name} request_percentage=much", 2, "positive number"),
+        (f"set --user User:{name} producer_byte_rate=1", 2, f"--user {name}"),
+        ("set --client-id '*' producer_byte_rate=1", 2, "<default>"),
         (f"delete --user {name}", 1, "has no quotas"),
     ):
         (line,) = cli(f"quotas {words}", status=status).stderr.splitlines()

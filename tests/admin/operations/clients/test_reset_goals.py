@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kraft.operations.errors import OperationError
 from kraft.operations.groups.reset_goals import ShiftBy, ToOffset, ToTime, move_offset, parse_goal
 
 OFFSETS = st.integers(0, 20)
@@ -35,3 +36,8 @@ def test_a_move_stays_in_the_log_and_counts_only_offsets_that_exist(start, lengt
     assert log.start <= change.new <= log.stop
     assert change.clamped != (log.start <= current + distance <= log.stop)
     assert (change.lag, change.distance) == (unread_after, unread_before - unread_after)
+
+
+def test_a_future_time_is_refused_because_it_would_skip_all_records():
+    with pytest.raises(OperationError, match="in the future"):
+        parse_goal("23:59:59", now_ms=1_738_281_600_000)
