@@ -155,7 +155,7 @@ async def alter(
 ) -> None:
     """Change a context's address, settings, colour or protection."""
     given = _given(
-        session, ConnectionOptions(bootstrap_server, None, command_config, client_settings), ask_password
+        session, ConnectionOptions(bootstrap_server, name, command_config, client_settings), ask_password
     )
     with editing_contexts() as stored:
         before = stored.named(name)

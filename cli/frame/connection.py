@@ -22,6 +22,7 @@ from kraft.operations.target import DEFAULT_TIMEOUT, Target
 
 _DEFAULT_ADDRESS: Final = "localhost:9092"
 _LONGEST_TIMEOUT: Final = 86_400
+"""Longer timeouts are cut to these seconds, because a request holds its milliseconds in 32 bits."""
 
 
 class ConnectionOptions(msgspec.Struct, frozen=True):
@@ -48,6 +49,8 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
         """The settings of --command-config, overridden by -X and then by --bootstrap-server."""
         file = self.command_config
         settings = of_connections(parse_client_file(read_text(file), file)) if file else {}
+        if self.context is not None:  # a file for TLS and SASL must not lead away from the named cluster
+            settings.pop(ADDRESS, None)
         if not all("=" in each[1:] for each in self.client_settings or ()):  # the text may be a secret
             raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")
         settings |= canonical(assignments(self.client_settings, "-X"))
@@ -70,10 +73,8 @@ def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
 def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | None]:
     """The unopened target, and the context that it comes from. Raises OperationError."""
     timeout = DEFAULT_TIMEOUT if options.timeout is None else options.timeout
-    if not 0 < timeout <= _LONGEST_TIMEOUT:
-        raise invalid(
-            f"--timeout: {timeout:g} is out of range", f"Give seconds above 0, up to {_LONGEST_TIMEOUT}."
-        )
+    if not timeout > 0:
+        raise invalid(f"--timeout: {timeout:g} is out of range", "Give seconds above 0.")
     given, name = options.given_settings(), options.context
     if name is None and ADDRESS not in given:
         if os.environ.get("KRAFT_CONTEXT"):
@@ -84,7 +85,7 @@ def choose_target(options: ConnectionOptions) -> tuple[Target, ClusterContext | 
             name = load_contexts().current
     context = None if name is None else load_contexts().named(name)
     stored = context.client_settings if context else {ADDRESS: _DEFAULT_ADDRESS}
-    return Target(stored | given, timeout=timeout), context
+    return Target(stored | given, timeout=min(timeout, _LONGEST_TIMEOUT)), context
 
 
 def checked_address(text: str, origin: str) -> str:

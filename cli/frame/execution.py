@@ -27,7 +27,12 @@ _STATUSES: Final = {
 
 
 def execute(
-    session: Invocation, task: str, work: Callable[[], Awaitable[int | None]], *, changes: bool = False
+    session: Invocation,
+    task: str,
+    work: Callable[[], Awaitable[int | None]],
+    *,
+    changes: bool = False,
+    plain_refusals: bool = False,
 ) -> int:
     """Run `work` and return the exit status. `task` completes "cannot …" in an error."""
     terminal, task = session.terminal, shortened(task, _LONGEST_TASK)
@@ -49,7 +54,8 @@ def execute(
             error.reason if error.reason.startswith(("-", "cannot ")) else f"cannot {task}: {error.reason}"
         )
         terminal.note(complaint(message, f"{error.next_step} {_finished(session)}".strip()))
-        return _STATUSES.get(error.kind, FAILURE)
+        is_refusal = error.code is not None or error.kind in (FailureKind.DENIED, FailureKind.UNSUPPORTED)
+        return FAILURE if plain_refusals and is_refusal else _STATUSES.get(error.kind, FAILURE)
     finally:
         _drop_unwritable_output()
 

@@ -26,6 +26,7 @@ class _Conduct(NamedTuple):
     shared: Mapping[str, object]
     changes: bool = False
     connect: bool = False
+    plain_refusals: bool = False
 
 
 class Noun:
@@ -46,14 +47,16 @@ class Noun:
         examples: Sequence[str],
         changes: bool = False,
         connect: bool = True,
+        plain_refusals: bool = False,
     ) -> Callable[[B], B]:
         """Declare a command on a cluster, with --output and the connection options.
 
         A command that `changes` the cluster also has --confirm. Without `connect`, the target is not open.
+        With `plain_refusals`, whatever a broker refuses or would refuse has exit status 1.
         An own parameter replaces the shared parameter of the same name.
         """
         shared = {"output": Output, **({"confirm": Confirm} if changes else {}), **CONNECTION_OPTIONS}
-        return self._declare(name, examples, _Conduct(task, shared, changes, connect))
+        return self._declare(name, examples, _Conduct(task, shared, changes, connect, plain_refusals))
 
     def local(self, name: str | None = None, *, task: str, examples: Sequence[str]) -> Callable[[B], B]:
         """Declare a command that needs no cluster, with --output."""
@@ -106,7 +109,10 @@ def _callback(body: _Body, conduct: _Conduct) -> Callable[..., None]:
             name: ", ".join(map(str, each)) if isinstance(each, list) else each
             for name, each in values.items()
         }
-        raise typer.Exit(execute(session, conduct.task.format_map(words), work, changes=conduct.changes))
+        task = conduct.task.format_map(words)
+        raise typer.Exit(
+            execute(session, task, work, changes=conduct.changes, plain_refusals=conduct.plain_refusals)
+        )
 
     callback.__doc__ = body.__doc__
     callback.__annotations__ = {**conduct.shared, **hints}

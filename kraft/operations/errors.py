@@ -82,9 +82,9 @@ _CODES: Final = {
 }
 
 
-def invalid(reason: str, next_step: str = "") -> OperationError:
-    """The error for a mistake in the caller's input."""
-    return OperationError(FailureKind.INVALID, reason, next_step)
+def invalid(reason: str, next_step: str = "", code: ErrorCode | None = None) -> OperationError:
+    """The error for a mistake in the caller's input. A `code` marks input that a broker would refuse."""
+    return OperationError(FailureKind.INVALID, reason, next_step, code)
 
 
 def not_found(noun: str, name: str, known: Iterable[str], next_step: str = "") -> OperationError:

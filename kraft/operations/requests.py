@@ -65,7 +65,8 @@ def check_lengths(texts: Iterable[str]) -> None:
     """Raise OperationError for text that no request can hold. A broker would just close the connection."""
     for text in texts:
         if len(text.encode(errors="replace")) > MAX_STRING_BYTES:
-            raise invalid(f"{shortened(text, 20)} is too long", f"Use at most {MAX_STRING_BYTES:,} bytes.")
+            advice = f"Use at most {MAX_STRING_BYTES:,} bytes."
+            raise invalid(f"{shortened(text, 20)} is too long", advice, ErrorCode.INVALID_REQUEST)
 
 
 async def repeat_until(

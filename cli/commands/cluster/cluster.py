@@ -22,7 +22,7 @@ HEALTH_COLOURS: Final = {Health.HEALTHY: "green", Health.DEGRADED: "yellow", Hea
 noun = Noun()
 
 
-@noun.command(task="describe the cluster", examples=["kraft cluster"], connect=False)
+@noun.command(task="describe the cluster", examples=["kraft cluster"], connect=False, plain_refusals=True)
 async def cluster(
     session: Invocation,
     timeout: Annotated[

@@ -22,7 +22,7 @@ from kraft.operations.safe_text import counted
 from kraft.operations.topics import changes, removal
 from kraft.operations.topics.listing import TopicList, describe_topic, summarize_topics
 from kraft.operations.topics.lookup import fetch_topics
-from kraft.operations.units import parse_time_ms
+from kraft.operations.units import format_time, parse_time_ms
 
 noun = Noun()
 
@@ -51,6 +51,7 @@ class TopicOrder(StrEnum):
 @noun.command(
     "list",
     task="list the topics",
+    plain_refusals=True,
     examples=[
         "kraft topics list --sort size",
         "kraft topics list --under-replicated",
@@ -84,7 +85,7 @@ async def list_(
         for topic in await fetch_topics(session.target)
         if fnmatchcase(topic.name, pattern) and (internal or only_ailing or not topic.internal)
     ]
-    measured = session.output is not OutputFormat.NAME or sort is not TopicOrder.NAME
+    measured = session.output is not OutputFormat.NAME or sort is not TopicOrder.NAME or under_replicated
     listed = await summarize_topics(session.target, topics, measured=measured)
     shown = [
         each
@@ -102,7 +103,9 @@ async def list_(
     session.warn(*listed.gaps)
 
 
-@noun.command("describe", task="describe topic {name!r}", examples=["kraft topics describe orders"])
+@noun.command(
+    "describe", task="describe topic {name!r}", plain_refusals=True, examples=["kraft topics describe orders"]
+)
 async def describe(session: Invocation, name: TopicName) -> None:
     """Show a topic's configs, leaders, replicas, offsets and sizes.
 
@@ -116,6 +119,7 @@ async def describe(session: Invocation, name: TopicName) -> None:
 @noun.command(
     "create",
     task="create topic {name!r}",
+    plain_refusals=True,
     changes=True,
     connect=False,
     examples=[
@@ -221,6 +225,7 @@ async def alter(
 @noun.command(
     "delete",
     task="delete topic {name!r}",
+    plain_refusals=True,
     changes=True,
     connect=False,
     examples=["kraft topics delete orders", "kraft topics delete drafts scratch --if-exists"],
@@ -280,7 +285,12 @@ async def truncate(
 
     Shows a preview unless --execute is given.
     """
-    time_ms = None if before is None else parse_time_ms(before, SystemClock().wall_ms())
+    now_ms = SystemClock().wall_ms()
+    time_ms = None if before is None else parse_time_ms(before, now_ms)
+    if time_ms is not None and time_ms > now_ms:
+        raise invalid(
+            f"--before: {format_time(time_ms)} is in the future", "To delete all records, leave out --before."
+        )
     plan = await removal.plan_truncation(
         session.target, name, partitions=partition, before_offset=before_offset, before_time_ms=time_ms
     )

@@ -58,10 +58,13 @@ async def create_topic(
         raise invalid("a count is out of range", "Correct the partitions or the replication factor.")
     check_lengths(chain([name], *(configs or {}).items()))
     topic_class = CreateTopicsRequest.CreatableTopic
-    values = [
-        topic_class.CreatableTopicConfig(name=key, value=parse_config_value(key, value))
-        for key, value in (configs or {}).items()
-    ]
+    try:
+        values = [
+            topic_class.CreatableTopicConfig(name=key, value=parse_config_value(key, value))
+            for key, value in (configs or {}).items()
+        ]
+    except OperationError as error:
+        raise invalid(error.reason, error.next_step, ErrorCode.INVALID_CONFIG) from None
     wanted = topic_class(
         name=name, num_partitions=partitions, replication_factor=replication_factor, configs=values
     )

@@ -13,6 +13,7 @@ from kraft.client.cluster import Partition, Topic
 from kraft.clock import SystemClock
 from kraft.operations.configs.reading import ConfigScope, describe_configs
 from kraft.operations.errors import OperationError
+from kraft.operations.reassignment.status import PartitionMove, ongoing_moves
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topic
 from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
@@ -46,6 +47,7 @@ class TopicSummary(msgspec.Struct, frozen=True):
     `records` counts offsets, so compacted records and transaction markers are included. `written` is the sum
     of the end offsets. `size` is the bytes of one replica of each partition, and `disk_size` of all replicas.
     `rate` is the records a second in the last minute, by the records' timestamps.
+    A replica that a reassignment adds is not missing, and is no part of the `replication_factor`.
     """
 
     name: str
@@ -79,13 +81,14 @@ class TopicDetail(msgspec.Struct, frozen=True):
 
 
 class TopicMeasures(msgspec.Struct, frozen=True):
-    """Offsets, rates and replica sizes by partition."""
+    """Offsets, rates, replica sizes and reassignments by partition."""
 
     starts: dict[PartitionKey, int] = {}
     ends: dict[PartitionKey, int] = {}
     rates: dict[PartitionKey, float] = {}
     sizes: dict[PartitionKey, dict[int, int]] = {}
     gaps: tuple[str, ...] = ()
+    moves: dict[PartitionKey, PartitionMove] = {}
 
 
 async def list_topics(target: Target, *, internal: bool = False, measured: bool = True) -> TopicList:
@@ -102,7 +105,8 @@ async def summarize_topics(target: Target, topics: Sequence[Topic], *, measured:
 
 def topic_list(topics: Sequence[Topic], measures: TopicMeasures) -> TopicList:
     """The totals of topics whose measures are at hand."""
-    return TopicList(tuple(_summary(topic, _partitions(topic, measures)) for topic in topics), measures.gaps)
+    summaries = (_summary(topic, _partitions(topic, measures), measures) for topic in topics)
+    return TopicList(tuple(summaries), measures.gaps)
 
 
 async def describe_topic(target: Target, name: str, *, measured: bool = True) -> TopicDetail:
@@ -115,12 +119,14 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
     except OperationError as error:
         configs, gaps = {}, (*measures.gaps, f"the configs are unknown: {error.reason}")
     partitions = _partitions(topic, measures)
-    return TopicDetail(_summary(topic, partitions), partitions, configs, gaps)
+    return TopicDetail(_summary(topic, partitions, measures), partitions, configs, gaps)
 
 
 async def measure_topics(target: Target, topics: Sequence[Topic]) -> TopicMeasures:
     """Only partitions with records are asked twice. A silent broker is therefore waited for once."""
-    ends, sizes = await asyncio.gather(list_offsets(target, topics, LATEST), replica_sizes(target, topics))
+    ends, sizes, moves = await asyncio.gather(
+        list_offsets(target, topics, LATEST), replica_sizes(target, topics), _moves(target, topics)
+    )
     used = [key for key, end in ends.offsets.items() if end > 0]
     starts, recent = await asyncio.gather(
         list_offsets(target, topics, EARLIEST, partitions=used),
@@ -132,7 +138,20 @@ async def measure_topics(target: Target, topics: Sequence[Topic]) -> TopicMeasur
         for key, first in (unused | recent.offsets).items()
     }
     gaps = tuple(dict.fromkeys([*ends.gaps, *sizes.gaps, *starts.gaps, *recent.gaps]))
-    return TopicMeasures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps)
+    return TopicMeasures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps, moves)
+
+
+async def _moves(target: Target, topics: Sequence[Topic]) -> dict[PartitionKey, PartitionMove]:
+    """The reassignments, if a live broker has a replica out of sync. After a failure, all replicas count."""
+    partitions = (each for topic in topics for each in topic.partitions if len(each.isr) < len(each.replicas))
+    behind = {broker for each in partitions for broker in each.replicas if broker not in each.isr}
+    if behind.isdisjoint(target.cluster.brokers):
+        return {}
+    try:  # without a quorum, the request would block a shared connection
+        async with asyncio.timeout(target.patience), target.with_settings() as own:
+            return {move.key: move for move in await ongoing_moves(own)}
+    except (OperationError, TimeoutError):
+        return {}
 
 
 def _partitions(topic: Topic, measures: TopicMeasures) -> tuple[PartitionDetail, ...]:
@@ -156,13 +175,19 @@ def _partitions(topic: Topic, measures: TopicMeasures) -> tuple[PartitionDetail,
     return tuple(map(detail, topic.partitions))
 
 
-def _summary(topic: Topic, partitions: Sequence[PartitionDetail]) -> TopicSummary:
+def _summary(topic: Topic, partitions: Sequence[PartitionDetail], measures: TopicMeasures) -> TopicSummary:
+    def factor(partition: PartitionDetail) -> int:
+        move = measures.moves.get((topic.name, partition.partition))
+        if move is not None and {*move.before, *move.after} == set(partition.replicas):
+            return len(move.before)
+        return len(partition.replicas)
+
     return TopicSummary(
         topic.name,
         topic.internal,
         len(partitions),
-        replication_factor=min((len(each.replicas) for each in partitions), default=0),
-        under_replicated=sum(len(each.isr) < len(each.replicas) for each in partitions),
+        replication_factor=min(map(factor, partitions), default=0),
+        under_replicated=sum(len(each.isr) < factor(each) for each in partitions),
         offline=sum(each.leader is None for each in partitions),
         leaders=dict(Counter(sorted(each.leader for each in partitions if each.leader is not None))),
         records=_total(each.records for each in partitions),

@@ -103,6 +103,12 @@ async def plan_truncation(
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
     wanted = ends = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()
     if before_offset is not None:
+        for (_, index), end in sorted(ends.items()):
+            if before_offset > end:
+                raise invalid(
+                    f"partition {index} ends at offset {end}, before {before_offset}",
+                    "Give a lower offset, or choose partitions with --partition.",
+                )
         wanted = dict.fromkeys(keys, before_offset)
     elif before_time_ms is not None:
         found = (await list_offsets(target, [topic], max(0, before_time_ms), partitions=keys)).complete()

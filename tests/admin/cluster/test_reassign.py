@@ -100,6 +100,8 @@ def test_a_throttle_holds_a_move_back_until_the_rate_is_raised(cli, heavy):
     cli("reassign apply - --throttle 1kB --no-wait", input=plan_for(heavy, [2]))
     assert "is being reassigned" in cli("reassign plan --topic", heavy, status=1).stderr
     assert "is being reassigned" in cli("reassign apply -", input=plan_for(heavy, [3]), status=1).stderr
+    assert cli("topics list --under-replicated", heavy).stdout == ""
+    assert cli.json("topics describe", heavy)["summary"]["replication_factor"] == 1
     assert "Throttles" in cli("reassign status").stdout
     status = cli.json("reassign status --topic", heavy)
     (move,) = status["moves"]

@@ -133,6 +133,8 @@ async def test_a_wrong_truncation_says_what_to_do(cli: CommandRunner, target: Ta
         (f"{name} -p 7", 1, "Choose from 0 to 0."),
         (f"{name} --before soon", 2, "Write it like '2h ago'"),
         (f"{name} --before now --before-offset 1", 2, "Give only one"),
+        (f"{name} --before-offset 2", 2, "partition 0 ends at offset 1"),
+        (f"{name} --before 2999-01-01", 2, "is in the future"),
         ("__consumer_offsets", 2, "Use `kraft groups`"),
     ):
         assert advice in (await cli.run(f"topics truncate --execute {words}", status=status)).stderr
@@ -161,6 +163,11 @@ def test_a_name_that_is_no_text_is_not_blamed_on_the_servers(cli: CommandRunner)
 
 def test_text_that_no_request_can_hold_is_not_blamed_on_the_servers(cli: CommandRunner, name: str) -> None:
     for command in ("describe", "create", f"create {name} -c"):
-        error = cli(f"topics {command}", "k=" + "v" * 40_000, status=2).stderr
+        error = cli(f"topics {command}", "k=" + "v" * 40_000, status=1).stderr
         assert "is too long" in error
         assert len(error) < 500
+
+
+def test_a_wrong_config_value_has_the_released_status(cli: CommandRunner, name: str) -> None:
+    for config in ("retention.ms=5x", "retention.ms=6m", "retention.bytes=5x", "retention.ms=x"):
+        cli("topics create", name, "--config", config, status=1)

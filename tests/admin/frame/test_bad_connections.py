@@ -60,6 +60,11 @@ def test_a_silent_listener_is_given_up(offline_cli: CommandRunner) -> None:
     assert failed.stderr.endswith("or raise --timeout.\n")
 
 
+def test_a_timeout_may_be_endless(cli: CommandRunner, name: str) -> None:
+    assert cli("cluster --timeout inf", status=None).stdout.startswith("cluster ")
+    cli("topics create --timeout 1e9", name)
+
+
 def test_tls_on_a_plain_port(cli: CommandRunner) -> None:
     failed = cli("topics list -X security.protocol=SSL", status=1)
     assert failed.stderr.endswith("does not use TLS. Pass -X security.protocol=PLAINTEXT.\n")
@@ -73,8 +78,9 @@ async def test_a_tls_port_without_tls_or_without_trust(offline_cli: CommandRunne
     ) as server:
         line = f"topics list --timeout {PATIENCE} -b 127.0.0.1:{server.sockets[0].getsockname()[1]}"
         assert "TLS. Pass -X security.protocol=SSL" in (await offline_cli.run(line, status=1)).stderr
-        untrusted = await offline_cli.run(f"{line} -X security.protocol=SSL", status=5)
-        assert "ssl.truststore.location" in untrusted.stderr
+        for words, status in ((line, 1), (line.replace("topics", "groups"), 5)):
+            untrusted = await offline_cli.run(f"{words} -X security.protocol=SSL", status=status)
+            assert "ssl.truststore.location" in untrusted.stderr
 
 
 @only_apache

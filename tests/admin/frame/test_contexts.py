@@ -157,3 +157,15 @@ def test_a_leading_flag_is_never_dropped_for_the_default_cluster(cli: CommandRun
     for words in ("-- topics delete", "topics -- delete"):
         cli(f"-b 127.0.0.1:{reserve_port()} {words}", name, status=2)
     cli("topics delete", name)
+
+
+def test_the_address_in_a_file_does_not_redirect_a_named_context(
+    offline_cli: CommandRunner, tmp_path: Path
+) -> None:
+    file = tmp_path / "client.properties"
+    file.write_text("bootstrap.servers=127.0.0.1:2\nclient.id=x\n")
+    offline_cli(f"context add staging -b 127.0.0.1:1 {LOGIN}")
+    target, _ = choose_target(ConnectionOptions(context="staging", command_config=file))
+    assert (target.address, target.settings["client.id"]) == ("127.0.0.1:1", "x")
+    offline_cli("context alter staging --command-config", file)
+    assert load_contexts().named("staging").address == "127.0.0.1:1"

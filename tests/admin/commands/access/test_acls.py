@@ -24,7 +24,7 @@ def test_a_denial_holds_until_its_deletion_is_executed(cli, name, login):
     wider = f"User:{USER} allow all topic {name}* prefixed *"
     assert cli("acls list --topic", name).rows[1:] == [denial, wider]
     assert cli("acls delete --topic", name).rows[1:] == [denial]
-    cli("topics describe", name, *login(), status=5)
+    cli("topics truncate", name, *login(), status=5)
 
     cli("acls delete --execute --topic", name)
     cli("topics describe", name, *login())

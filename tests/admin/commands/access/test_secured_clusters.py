@@ -124,7 +124,8 @@ def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
     ],
 )
 def test_a_refused_permission_gives_one_line(cli, login, command):
-    (line,) = cli(command, FORBIDDEN, *login(), input="value\n", status=5).stderr.splitlines()
+    status = 1 if command.startswith("topics") else 5
+    (line,) = cli(command, FORBIDDEN, *login(), input="value\n", status=status).stderr.splitlines()
     assert "ACL" in line
 
 
