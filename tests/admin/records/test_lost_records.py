@@ -1,4 +1,4 @@
-"""Sources that lose records during a read or between two copies, by retention or an unclean election."""
+"""Topics that lose records during a read or between two copies, by retention or an unclean election."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kraft.operations.records.query import RecordQuery
 from kraft.operations.records.replay import apply_replay, plan_replay
 from kraft.operations.records.search import search_records
 from kraft.operations.topics.lookup import require_topic, wait_for_topic
-from tests.admin.records.stored import contents, fill, numbered
+from tests.admin.records.stored import EPOCH, contents, fill, numbered
 from tests.admin.support import until
 
 
@@ -76,6 +76,14 @@ async def test_a_replay_warns_of_a_compacted_destination(cli, target, name):
     assert "is compacted" not in (await cli.run(f"replay {name} --to {name}-2")).stderr
 
 
+async def create_placed(target, name: str, brokers: list[int]) -> None:
+    topic = CreateTopicsRequest.CreatableTopic
+    replicas = topic.CreatableReplicaAssignment(partition_index=0, broker_ids=brokers)
+    placed = topic(name=name, num_partitions=-1, replication_factor=-1, assignments=[replicas])
+    await target.cluster.call_any(ApiKey.CREATE_TOPICS, CreateTopicsRequest(topics=[placed]))
+    await wait_for_topic(target, name, bool)
+
+
 @pytest.fixture
 async def diverging(own_cluster):
     """A target whose topic `a` has k0 to k2, and a function that replaces k1 and k2 by k7 to k9."""
@@ -94,11 +102,7 @@ async def diverging(own_cluster):
         await until(lambda: is_alone(3))
         await produce_records(target, "a", numbered([7, 8, 9]))
 
-    topic = CreateTopicsRequest.CreatableTopic
-    replicas = topic.CreatableReplicaAssignment(partition_index=0, broker_ids=[2, 3])
-    placed = topic(name="a", num_partitions=-1, replication_factor=-1, assignments=[replicas])
-    await target.cluster.call_any(ApiKey.CREATE_TOPICS, CreateTopicsRequest(topics=[placed]))
-    await wait_for_topic(target, "a", bool)
+    await create_placed(target, "a", [2, 3])
     await produce_records(target, "a", numbered([0]))
     await nodes.stop(follower)
     await until(lambda: is_alone(2))
@@ -129,3 +133,44 @@ async def test_a_copy_does_not_continue_behind_the_records_of_an_unclean_leader(
     await diverge()
     with pytest.raises(OperationError, match="a-0 has lost the copied records from offset 1 on"):
         await plan_copy(source, target, queries, CopyOptions())
+
+
+@pytest.mark.long
+async def test_a_copy_does_not_continue_in_a_destination_that_has_lost_records(diverging, target, name):
+    receiver, diverge = diverging
+    await fill(target, name, numbered(range(3)))
+    await create_placed(receiver, JOURNAL_TOPIC, [1])
+    queries, options = {"a": RecordQuery(name)}, CopyOptions(append=True, transactions=False)
+    await apply_copy(target, receiver, await plan_copy(target, receiver, queries, options))
+    await diverge()
+    with pytest.raises(OperationError, match="the destination a-0 has lost copied records"):
+        await plan_copy(target, receiver, queries, options)
+
+
+async def test_a_copy_warns_of_an_emptied_destination(cli, target, name):
+    await fill(target, name, numbered([0]))
+    copy = f"copy {name} --as {name}-2"
+    await cli.run(f"{copy} --execute")
+    await cli.run(f"topics truncate {name}-2 --execute")
+    assert "are not copied again" in (await cli.run(copy)).stderr
+    await cli.run(f"topics truncate {name} --execute")
+    assert "are not copied again" not in (await cli.run(copy)).stderr
+
+
+async def test_a_copy_warns_of_tombstones_that_it_may_miss(cli, target, name):
+    await fill(target, name, numbered([0]), cleanup_policy="compact", delete_retention_ms="0")
+    copy = f"copy {name} --as {name}-2"
+    assert "the filter leaves out tombstones" in (await cli.run(f"{copy} --field odd=0")).stderr
+    assert "tombstones" not in (await cli.run(f"{copy} --execute")).stderr
+    await produce_records(target, name, numbered([1]))
+    assert "tombstones may have expired" in (await cli.run(copy)).stderr
+
+
+async def test_a_start_time_that_has_moved_on_skips_no_records(cli, target, name):
+    await fill(target, name, numbered(range(3), 2), 2)
+    copy = f"copy {name} --as {name}-2 --execute --from"
+    await cli.run(f"{copy} @{EPOCH + 2000}")
+    await produce_records(target, name, numbered(range(3, 6), 2))
+    report = await cli.run_json(f"{copy} @{EPOCH + 5000}")
+    assert await contents(target, f"{name}-2") == [each[1:] for each in await contents(target, name)]
+    assert report["notes"] == []

@@ -102,6 +102,8 @@ class CopyJournal:
         self.starts: dict[str, dict[int, int]] = {}
         self.positions: dict[str, dict[int, int]] = {}
         self.epochs: dict[str, dict[int, int]] = {}
+        self.last_runs: dict[str, dict[int, OffsetRun]] = {}
+        self.written_at_ms: dict[str, int] = {}
         self._target = target
         self._offset = 0
 
@@ -138,6 +140,7 @@ class CopyJournal:
                         _entry(record.value, record.offset),
                     )
                     self._add(key, entry)
+                    self.written_at_ms[key] = record.timestamp
                     self._offset = record.offset + 1
                     if on_entry is not None:
                         on_entry(key, entry)
@@ -148,6 +151,8 @@ class CopyJournal:
         for each, position in entry.positions.items():
             if position > positions.get(each, -1):  # a replayed entry must not move the copy back
                 positions[each], epochs[each] = position, entry.epochs.get(each, NO_EPOCH)
+                if runs := entry.runs.get(each):
+                    self.last_runs.setdefault(key, {})[each] = runs[-1]
 
 
 def _entry(value: bytes | None, offset: int) -> CopyCheckpoint:

@@ -11,15 +11,23 @@ from msgspec.structs import replace
 from kraft.client.admin import Admin
 from kraft.client.cluster import Topic
 from kraft.client.consuming.offset_lookup import NO_EPOCH, OffsetLookup, TopicPartition
+from kraft.client.producing.outbox import wall_clock_ms
 from kraft.operations.errors import FailureKind, OperationError, invalid, translated
 from kraft.operations.records.copying.group_offsets import GroupCopy, plan_groups
 from kraft.operations.records.copying.journal import JOURNAL_TOPIC, CopyJournal, copy_id
 from kraft.operations.records.copying.topic_configs import PINNED_KEYS, configs_of_copy, notes_on_existing
 from kraft.operations.records.query import RecordQuery
-from kraft.operations.records.scanning.ranges import format_cursor, require_online, resolve_ranges
+from kraft.operations.records.scanning.ranges import (
+    TopicRanges,
+    format_cursor,
+    offsets_at,
+    require_online,
+    resolve_ranges,
+)
 from kraft.operations.records.scanning.scan import TopicScan
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics, topic_id_of
+from kraft.operations.topics.offsets import EARLIEST
 
 
 class CopyOptions(msgspec.Struct, frozen=True):
@@ -54,6 +62,8 @@ class TopicCopy(msgspec.Struct, frozen=True):
     create: NewTopicCopy | None
     resumes: bool
     notes: tuple[str, ...]
+    starts: dict[int, int]
+    """The first offset of this run in each partition, also in partitions with nothing to read."""
 
 
 class CopyPlan(msgspec.Struct, frozen=True):
@@ -108,9 +118,9 @@ class _Planner(msgspec.Struct, frozen=True):
     async def plan(self, query: RecordQuery, name: str, existing: Topic | None) -> TopicCopy:
         if query.is_backward or query.follow or query.limit or query.max_seconds is not None:
             raise invalid("a copy reads whole ranges, and forwards", "Use a replay for the last records.")
-        topic, ranges, _, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
+        topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
         require_online(topic.name, offline)
-        create, positions = None, None
+        create, positions, written_at_ms = None, None, None
         if name == JOURNAL_TOPIC or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
         if existing is None:
@@ -118,10 +128,17 @@ class _Planner(msgspec.Struct, frozen=True):
         else:
             key = copy_id(topic, existing, query)
             positions = self.journal.positions.get(key)
-            notes = await self._check_existing(topic, existing, resumes=positions is not None)
+            written_at_ms = self.journal.written_at_ms.get(key)
+            if positions is not None and query.start.kind in ("time", "end"):
+                ranges = await self._widened(topic, ranges, positions)
+            held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
+            notes = await self._check_existing(topic, held, resumes=positions is not None)
+            notes += self._check_copied(key, ranges, held)
             notes += self._gaps(key, ranges)
             await self._require_untruncated(key, topic.name, name)
         left = ranges_after(ranges, positions or {})
+        if any(left.values()):
+            notes += await self._notes_on_tombstones(query, written_at_ms)
         return TopicCopy(
             replace(query, cursor=format_cursor(left)),
             topic_id_of(topic),
@@ -131,7 +148,43 @@ class _Planner(msgspec.Struct, frozen=True):
             create,
             positions is not None,
             (*unread, *(f"{name}: {note}" for note in notes)),
+            {each: min(span.start, ends[each]) for each, span in left.items()},
         )
+
+    async def _widened(
+        self, topic: Topic, ranges: Mapping[int, range], positions: Mapping[int, int]
+    ) -> dict[int, range]:
+        """Extend the ranges back to the positions, because a start like "2h ago" moves on between runs."""
+        firsts = await offsets_at(self.source, topic, ranges, EARLIEST)
+        return {
+            each: range(max(firsts[each], min(span.start, positions.get(each, 0))), span.stop)
+            for each, span in ranges.items()
+        }
+
+    def _check_copied(self, key: str, ranges: Mapping[int, range], held: TopicRanges) -> Iterator[str]:
+        """Name the destination's emptied partitions. Raise OperationError if a partition has lost its end."""
+        for each, run in self.journal.last_runs.get(key, {}).items():
+            kept, end = held.ranges[each], run.destination + run.length
+            if kept.stop < end:
+                reason = f"the destination {held.topic.name}-{each} has lost copied records"
+                advice = "Copy to a new topic with --as, or delete the destination."
+                raise OperationError(FailureKind.CONFLICT, f"{reason}, as after an unclean election", advice)
+            if kept.start >= end and run.source + run.length - 1 in ranges.get(each, ()):
+                yield f"the deleted records of partition {each} are not copied again; a new topic gets them"
+
+    async def _notes_on_tombstones(self, query: RecordQuery, written_at_ms: int | None) -> list[str]:
+        """Name the causes for which the copy of a compacted topic may keep deleted keys."""
+        keys = ["cleanup.policy", "delete.retention.ms"]
+        configs = await Admin(self.source.cluster).effective_configs(query.topic, keys)
+        policy, retention = (configs.get(each, "") for each in keys)
+        if "compact" not in policy:
+            return []
+        causes = []
+        if query.filter.value or query.filter.fields:
+            causes.append("the filter leaves out tombstones")
+        if retention and written_at_ms is not None and wall_clock_ms() - written_at_ms >= int(retention):
+            causes.append(f"tombstones may have expired since the last run (delete.retention.ms={retention})")
+        return [f"{cause}, so the copy may keep deleted keys" for cause in causes]
 
     async def _require_untruncated(self, key: str, topic: str, destination: str) -> None:
         """Raise OperationError if the source reuses offsets that the copy has passed (KIP-320)."""
@@ -166,7 +219,8 @@ class _Planner(msgspec.Struct, frozen=True):
             notes.append(f"the replication factor becomes {replicas}, the number of brokers")
         return NewTopicCopy(replicas, configs), notes
 
-    async def _check_existing(self, topic: Topic, existing: Topic, *, resumes: bool) -> list[str]:
+    async def _check_existing(self, topic: Topic, held: TopicRanges, *, resumes: bool) -> list[str]:
+        existing = held.topic
         name, partitions = existing.name, len(topic.partitions)
         if (name, existing.topic_id, self.receiver.cluster.cluster_id) == (
             topic.name,
@@ -183,7 +237,6 @@ class _Planner(msgspec.Struct, frozen=True):
                 f"Run `kraft topics alter {name} --partitions {partitions}` there, or use `kraft replay`."
             )
             raise OperationError(FailureKind.CONFLICT, reason, advice)
-        held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
         require_online(name, held.offline)
         if any(held.ranges.values()) and not resumes and not self.options.append:
             reason = f"the destination {name} has records that a copy of this topic and filter did not write"

@@ -116,7 +116,7 @@ class _Run:
             await self._journal.read()
             ranges = ranges_after(parse_cursor(copy.query.cursor), self._journal.positions.get(key, {}))
             if key not in self._journal.positions:  # tells the next preview whose records the destination has
-                await writer.commit({each: span.start for each, span in ranges.items()})
+                await writer.commit(copy.starts)
             if any(ranges.values()):
                 await self._transfer(copy, ranges, writer)
         await wait_until_stable(self._receiver, copy.destination, self._receiver.patience)
