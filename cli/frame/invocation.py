@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack
 from functools import cached_property
 from pathlib import Path
+from typing import TypeVar, cast
 
 import msgspec
 
@@ -20,6 +21,8 @@ from kraft.operations.errors import FailureKind, OperationError
 from kraft.operations.requests import repeat_until
 from kraft.operations.safe_text import printable
 from kraft.operations.target import Target
+
+_Plan = TypeVar("_Plan")
 
 
 class Invocation:
@@ -141,6 +144,12 @@ class Invocation:
     ) -> AbstractContextManager[ProgressBar]:
         """Show a progress bar within a `with` block."""
         return progress_bar(self.terminal, label, total, unit)
+
+    def previewed(self, fresh: _Plan) -> _Plan:
+        """The plan that the user has seen in `kraft top`, or else `fresh`. Call at most once a command."""
+        if self.terminal.plan is None:
+            self.terminal.plan = fresh
+        return cast("_Plan", self.terminal.plan)
 
     def confirm(self, action: str) -> None:
         """On a protected cluster, ask for the context's name before `action`. Raises OperationError."""

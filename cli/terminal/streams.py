@@ -41,6 +41,8 @@ class Terminal:
         """Whether a person can answer `ask`."""
         self.width = shutil.get_terminal_size().columns
         self.has_progress_bar = False
+        self.plan: object = None
+        """The previewed plan, which `kraft top` hands from a preview to its execution."""
         self._is_interrupted = False
         self._on_interrupt: Callable[[], object] | None = None
 

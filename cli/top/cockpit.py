@@ -176,9 +176,11 @@ class Cockpit:
         advice = [f"kraft {''.join(command).strip()}", consequence]
         self.input = InputLine("Run this command? [y/N] ", decide, advice=advice)
 
-    def run(self, command: CommandDraft) -> None:
+    def run(self, command: CommandDraft, plan: object = None) -> None:
         """Run a command, and show its output. Raises OperationError for an unknown command."""
-        output = OutputView(self, command_words(split_words("".join(command))), self._terminal())
+        terminal = self._terminal()
+        terminal.plan = plan
+        output = OutputView(self, command_words(split_words("".join(command))), terminal)
         output.status.add_done_callback(lambda _: self.spawn("refresh", self.watcher.refresh()))
         self.push(output)
 

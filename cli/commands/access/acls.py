@@ -141,6 +141,7 @@ async def delete(
     resources = _resources(topics, groups, transactional_ids, cluster)
     selection = AclSelection(principals or (), resources, _words(operations), hosts or (), _permission(deny))
     plan = await acls.plan_acl_deletion(session.target, selection)
+    plan = session.previewed(plan)
     if denials := sum(acl.permission == "deny" for acl in plan):
         session.warn(f"the deletion lifts {counted(denials, 'denial')}; --allow deletes only grants")
     if not execute:

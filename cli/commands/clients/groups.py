@@ -152,6 +152,7 @@ async def reset(
     plan = await plan_reset(
         session.target, group, await _goal(session, to, shift_by, to_group, to_file), topics or ()
     )
+    plan = session.previewed(plan)
     if execute:
         session.confirm(f"reset group {group}")
         await apply_reset(session.target, plan)

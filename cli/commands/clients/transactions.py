@@ -150,10 +150,12 @@ async def abort(
     """
     plan: TransactionDetails | PartitionTransaction
     if name is not None and (topic, partition, start_offset) == (None, None, None):
-        plan = await aborting.plan_abort(session.target, name)
+        plan = session.previewed(await aborting.plan_abort(session.target, name))
         view: list[Block] = [_fields(plan)]
     elif name is None and topic is not None and partition is not None and start_offset is not None:
-        plan = await aborting.plan_hanging_abort(session.target, topic, partition, start_offset)
+        plan = session.previewed(
+            await aborting.plan_hanging_abort(session.target, topic, partition, start_offset)
+        )
         name, view = f"{topic}-{partition}", [_hanging_table(plan)]
     else:
         raise invalid(

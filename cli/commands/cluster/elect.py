@@ -44,6 +44,7 @@ async def elect(
     Shows a preview unless --execute is given.
     """
     plan = await plan_elections(session.target, topics or (), partitions or (), unclean=unclean)
+    plan = session.previewed(plan)
     if unclean and plan.possible:
         session.warn("an unclean election loses the records that the new leader lacks")
     if execute and plan.possible:

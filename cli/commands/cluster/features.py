@@ -78,6 +78,7 @@ async def downgrade(
 
 
 async def _change(session: Invocation, plan: FeaturePlan, execute: bool) -> None:
+    plan = session.previewed(plan)
     if plan.before == plan.after:
         session.show(plan, lambda: [f"{plan.name} is at level {plan.after} already."], [])
         return

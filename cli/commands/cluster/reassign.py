@@ -94,6 +94,8 @@ async def plan_moves(
     balance = by or (None if drain or replication_factor else Balance.COUNT)
     goal = PlacementGoal(balance, frozenset(drain or ()), replication_factor)
     plan = await plan_reassignment(session.target, goal, topics or ())
+    if (seen := session.previewed(plan)) is not plan:
+        plan = await plan_replicas(session.target, {each.key: each.after for each in seen.moves})
     if save is not None:
         _write(save, _document(plan))
     await _show(session, plan, rate)

@@ -124,7 +124,9 @@ async def copy(
         key_decoding=decoding_of(key_format),
         value_decoding=decoding_of(value_format),
     )
-    queries = _by_destination(query, topics or await copyable_topics(session.target), pattern)
+    queries = _by_destination(
+        query, session.previewed(topics or await copyable_topics(session.target)), pattern
+    )
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
     choices = CopyOptions(None if all_groups else tuple(groups or ()), replicas, append, not plain, skip)
     plan = await plan_copy(session.target, receiver.target, queries, choices)

@@ -92,6 +92,7 @@ async def replay(
             keep_timestamps=keep_timestamps,
             on_progress=lambda scan: bar.update(scan.done, scan.total),
         )
+    plan = session.previewed(plan)
     session.warn(*plan.notes)
     if execute:
         await _apply(session, plan, rate)

@@ -294,6 +294,7 @@ async def truncate(
     plan = await removal.plan_truncation(
         session.target, name, partitions=partition, before_offset=before_offset, before_time_ms=time_ms
     )
+    plan = session.previewed(plan)
     loss = f"{counted(plan.records, 'record')} of {name}"
     if execute:
         session.confirm(f"delete {loss}")

@@ -67,10 +67,9 @@ class OutputView(TextView):
             return
         if self._is_preview:
             executing = CommandDraft(shlex.join([*words[:end], _EXECUTE, *words[end:]]))
-            yield KeyAction("x", "execute", lambda: go.run(executing))
-        yield KeyAction(
-            "e", "edit the command", lambda: go.propose(CommandDraft(shlex.join(["kraft", *words])))
-        )
+            yield KeyAction("x", "execute", lambda: go.run(executing, self.terminal.plan))
+        previewing = ["kraft", *(each for each in words[:end] if each != _EXECUTE), *words[end:]]
+        yield KeyAction("e", "edit the command", lambda: go.propose(CommandDraft(shlex.join(previewing))))
 
     def _run(self) -> int:
         status = embedded.run(self._words, self.terminal)

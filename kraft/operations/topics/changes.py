@@ -17,7 +17,13 @@ from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError, check, invalid
 from kraft.operations.requests import ask_controller, check_lengths, outlast_outage, timeout_ms
 from kraft.operations.target import Target
-from kraft.operations.topics.lookup import require_planned_topic, require_topic, topic_id_of, wait_for_topic
+from kraft.operations.topics.lookup import (
+    refuse_internal,
+    require_planned_topic,
+    require_topic,
+    topic_id_of,
+    wait_for_topic,
+)
 from kraft.operations.units import parse_config_value
 
 MAX_PARTITIONS: Final = 2**31 - 1
@@ -123,6 +129,7 @@ async def plan_topic_change(
     changes = await _plan_configs(target, name, configs or {}, set(unset))
     warnings = []
     if after > before:
+        refuse_internal(topic)
         await _add_partitions(target, name, after, validate_only=True)
         warnings.append("with more partitions, new records of a key may go to another partition")
     return TopicChangePlan(name, topic_id_of(topic), before, after, changes, tuple(warnings))

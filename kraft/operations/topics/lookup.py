@@ -9,7 +9,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kraft.client.cluster import Topic, describe_topics
-from kraft.operations.errors import FailureKind, OperationError, check, suggestion, translated
+from kraft.operations.errors import FailureKind, OperationError, check, invalid, suggestion, translated
 from kraft.operations.requests import check_lengths, wait_until_visible
 from kraft.operations.target import Target
 
@@ -39,6 +39,16 @@ async def require_topic(target: Target, name: str) -> Topic:
     """One topic, as in `require_topics`."""
     (topic,) = await require_topics(target, [name])
     return topic
+
+
+def refuse_internal(topic: Topic) -> None:
+    """Raise OperationError for an internal topic.
+
+    Apache Kafka deletes or grows such a topic on request. Groups then lose their offsets.
+    """
+    if topic.internal:
+        reason = f"{topic.name} holds the brokers' own state"
+        raise invalid(reason, "Use `kraft groups` or `kraft transactions`.")
 
 
 def select_partitions(topic: Topic, indexes: Iterable[int] | None = None) -> list[PartitionKey]:

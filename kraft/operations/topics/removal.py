@@ -17,6 +17,7 @@ from kraft.operations.requests import ask_brokers, ask_controller, outlast_outag
 from kraft.operations.target import Target
 from kraft.operations.topics.listing import summarize_topics
 from kraft.operations.topics.lookup import (
+    refuse_internal,
     require_planned_topic,
     require_topic,
     select_partitions,
@@ -57,6 +58,7 @@ class TruncationPlan(msgspec.Struct, frozen=True):
 async def plan_topic_deletion(target: Target, name: str, *, measured: bool = True) -> TopicDeletionPlan:
     """Preview the deletion of a topic. Unless `measured`, records and bytes are not counted."""
     topic = await require_topic(target, name)
+    refuse_internal(topic)
     (summary,) = (await summarize_topics(target, [topic], measured=measured)).topics
     return TopicDeletionPlan(name, topic_id_of(topic), summary.partitions, summary.records, summary.size)
 
@@ -97,8 +99,7 @@ async def plan_truncation(
     if before_offset is not None and before_time_ms is not None:
         raise invalid("both an offset and a time are given", "Give only one of the two.")
     topic = await require_topic(target, name)
-    if topic.internal:
-        raise invalid("the topic holds the brokers' own state", "Use `kraft groups` or `kraft transactions`.")
+    refuse_internal(topic)
     keys = select_partitions(topic, partitions)
     starts = (await list_offsets(target, [topic], EARLIEST, partitions=keys)).complete()
     wanted = ends = (await list_offsets(target, [topic], LATEST, partitions=keys)).complete()

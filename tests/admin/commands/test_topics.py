@@ -171,3 +171,10 @@ def test_text_that_no_request_can_hold_is_not_blamed_on_the_servers(cli: Command
 def test_a_wrong_config_value_has_the_released_status(cli: CommandRunner, name: str) -> None:
     for config in ("retention.ms=5x", "retention.ms=6m", "retention.bytes=5x", "retention.ms=x"):
         cli("topics create", name, "--config", config, status=1)
+
+
+async def test_no_plan_deletes_or_grows_an_internal_topic(target: Target) -> None:
+    with pytest.raises(OperationError, match="brokers' own state"):
+        await removal.plan_topic_deletion(target, "__consumer_offsets")
+    with pytest.raises(OperationError, match="brokers' own state"):
+        await changes.plan_topic_change(target, "__consumer_offsets", partitions=99)

@@ -269,3 +269,34 @@ async def test_elections_appear_and_an_outage_passes(offline_cli) -> None:
 
 def test_top_without_a_terminal_names_the_alternative(offline_cli) -> None:
     assert "needs a terminal. Use `ssh -t`, or `kraft cluster`" in offline_cli("top", status=2).stderr
+
+
+async def test_x_applies_the_previewed_plan_and_e_leads_to_a_new_preview(cli, bootstrap, orders) -> None:
+    async with top(bootstrap) as seat:
+        await seat.enter(f":topics truncate {orders}")
+        await seat.sees("Press x to execute")
+        await cli.run("produce", orders, "late")
+        await seat.press("x")
+        await seat.sees("Done")
+        assert "deleted 3 records" in seat.screen
+        await seat.enter("e")
+        await seat.sees("delete 1 record", "Press x to execute")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "meanwhile", "outcome"),
+    [
+        ("groups reset {0} --topic {0} --to end", "groups reset {0} --topic {0} --to 1 --execute", "changed"),
+        ("reassign plan --topic {0} --replication-factor 2", "topics alter {0} -p 2", "1 partition"),
+        ("replay {0} --to {0}", "produce {0} late", "3 records"),
+    ],
+)
+async def test_x_does_no_more_than_was_previewed(cli, bootstrap, orders, command, meanwhile, outcome) -> None:
+    async with top(bootstrap) as seat:
+        await seat.enter(f":{command.format(orders)}")
+        await seat.sees("Press x to execute")
+        await cli.run(meanwhile.format(orders))
+        await seat.press("x")
+        await seat.sees("Done|Exit status")
+        assert outcome in seat.screen
