@@ -7,6 +7,7 @@ A context's credentials go to another address only if the command names both the
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -66,6 +67,9 @@ def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
         key, equals, value = text.partition("=")
         if not equals or not key.strip() or key_only(key) != key.strip():
             raise invalid(f"{flag} {key_only(text)}: not of the form key=value")
+        is_login = key.strip().endswith(".config")  # sasl.jaas.config has keys of its own
+        if not is_login and re.search(r"[,;\s](?:password|[a-z]+(?:\.[a-z0-9_-]+)+)=", value):
+            raise invalid(f"{flag} {key_only(text)}: several keys are joined", "Pass each key separately.")
         values[key.strip()] = value.strip()
     return values
 

@@ -82,14 +82,19 @@ class HelpPage(Command):
 class HelpedCommand(HelpPage, TyperCommand):
     """A command with a HelpPage."""
 
+    allow_extra_args = True  # Typer's own refusal would quote the arguments, which may be passwords
+
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         """Called by Typer. The error for another tool's flag names the right flag."""
         try:
-            return super().parse_args(ctx, args)
+            extra = super().parse_args(ctx, args)
         except NoSuchOption as error:
             if advice := advice_on(error.option_name, [flag for each in self.params for flag in each.opts]):
                 ctx.fail(f"{error.message}. {advice}")
             raise
+        if extra and not ctx.resilient_parsing:
+            ctx.fail(f"Too many arguments: {len(extra)} more than the command takes.")
+        return extra
 
 
 class HelpedGroup(HelpPage, TyperGroup):

@@ -38,7 +38,9 @@ _Overrides = Annotated[
     list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Overrides a key; can be repeated")
 ]
 _OfTopic = Annotated[bool, typer.Option("--topic", help="Read topic keys instead of node keys")]
-_Force = Annotated[bool, typer.Option("--force", help="Allow keys that the brokers do not list")]
+_Force = Annotated[
+    bool, typer.Option("--force", help="Allow unlisted keys, and cleanup keys of internal topics")
+]
 _Choice = tuple[ConfigScope, list[str]]
 _CHOOSE: Final = "Pass one of --topic, --broker, --cluster, --group and --client-metrics."
 
@@ -115,7 +117,7 @@ async def set_keys(
     """Set keys without a restart. Other keys keep their values."""
     scope, names = _only(_chosen(topics, brokers, cluster, groups, subscriptions))
     plan = await plan_config_change(
-        session.target, scope, names, assignments(values, "argument"), unlisted=force
+        session.target, scope, names, assignments(values, "argument"), force=force
     )
     await _change(session, plan, dry_run)
 
@@ -142,7 +144,7 @@ async def unset(
     scope, names = _only(_chosen(topics, brokers, cluster, groups, subscriptions))
     await _change(
         session,
-        await plan_config_change(session.target, scope, names, dict.fromkeys(keys), unlisted=force),
+        await plan_config_change(session.target, scope, names, dict.fromkeys(keys), force=force),
         dry_run,
     )
 

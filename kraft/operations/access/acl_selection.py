@@ -144,6 +144,8 @@ class AclSelection(msgspec.Struct, frozen=True):
         for kind, _, name in (_principal(each).partition(":") for each in self.principals):
             if kind != "User" and kind.lower() == "user":
                 raise invalid(f"no principal has the type {kind!r}", f"Write User:{name}.")
+            if "," in name and "=" not in name:  # the name in a certificate has both
+                raise invalid(f"Kafka takes {name!r} for one name", "Repeat --principal.")
             if name != "*" and name.endswith("*"):
                 raise invalid(
                     f"Kafka matches no prefixes of principals, such as {name!r}", "Repeat --principal."

@@ -26,6 +26,7 @@ from kraft.operations.errors import OperationError, invalid, refusal, suggestion
 from kraft.operations.requests import MAX_STRING_BYTES, ask_broker, ask_brokers, ask_controller, repeat_until
 from kraft.operations.safe_text import key_only
 from kraft.operations.target import Target
+from kraft.operations.topics.lookup import fetch_topics
 from kraft.operations.units import parse_config_value
 
 NewValues = Mapping[str, Mapping[str, str | None]]
@@ -38,6 +39,7 @@ _UNLISTED: Final = (*RATE_KEYS, "listener.name.")
 _ADVICE: Final[dict[int, str]] = {
     ErrorCode.INVALID_REQUEST: "Correct the value. A read-only key needs the broker's file and a restart."
 }
+_CLEANUP_KEYS: Final = frozenset({"cleanup.policy", "retention.ms", "retention.bytes"})
 _SET, _DELETE = 0, 1
 
 
@@ -72,19 +74,25 @@ async def plan_config_change(
     names: Sequence[str],
     values: Mapping[str, str | None],
     *,
-    unlisted: bool = False,
+    force: bool = False,
 ) -> ConfigPlan:
-    """Preview the same `values` on each resource. Only with `unlisted` may a key be unknown to the brokers.
+    """Preview the same `values` on each resource. Only with `force` may a key be unknown to the brokers.
 
     Brokers store unknown keys for the sake of plugins, and would so accept a misspelt key.
+    A change to the cleanup of an internal topic also needs `force`.
     """
+    for key in values:
+        if key_only(key) != key:
+            raise invalid(f"{key_only(key)!r} is not a key", "Give the key without a value.")
+    if scope is ConfigScope.TOPIC and not force:
+        await _refuse_internal_cleanup(target, names, values)
     values = {key: value and parse_config_value(key, value) for key, value in values.items()}
     resources = (await describe_configs(target, scope, names)).resources
     brokers = (
         (await describe_configs(target, ConfigScope.BROKER)).resources if scope is ConfigScope.CLUSTER else ()
     )
     known = {each.key: each for resource in (*brokers, *resources) for each in resource.configs}
-    if not unlisted:
+    if not force:
         require_keys(
             scope,
             values,
@@ -99,6 +107,16 @@ async def plan_config_change(
         for key, value in values.items()
     )
     return ConfigPlan(scope, tuple(changes))
+
+
+async def _refuse_internal_cleanup(target: Target, names: Sequence[str], keys: Collection[str]) -> None:
+    if risky := _CLEANUP_KEYS.intersection(keys):
+        for topic in await fetch_topics(target, names):
+            if topic.internal:
+                raise invalid(
+                    f"a change of {min(risky)} in {topic.name} may delete offsets or transactions",
+                    "To insist, use `kraft configs` with --force.",
+                )
 
 
 async def apply_config_change(target: Target, plan: ConfigPlan) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from cli.frame.options import assignments
+
 
 @pytest.mark.parametrize(
     ("scope", "argument", "key", "value"),
@@ -78,6 +80,11 @@ def test_the_value_of_an_unlisted_key_may_be_a_password_and_is_hidden(cli, outpu
         "configs set --broker 1 ssl.key.password:hunter2",
         "configs set --broker 1 ssl.key.password:hunter2==",
         "configs unset --broker 1 ssl.key.password=hunter2",
+        "configs unset --broker 1 listener.name.a.ssl.key.password=hunter2 --dry-run",
+        "configs unset --broker 1 plugin.token=hunter2 --force --dry-run",
+        "configs set --broker 1 log.cleaner.threads=1,ssl.key.password=hunter2",
+        "configs set --broker 1 log.cleaner.threads=1,password=hunter2",
+        "users set shop hunter2",
         "configs check --set ssl.key.password:hunter2==",
         "topics list -X sasl.password:hunter2==",
     ],
@@ -85,3 +92,12 @@ def test_the_value_of_an_unlisted_key_may_be_a_password_and_is_hidden(cli, outpu
 def test_a_malformed_argument_is_named_without_its_secret(cli, line):
     refused = cli(line, status=2)
     assert "hunter2" not in refused.stdout + refused.stderr
+
+
+def test_a_value_may_have_assignments_of_its_own():
+    values = {
+        "match": "client_id=a,client_software_name=b",
+        "sasl.jaas.config": 'Module required oauth.client.id="a" password="b";',
+        "ssl.principal.mapping.rules": "RULE:^CN=(.*),OU=shop$/$1/",
+    }
+    assert assignments(map("=".join, values.items()), "argument") == values

@@ -21,8 +21,13 @@ from tests.sdk.servers.apache import (
 BROKER_IDS = (1, 2, 3)
 """The first broker is also the only controller."""
 
-STEADY_SETTINGS = {"auto.leader.rebalance.enable": "false", "broker.session.timeout.ms": "60000"}
-"""Keeps leaders in place unless a test moves them, even on an overloaded machine."""
+STEADY_SETTINGS = {
+    "auto.leader.rebalance.enable": "false",
+    "broker.session.timeout.ms": "60000",
+    "group.consumer.session.timeout.ms": "600000",
+    "group.consumer.max.session.timeout.ms": "600000",
+}
+"""Keeps leaders and silent members in place unless a test moves them, even on an overloaded machine."""
 
 _SETTINGS = {
     **STEADY_SETTINGS,

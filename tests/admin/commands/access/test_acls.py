@@ -72,3 +72,9 @@ async def test_a_transaction_that_the_caller_may_not_see_does_not_hang(cli, targ
         assert "may not describe all transactional ids" in refused.stderr
     finally:
         await cli.run("acls delete --execute --transactional-id * --principal * --principal", name)
+
+
+def test_a_list_of_principals_is_refused_and_a_certificate_name_is_not(protected_cli):
+    line = "acls create --deny --operation read,write --topic orders --principal"
+    assert "Repeat --principal" in protected_cli(line, "eve,bob", status=2).stderr
+    protected_cli(line, "CN=eve,OU=shop", status=7)

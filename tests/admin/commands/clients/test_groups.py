@@ -100,3 +100,13 @@ async def test_a_protected_cluster_asks_before_each_change(protected_cli, target
         await protected_cli.run(f"groups {line}", status=7)
     groups = (await protected_cli.run_json("groups list", f"{topic}*"))["groups"]
     assert [(each["state"], each["lag"]) for each in groups] == [("Stable", None), ("Empty", 9)]
+
+
+@pytest.mark.usefixtures("group")
+def test_the_cleanup_of_the_offsets_topic_changes_only_by_force(cli):
+    flags = "--topic __consumer_offsets --dry-run"
+    for change in ("set cleanup.policy=delete", "unset cleanup.policy", "set retention.ms=1"):
+        assert "--force" in cli(f"configs {change} {flags}", status=2).stderr
+    cli("topics alter __consumer_offsets --config cleanup.policy=compact", status=2)
+    cli(f"configs set cleanup.policy=compact --force {flags}")
+    cli(f"configs set segment.ms=1d {flags}")
