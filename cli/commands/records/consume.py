@@ -80,7 +80,7 @@ async def consume(
         topic,
         tuple(partitions or ()),
         parse_position(start),
-        parse_position(until or "end"),
+        parse_position("end" if until is None else until),
         last=last,
         limit=limit,
         follow=not (stop or until or file),

@@ -22,6 +22,7 @@ from kraft.operations.records.copying.planning import (
     CopyPlan,
     TopicCopy,
     copyable_topics,
+    destination_name,
     plan_copy,
 )
 from kraft.operations.records.copying.running import CopyReport, apply_copy
@@ -119,15 +120,14 @@ async def copy(
     query = RecordQuery(
         "",
         start=parse_position(start),
-        until=parse_position(until or "end"),
+        until=parse_position("end" if until is None else until),
         filter=filter_of(key, value, headers, fields),
         key_decoding=decoding_of(key_format),
         value_decoding=decoding_of(value_format),
     )
-    queries = _by_destination(
-        query, session.previewed(topics or await copyable_topics(session.target)), pattern
-    )
     receiver = session if cluster is None else await session.other(cluster, cluster_config)
+    names = session.previewed(topics or await copyable_topics(session.target, receiver.target, pattern))
+    queries = _by_destination(query, names, pattern)
     choices = CopyOptions(None if all_groups else tuple(groups or ()), replicas, append, not plain, skip)
     plan = await plan_copy(session.target, receiver.target, queries, choices)
     session.warn(*plan.warnings)
@@ -139,7 +139,7 @@ async def copy(
 
 
 def _by_destination(query: RecordQuery, topics: list[str], pattern: str) -> dict[str, RecordQuery]:
-    queries = {pattern.replace("{topic}", topic): replace(query, topic=topic) for topic in topics}
+    queries = {destination_name(pattern, topic): replace(query, topic=topic) for topic in topics}
     if len(queries) < len(set(topics)):
         raise invalid("--as gives several topics the same name", "Write it like --as 'old.{topic}'.")
     return queries

@@ -16,6 +16,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from cli.frame.options import Execute, TopicName
 from cli.terminal.tables import Block, Fields, Table
+from kraft.operations.errors import invalid
 from kraft.operations.records.query import RecordQuery, parse_position
 from kraft.operations.records.replay import ReplayPlan, apply_replay, plan_replay
 from kraft.operations.safe_text import counted
@@ -72,11 +73,14 @@ async def replay(
     execute: Execute = False,
 ) -> None:
     """Send records again, with the same keys, values and headers. Shows a preview without --execute."""
+    for flag, text in (("--to", destination), ("--value", value)):
+        if text == "":  # as from a shell variable that is not set
+            raise invalid(f"{flag} is empty", "Give the flag a value, or leave the flag out.")
     query = RecordQuery(
         topic,
         tuple(partitions or ()),
         parse_position(start),
-        parse_position(until or "end"),
+        parse_position("end" if until is None else until),
         last=last,
         limit=limit,
         filter=filter_of(key, value, headers, fields),

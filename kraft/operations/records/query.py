@@ -21,6 +21,11 @@ class RecordPosition(msgspec.Struct, frozen=True):
     kind: Literal["beginning", "end", "offset", "time"]
     value: int = 0
 
+    @property
+    def may_move(self) -> bool:
+        """Whether the same words, like `end` or `2h ago`, may name a later offset in a later run."""
+        return self.kind in ("time", "end")
+
 
 BEGINNING: Final = RecordPosition("beginning")
 END: Final = RecordPosition("end")

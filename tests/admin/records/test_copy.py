@@ -239,3 +239,14 @@ async def test_a_destination_that_keeps_less_than_the_source_is_named(cli, targe
 
 def test_a_malformed_destination_is_blamed_on_its_flag(cli, name):
     assert "--to: 'bak:x'" in cli("copy --to bak:x", name, status=2).stderr
+
+
+async def test_all_topics_leave_out_their_copies_only_within_a_cluster(own_cluster, cli, target, name):
+    source, _ = await own_cluster()
+    copied = f"{name}.a"
+    for cluster, topic in ((source, "a"), (source, copied), (target, copied)):
+        await fill(cluster, topic)
+    copy = f"copy --all --as {name}.{{topic}} -b {source.address} --output name"
+    assert (await cli.run(copy)).stdout.split() == [copied]
+    assert (await cli.run(f"{copy} --to {target.address}")).stdout.split() == [copied, f"{name}.{copied}"]
+    assert "onto itself" in (await cli.run(f"copy --all -b {source.address}", status=2)).stderr

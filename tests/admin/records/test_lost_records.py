@@ -174,3 +174,13 @@ async def test_a_start_time_that_has_moved_on_skips_no_records(cli, target, name
     report = await cli.run_json(f"{copy} @{EPOCH + 5000}")
     assert await contents(target, f"{name}-2") == [each[1:] for each in await contents(target, name)]
     assert report["notes"] == []
+
+
+@pytest.mark.parametrize(("first", "second"), [("end", "end"), (f"@{EPOCH + 1}", f"@{EPOCH + 5000}")])
+async def test_a_copy_continues_behind_a_first_run_without_records(cli, target, name, first, second):
+    await fill(target, name, numbered([0]))
+    copy = f"copy {name} --as {name}-2 --execute --from"
+    await cli.run(copy, first)
+    await produce_records(target, name, numbered([1]))
+    await cli.run(copy, second)
+    assert await contents(target, f"{name}-2") == [each[1:] for each in await contents(target, name)]

@@ -138,3 +138,9 @@ async def test_a_protected_cluster_asks_before_a_tombstone_of_the_input(protecte
     await protected_cli.run(produce, input=tombstone, status=7)
     await protected_cli.run(f"{produce} --confirm live", input=tombstone)
     assert await has_records(target, name, 1)
+
+
+async def test_an_empty_flag_neither_redirects_nor_widens_a_replay(cli, target, name):
+    await fill(target, name, [RecordDraft(b"a")])
+    for flag in ("--to", "--until", "--value"):
+        await cli.run(f"replay {name} --execute {flag}", "", status=2)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kraft.client.producing.transactions import TransactionalProducer
 from kraft.operations.errors import OperationError
 from kraft.operations.records.producing import produce_records
-from kraft.operations.records.query import MAX_LAST, RecordFilter, RecordQuery
+from kraft.operations.records.query import MAX_LAST, RecordFilter, RecordQuery, parse_position
 from kraft.operations.records.scanning import scan
 from kraft.operations.records.search import find_records, read_record, search_records
 from tests.admin.records.stored import fill, numbered, transactions_ended
@@ -72,6 +72,8 @@ async def test_markers_and_aborted_records_are_neither_shown_nor_counted(target,
         page = await find_records(target, RecordQuery(name, last=2))
         assert numbers(page) == [1, 2]
         assert page.notes == (f"an open transaction hides {name}-0 from offset 43 on",)
+        for stop, notes in (("43", ()), ("44", page.notes), ("2100-01-01T00:00:00Z", page.notes)):
+            assert (await find_records(target, RecordQuery(name, until=parse_position(stop)))).notes == notes
         assert numbers(await find_records(target, RecordQuery(name, last=2, uncommitted=True))) == [39, 40]
 
 

@@ -81,11 +81,17 @@ class CopyPlan(msgspec.Struct, frozen=True):
         return (*(note for each in self.topics for note in each.notes), *self.notes)
 
 
-async def copyable_topics(source: Target) -> list[str]:
-    """The names of all topics that do not belong to the cluster itself."""
-    return [
-        each.name for each in await fetch_topics(source) if not each.internal and each.name != JOURNAL_TOPIC
-    ]
+def destination_name(pattern: str, topic: str) -> str:
+    """The name of a topic's copy. In the pattern, `{topic}` is the source's name."""
+    return pattern.replace("{topic}", topic)
+
+
+async def copyable_topics(source: Target, receiver: Target, pattern: str) -> list[str]:
+    """The names of all topics, except the cluster's own topics and the destinations of other topics."""
+    topics = [each for each in await fetch_topics(source) if not each.internal and each.name != JOURNAL_TOPIC]
+    renamed = {name for each in topics if (name := destination_name(pattern, each.name)) != each.name}
+    copies = {(each.name, each.topic_id) for each in await fetch_topics(receiver) if each.name in renamed}
+    return [each.name for each in topics if (each.name, each.topic_id) not in copies]
 
 
 async def plan_copy(
@@ -129,7 +135,7 @@ class _Planner(msgspec.Struct, frozen=True):
             key = copy_id(topic, existing, query)
             positions = self.journal.positions.get(key)
             written_at_ms = self.journal.written_at_ms.get(key)
-            if positions is not None and query.start.kind in ("time", "end"):
+            if positions is not None and query.start.may_move:
                 ranges = await self._widened(topic, ranges, positions)
             held = await resolve_ranges(self.receiver, RecordQuery(name, uncommitted=True))
             notes = await self._check_existing(topic, held, resumes=positions is not None)

@@ -105,7 +105,9 @@ class _Run:
         if copy.create is not None:
             await self._create(copy, copy.create)
         key = copy_id(topic, await known_topic(self._receiver, copy.destination), copy.query)
-        if copy.query.cursor is None:
+        planned = parse_cursor(copy.query.cursor) if copy.query.cursor else {}
+        must_store_start = copy.query.start.may_move and not copy.resumes
+        if not planned and not must_store_start:
             return key
         async with aclosing(CopyWriter(self._receiver, copy.destination, key)) as writer:
             if self._report.exactly_once and (code := await writer.use_transactions()):
@@ -114,7 +116,7 @@ class _Run:
             # The positions are final only after earlier runs are fenced.
             await self._journal.settle()
             await self._journal.read()
-            ranges = ranges_after(parse_cursor(copy.query.cursor), self._journal.positions.get(key, {}))
+            ranges = ranges_after(planned, self._journal.positions.get(key, {}))
             if key not in self._journal.positions:  # tells the next preview whose records the destination has
                 await writer.commit(copy.starts)
             if any(ranges.values()):

@@ -37,13 +37,13 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     highs = await offsets_at(target, topic, online, LATEST)
     ends = highs if query.uncommitted else await offsets_at(target, topic, online, LATEST, stable=True)
 
-    async def offsets_of(position: RecordPosition) -> Mapping[int, int]:
+    async def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
         if position.kind == "time":
             found = await offsets_at(target, topic, online, max(0, position.value))
-            return {each: ends[each] if offset < 0 else offset for each, offset in found.items()}
-        return ends if position == END else dict.fromkeys(online, position.value)
+            return {each: latest[each] if offset < 0 else offset for each, offset in found.items()}
+        return latest if position == END else dict.fromkeys(online, position.value)
 
-    starts, stops = await offsets_of(query.start), await offsets_of(query.until)
+    starts, stops = await offsets_of(query.start, ends), await offsets_of(query.until, highs)
     ranges = {}
     for each in online:
         asked = resumed[each] if resumed else range(starts[each], stops[each])
@@ -51,11 +51,11 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
     notes = [
         f"{topic.name}-{each} was not read: {error.reason}" for (_, each), error in earliest.failures.items()
     ]
-    if query.until == END and not query.follow:
+    if not query.follow:
         notes += [
             f"an open transaction hides {topic.name}-{each} from offset {ends[each]} on"
             for each in online
-            if ends[each] < highs[each]
+            if ends[each] < min(stops[each], highs[each])
         ]
     if query.start.kind == "offset" and query.start.value > max(highs.values(), default=0):
         notes.append(f"offset {query.start.value} is beyond the end of {topic.name}")
