@@ -28,6 +28,8 @@ def parse_duration_ms(text: str) -> int:
     words = text.strip().lower()
     if re.fullmatch(rf"0|(?:{_SPAN})+", words):
         total = round(sum(Fraction(count) * _MILLISECONDS[unit] for count, unit in re.findall(_SPAN, words)))
+        if re.search(r"M(?![A-Za-z])", text):
+            raise invalid(f"{text.strip()!r} may mean minutes or months", "Write it like 30min or 180d.")
         if total <= _INT64_MAX:
             return total
     raise invalid(f"{text!r} is not a duration", "Write it like 500ms, 90s, 1h30m or 7d.")
@@ -64,7 +66,7 @@ def parse_time_ms(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     if words == "now":
         return now_ms
     if words.endswith("ago") or words.startswith("-"):
-        return max(0, now_ms - parse_duration_ms(words.removesuffix("ago").removeprefix("-")))
+        return max(0, now_ms - parse_duration_ms(re.sub(r"(?i)^-|ago$", "", text.strip())))
     if re.fullmatch(r"@[0-9]{1,18}|[0-9]{13}", words):
         return int(words.removeprefix("@"))
     if re.fullmatch(r"[0-9]{10}", words):

@@ -10,6 +10,8 @@ from hypothesis import given, strategies
 
 from kraft.operations import units
 from kraft.operations.errors import OperationError
+from kraft.operations.groups.reset_goals import parse_goal
+from kraft.operations.records.query import parse_position
 from kraft.operations.safe_text import spreadsheet_cell
 
 HOUR = 3_600_000
@@ -82,3 +84,11 @@ def test_a_config_in_milliseconds_or_bytes_may_have_a_unit(key: str, text: str, 
 def test_a_retention_of_months_is_not_taken_for_minutes(text: str) -> None:
     with pytest.raises(OperationError):
         units.parse_config_value("retention.ms", text)
+
+
+@pytest.mark.parametrize("text", ["6M ago", "-6M", "6 M AGO", "1M2d ago"])
+def test_a_capital_m_is_not_taken_for_minutes(text: str) -> None:
+    for parse in (parse_time, parse_position, partial(parse_goal, now_ms=MIDNIGHT)):
+        with pytest.raises(OperationError):
+            parse(text)
+    assert parse_time("6 Min AGO") == parse_time("-6m")
