@@ -166,7 +166,7 @@ async def alter(
         context = _successor(before, context_of(name, kept | given), colour, protected)
         Target(context.client_settings)  # checks the settings
         stored.put(context)
-    await _report(session, "altered", [context])
+    await _report(session, "altered", [context], renew_id=protected or context.address != before.address)
 
 
 @noun.local("use", task="change the current context", examples=[_ADD, "kraft context use local"])
@@ -248,7 +248,7 @@ def _successor(
         new,
         colour=colour or before.colour,
         protected=before.protected if protected is None else protected,
-        cluster_id=before.cluster_id if new.address == before.address else None,
+        cluster_id=before.cluster_id,
     )
 
 
@@ -257,18 +257,23 @@ def _refuse_taken(stored: ContextFile, name: str, next_step: str) -> None:
         raise OperationError(FailureKind.CONFLICT, f"the name {name!r} is taken", next_step)
 
 
-async def _report(session: Invocation, verb: str, contexts: Sequence[ClusterContext]) -> None:
-    """Learn the cluster id of each protected context, then print the contexts."""
+async def _report(
+    session: Invocation, verb: str, contexts: Sequence[ClusterContext], *, renew_id: bool = False
+) -> None:
+    """Learn the missing cluster ids of protected contexts, or all with `renew_id`. Print the contexts."""
     for context in contexts:
         session.done(f"{verb} context {context.name}")
-    for context in (each for each in contexts if each.protected and each.cluster_id is None):
+    for context in (each for each in contexts if each.protected and (renew_id or each.cluster_id is None)):
         try:
             async with Target(context.client_settings) as target:
                 remember_cluster_id(context, target)
         except OperationError as error:
-            session.warn(
-                f"until its first use, {context.name} is protected by its address only: {error.reason}"
+            state = (
+                f"until its first use, {context.name} is protected by its address only"
+                if context.cluster_id is None
+                else f"{context.name} keeps the cluster id {context.cluster_id}"
             )
+            session.warn(f"{state}: {error.reason}")
     stored, names = load_contexts(), [each.name for each in contexts]
     session.show({"contexts": [_shown(stored, name) for name in names]}, session.finished.values, names)
 

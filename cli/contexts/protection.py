@@ -28,16 +28,26 @@ def protecting_context(target: Target) -> ClusterContext | None:
     return None
 
 
+def check_cluster_id(context: ClusterContext, target: Target) -> list[str]:
+    """Remember a protected context's first cluster id. Returns a warning for any other id.
+
+    The first id stays, because an address such as a tunnel's may lead elsewhere for a while.
+    """
+    reached = target.cluster.cluster_id
+    if not context.protected or context.address != target.address or context.cluster_id == reached:
+        return []
+    if context.cluster_id is None:
+        remember_cluster_id(context, target)
+        return []
+    advice = f"If the cluster was replaced, run `kraft context alter {context.name} --protected`."
+    return [f"{context.name} is cluster {context.cluster_id}, but its address leads to {reached}. {advice}"]
+
+
 def remember_cluster_id(context: ClusterContext, target: Target) -> None:
-    """Store the cluster id that a protected context's own address has led to."""
-    if (
-        context.protected
-        and context.address == target.address
-        and context.cluster_id != target.cluster.cluster_id
-    ):
-        with suppress(OSError), editing_contexts() as stored:  # a read-only file still protects by address
-            if context in stored.contexts:
-                stored.put(replace(context, cluster_id=target.cluster.cluster_id))
+    """Store the target's cluster id in the context."""
+    with suppress(OSError), editing_contexts() as stored:  # a read-only file still protects by address
+        if context in stored.contexts:
+            stored.put(replace(context, cluster_id=target.cluster.cluster_id))
 
 
 def _comparable(addresses: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:

@@ -10,7 +10,7 @@ from typing import TypeVar, cast
 
 import msgspec
 
-from cli.contexts.protection import protecting_context, remember_cluster_id
+from cli.contexts.protection import check_cluster_id, protecting_context
 from cli.contexts.store import ClusterContext
 from cli.frame.connection import ConnectionOptions, checked_address, choose_target
 from cli.terminal.documents import OutputFormat, as_json, as_yaml
@@ -90,7 +90,7 @@ class Invocation:
             raise failure
         self.is_connected = True
         if context is not None:
-            remember_cluster_id(context, target)
+            self.warn(*check_cluster_id(context, target))
 
     async def _try_to_open(self) -> OperationError | None:
         try:

@@ -169,3 +169,22 @@ def test_the_address_in_a_file_does_not_redirect_a_named_context(
     assert (target.address, target.settings["client.id"]) == ("127.0.0.1:1", "x")
     offline_cli("context alter staging --command-config", file)
     assert load_contexts().named("staging").address == "127.0.0.1:1"
+
+
+@only_kraft
+def test_only_its_owner_moves_a_protection_to_another_cluster(cli: CommandRunner, bootstrap: str) -> None:
+    for moving in ("--protected", f"-b {bootstrap.partition(',')[0]}"):
+        with editing_contexts() as stored:
+            stored.put(ClusterContext("prod", bootstrap, protected=True, cluster_id="first"))
+        assert "kraft context alter prod --protected" in cli("topics list --context prod").stderr
+        cli("context alter prod --colour red")
+        assert load_contexts().named("prod").cluster_id == "first"
+        cli(f"context alter prod {moving}")
+        assert not cli("topics list --context prod").stderr
+
+
+def test_a_new_address_that_is_down_keeps_the_protected_id(offline_cli: CommandRunner) -> None:
+    with editing_contexts() as stored:
+        stored.put(ClusterContext("prod", "127.0.0.1:1", protected=True, cluster_id="first"))
+    offline_cli(f"context alter prod -b 127.0.0.1:{reserve_port()}")
+    assert load_contexts().named("prod").cluster_id == "first"
