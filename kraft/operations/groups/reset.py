@@ -22,7 +22,7 @@ from kraft.operations.groups.reset_goals import (
 )
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topics, select_partitions
-from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
+from kraft.operations.topics.offsets import EARLIEST, LATEST, checked_offsets
 
 
 class ResetPlan(msgspec.Struct, frozen=True):
@@ -59,7 +59,7 @@ async def plan_reset(target: Target, group_id: str, goal: ResetGoal, topics: Seq
         partitions = [key for topic in described for key in select_partitions(topic) if key in chosen]
 
     async def offsets_at(timestamp: int) -> dict[PartitionKey, int]:
-        return (await list_offsets(target, described, timestamp, partitions=partitions)).complete()
+        return await checked_offsets(target, described, timestamp, partitions)
 
     timed = await offsets_at(goal.timestamp) if isinstance(goal, ToTime) else {}
     starts, ends = await offsets_at(EARLIEST), await offsets_at(LATEST)

@@ -10,6 +10,7 @@ import msgspec
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kafkawire.versions.offset_positions import MAX_TIMESTAMP
 from kraft.client.cluster import Topic
 from kraft.operations.errors import FailureKind, OperationError, refusal
 from kraft.operations.requests import ask_brokers, repeat_until, timeout_ms
@@ -34,6 +35,7 @@ class FoundOffsets(msgspec.Struct, frozen=True):
 
     offsets: dict[PartitionKey, int]
     failures: dict[PartitionKey, OperationError]
+    timestamps: dict[PartitionKey, int] = {}
 
     @property
     def gaps(self) -> tuple[str, ...]:
@@ -85,6 +87,36 @@ async def list_offsets(
     return found
 
 
+async def checked_offsets(
+    target: Target, topics: Sequence[Topic], timestamp: int, partitions: Iterable[PartitionKey]
+) -> dict[PartitionKey, int]:
+    """Like `list_offsets`, for a change. Raises OperationError for a failure, or for a -1 that may be wrong.
+
+    Apache Kafka searches only the first segment that has held a record as late as the time.
+    If that record is before the log start offset, the answer is -1 despite later segments.
+    """
+
+    async def ask(position: int, keys: Iterable[PartitionKey]) -> FoundOffsets:
+        found = await list_offsets(target, topics, position, partitions=keys)
+        found.complete()
+        return found
+
+    offsets = (await ask(timestamp, partitions)).offsets
+    missed = [key for key, offset in offsets.items() if offset < 0]
+    starts, ends = (await ask(EARLIEST, missed)).offsets, (await ask(LATEST, missed)).offsets
+    newest = await ask(MAX_TIMESTAMP, (key for key in missed if 0 < starts[key] < ends[key]))
+    doubted = [key for key, latest in newest.timestamps.items() if latest >= timestamp]
+
+    async def ask_again() -> list[PartitionKey]:  # the newest record may be above the high watermark
+        offsets.update((await ask(timestamp, doubted)).offsets)
+        return [key for key in doubted if offsets[key] < 0]
+
+    for name, index in await repeat_until(ask_again, lambda left: not left, target.patience):
+        reason = f"{name}-{index}: the leader finds no record from that time on, but has a later timestamp"
+        raise OperationError(FailureKind.REFUSED, reason, "Give an offset instead of a time.")
+    return offsets
+
+
 async def _ask_leaders(
     target: Target,
     led: Mapping[int, Mapping[str, list[int]]],
@@ -123,4 +155,5 @@ async def _ask_leaders(
                 found.failures[key] = refusal(each.error_code, "a leader does not list its offsets")
             else:
                 found.offsets[key] = each.offset
+                found.timestamps[key] = each.timestamp
                 found.failures.pop(key, None)

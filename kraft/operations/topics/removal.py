@@ -24,7 +24,7 @@ from kraft.operations.topics.lookup import (
     topic_id_of,
     wait_for_topic,
 )
-from kraft.operations.topics.offsets import EARLIEST, LATEST, by_leader, list_offsets
+from kraft.operations.topics.offsets import EARLIEST, LATEST, by_leader, checked_offsets, list_offsets
 
 
 class TopicDeletionPlan(msgspec.Struct, frozen=True):
@@ -112,7 +112,7 @@ async def plan_truncation(
                 )
         wanted = dict.fromkeys(keys, before_offset)
     elif before_time_ms is not None:
-        found = (await list_offsets(target, [topic], max(0, before_time_ms), partitions=keys)).complete()
+        found = await checked_offsets(target, [topic], max(0, before_time_ms), keys)
         wanted = {key: ends[key] if offset < 0 else offset for key, offset in found.items()}
     cuts = tuple(
         PartitionCut(key[1], starts[key], max(starts[key], min(wanted[key], ends[key])), ends[key])

@@ -178,3 +178,18 @@ async def test_no_plan_deletes_or_grows_an_internal_topic(target: Target) -> Non
         await removal.plan_topic_deletion(target, "__consumer_offsets")
     with pytest.raises(OperationError, match="brokers' own state"):
         await changes.plan_topic_change(target, "__consumer_offsets", partitions=99)
+
+
+async def test_a_deleted_late_record_does_not_make_newer_records_look_old(
+    cli: CommandRunner, target: Target, name: str, kind: str
+) -> None:
+    await fill(target, name, 0, **{"segment.ms": "60000"})
+    for timestamp in (9000, 1000, 900_000, 901_000):  # the third record begins a segment
+        await target.client.topic(name).send(b"v", timestamp=timestamp)
+    await cli.run("topics truncate --before-offset 1 --execute", name)
+    status, start = (0, 2) if kind == "kraft" else (1, 1)
+    await cli.run(f"groups reset {name} --to @5000 --topic", name, status=status)
+    await cli.run("topics truncate --before @5000 --execute", name, status=status)
+    assert starts(await cli.run_json("topics describe", name)) == [start]
+    await cli.run("topics truncate --before @902000 --execute", name)
+    assert starts(await cli.run_json("topics describe", name)) == [4]
