@@ -19,6 +19,7 @@ WITHIN = {"cluster": 100, "operations": 100, "replication": 500, "quorum": 500}
 @pytest.mark.parametrize(
     ("layer", "name"), [(layer, name) for layer in LAYERS for name in LAYERS[layer].mutants]
 )
+@pytest.mark.long
 def test_a_planted_bug_is_found(layer: str, name: str) -> None:
     mutant = LAYERS[layer].mutants[name]
     found = find(layer, name, 0, WITHIN[layer], jobs=1)

@@ -103,6 +103,7 @@ async def choose(world: Any, topic: str, rng: random.Random, restarting: set[int
     return rng.choice([node_id for node_id in brokers if node_id != described.leader] or brokers)
 
 
+@pytest.mark.long
 async def test_twenty_kills_lose_nothing(
     world: Any, start_load: Callable[..., Any], read_back: Callable[..., Any]
 ) -> None:

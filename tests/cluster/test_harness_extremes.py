@@ -67,6 +67,7 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
 @pytest.mark.parametrize(
     ("nemesis", "nodes"), [("big-topics", "1+1"), ("replaced-disk", "1+3"), ("controller-behind", "3+1")]
 )
+@pytest.mark.long
 def test_a_cluster_gets_over_it(nemesis: str, nodes: str, tmp_path: Path) -> None:
     options = options_of(tmp_path / "out", nodes=nodes, nemesis=nemesis, duration="2s")
     with open(tmp_path / "said", "w+") as said:

@@ -345,6 +345,7 @@ def test_balancing_can_be_switched_off(make_cluster):
     assert cluster.partition().leader == 2
 
 
+@pytest.mark.long
 def test_balancing_moves_a_bounded_number_at_a_time(make_cluster):
     cluster = make_cluster(leader_balance_interval=10.0, session_timeout=1000.0)
     cluster.start(1, 2)
