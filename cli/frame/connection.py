@@ -62,15 +62,22 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
 
 def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
     """The keys and values of a repeated `KEY=VALUE` option. Raises OperationError."""
-    values = {}
+    values: dict[str, str] = {}
+    previous = ""
     for text in texts or ():
         key, equals, value = text.partition("=")
-        if not equals or not key.strip() or key_only(key) != key.strip():
+        is_malformed = not equals or not key.strip() or key_only(key) != key.strip()
+        is_detached_value = "." in previous and not values[previous] and "." not in key
+        if previous and (is_malformed or is_detached_value):  # the text may be a part of a secret
+            advice = "Write no space after =, and quote a value with spaces."
+            raise invalid(f"{flag} after {previous}: not of the form key=value", advice)
+        if is_malformed:
             raise invalid(f"{flag} {key_only(text)}: not of the form key=value")
         is_login = key.strip().endswith(".config")  # sasl.jaas.config has keys of its own
         if not is_login and re.search(r"[,;\s](?:password|[a-z]+(?:\.[a-z0-9_-]+)+)=", value):
             raise invalid(f"{flag} {key_only(text)}: several keys are joined", "Pass each key separately.")
-        values[key.strip()] = value.strip()
+        previous = key.strip()
+        values[previous] = value.strip()
     return values
 
 

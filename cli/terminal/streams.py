@@ -73,7 +73,7 @@ class Terminal:
         """Read a line from the keyboard without showing the line, or else from `stdin`."""
         if not self.stdin.isatty():
             with _raising_interrupts():
-                return self.stdin.readline(_MAX_LINE).rstrip("\r\n")
+                return self.stdin.readline(_MAX_LINE).removeprefix("\ufeff").rstrip("\r\n")
         import termios
 
         before, silent = termios.tcgetattr(self.stdin), termios.tcgetattr(self.stdin)

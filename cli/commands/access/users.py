@@ -95,7 +95,7 @@ async def delete(session: Invocation, user: _UserName, mechanisms: _Mechanisms =
 
 def _read_password(terminal: Terminal, path: Path | None) -> str:
     if path is not None:
-        with path.open(encoding="utf-8") as file:
+        with path.open(encoding="utf-8-sig") as file:
             password = file.readline(_MAX_PASSWORD + 1).rstrip("\n")
     else:
         password = terminal.ask_secret("Password: ")

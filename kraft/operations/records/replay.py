@@ -20,7 +20,7 @@ from kraft.operations.records.scanning.merge import Match
 from kraft.operations.records.scanning.ranges import format_cursor, parse_cursor, require_online
 from kraft.operations.records.scanning.scan import TopicScan, payload_size
 from kraft.operations.target import Target
-from kraft.operations.topics.lookup import select_partitions
+from kraft.operations.topics.lookup import refuse_internal, select_partitions
 
 SAMPLE_RECORDS: Final = 5
 _SAMPLE_TEXT: Final = 500
@@ -54,6 +54,7 @@ async def plan_replay(
 ) -> ReplayPlan:
     """Count the matches. Within one topic, records keep their partitions; otherwise their keys decide."""
     receiving = await known_topic(target, destination)
+    refuse_internal(receiving)
     query = replace(query, follow=False, max_text=_SAMPLE_TEXT)
     scan = await TopicScan.prepare(target, query)
     require_online(query.topic, scan.resolved.offline)

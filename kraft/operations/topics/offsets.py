@@ -90,7 +90,7 @@ async def list_offsets(
 async def checked_offsets(
     target: Target, topics: Sequence[Topic], timestamp: int, partitions: Iterable[PartitionKey]
 ) -> dict[PartitionKey, int]:
-    """Like `list_offsets`, for a change. Raises OperationError for a failure, or for a -1 that may be wrong.
+    """Like `list_offsets`, but raises OperationError for a failure, or for a -1 that may be wrong.
 
     Apache Kafka searches only the first segment that has held a record as late as the time.
     If that record is before the log start offset, the answer is -1 despite later segments.
@@ -107,11 +107,14 @@ async def checked_offsets(
     newest = await ask(MAX_TIMESTAMP, (key for key in missed if 0 < starts[key] < ends[key]))
     doubted = [key for key, latest in newest.timestamps.items() if latest >= timestamp]
 
-    async def ask_again() -> list[PartitionKey]:  # the newest record may be above the high watermark
+    async def ask_again() -> list[PartitionKey]:
         offsets.update((await ask(timestamp, doubted)).offsets)
         return [key for key in doubted if offsets[key] < 0]
 
-    for name, index in await repeat_until(ask_again, lambda left: not left, target.patience):
+    def is_final(left: list[PartitionKey]) -> bool:  # a record above the high watermark is found later
+        return all(newest.offsets[key] < ends[key] for key in left)
+
+    for name, index in await repeat_until(ask_again, is_final, target.patience):
         reason = f"{name}-{index}: the leader finds no record from that time on, but has a later timestamp"
         raise OperationError(FailureKind.REFUSED, reason, "Give an offset instead of a time.")
     return offsets

@@ -188,6 +188,9 @@ async def test_a_deleted_late_record_does_not_make_newer_records_look_old(
         await target.client.topic(name).send(b"v", timestamp=timestamp)
     await cli.run("topics truncate --before-offset 1 --execute", name)
     status, start = (0, 2) if kind == "kraft" else (1, 1)
+    found = await cli.run("consume --from @5000 --exit", name, status=status)
+    assert found.rows == ([] if status else ["v", "v"])
+    await cli.run(f"copy {name} --as {name}-2 --until @5000", status=status)
     await cli.run(f"groups reset {name} --to @5000 --topic", name, status=status)
     await cli.run("topics truncate --before @5000 --execute", name, status=status)
     assert starts(await cli.run_json("topics describe", name)) == [start]

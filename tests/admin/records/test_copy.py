@@ -91,6 +91,13 @@ async def test_unfit_destinations_are_refused_and_a_weaker_guarantee_is_said(cli
     assert "may repeat records" in output.stderr
 
 
+async def test_a_preview_refuses_a_destination_that_cannot_take_records(cli, target, name):
+    await fill(target, name, numbered([0]))
+    assert "not a topic name" in (await cli.run(f"copy {name} --as 'a b'", status=2)).stderr
+    assert "internal" in (await cli.run(f"copy {name} --as __share_group_state", status=2)).stderr
+    await cli.run(f"replay {name} --to __consumer_offsets", status=2)
+
+
 async def test_offsets_that_no_run_copies_are_named(cli, target, name):
     await fill(target, name, numbered(range(8)))
     copy = f"copy {name} --as {name}-2"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -28,6 +29,10 @@ from kraft.operations.records.scanning.scan import TopicScan
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics, topic_id_of
 from kraft.operations.topics.offsets import EARLIEST
+from kraft.sdk.typed_topic import checked_name
+
+_RESERVED_NAMES: Final = (JOURNAL_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state")
+"""A new cluster lacks these topics, and Apache Kafka would create them with the source's settings."""
 
 
 class CopyOptions(msgspec.Struct, frozen=True):
@@ -127,7 +132,7 @@ class _Planner(msgspec.Struct, frozen=True):
         topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
         require_online(topic.name, offline)
         create, positions, written_at_ms = None, None, None
-        if name == JOURNAL_TOPIC or (existing is not None and existing.internal):
+        if checked_name(name) in _RESERVED_NAMES or (existing is not None and existing.internal):
             raise invalid(f"{name} is an internal topic", "Copy to another topic.")
         if existing is None:
             create, notes = await self._new_topic(topic)

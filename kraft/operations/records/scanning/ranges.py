@@ -12,7 +12,7 @@ from kraft.operations.records.known_topics import known_topic
 from kraft.operations.records.query import END, RecordPosition, RecordQuery
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import select_partitions
-from kraft.operations.topics.offsets import EARLIEST, LATEST, list_offsets
+from kraft.operations.topics.offsets import EARLIEST, LATEST, checked_offsets, list_offsets
 
 
 class TopicRanges(NamedTuple):
@@ -39,8 +39,8 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
 
     async def offsets_of(position: RecordPosition, latest: Mapping[int, int]) -> Mapping[int, int]:
         if position.kind == "time":
-            found = await offsets_at(target, topic, online, max(0, position.value))
-            return {each: latest[each] if offset < 0 else offset for each, offset in found.items()}
+            found = await checked_offsets(target, [topic], max(0, position.value), earliest.offsets)
+            return {each: latest[each] if offset < 0 else offset for (_, each), offset in found.items()}
         return latest if position == END else dict.fromkeys(online, position.value)
 
     starts, stops = await offsets_of(query.start, ends), await offsets_of(query.until, highs)

@@ -34,15 +34,16 @@ def test_a_user_is_created_changed_and_deleted(cli, name, kind, tmp_path):
 
 
 @only_apache
-def test_only_the_latest_password_logs_in(cli, name, login):
+def test_only_the_latest_password_logs_in(cli, name, login, tmp_path):
     def wait_for_status(password: str, status: int) -> None:
         for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
             flags = login(name, password, mechanism)
             eventually(lambda flags=flags: cli("topics list", *flags, status=None).status == status)
 
-    cli("users set --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512", name, input="pä ß\r\n")
+    cli("users set --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512", name, input="\ufeffpä ß\r\n")
     wait_for_status("pä ß", 0)
-    cli("users set", name, input="second\n")
+    (tmp_path / "password").write_text("second\n", "utf-8-sig")
+    cli("users set", name, "--password-file", tmp_path / "password")
     wait_for_status("pä ß", 5)
     wait_for_status("second", 0)
     cli("users delete", name)
@@ -79,6 +80,12 @@ def test_mistakes_create_no_user(cli, name):
     ):
         assert len(cli(f"users set {name} {flags}", input=password, status=2).stderr.splitlines()) == 1
     assert credentials(cli, name) == []
+
+
+def test_a_byte_order_mark_is_no_password(cli, name, tmp_path):
+    (tmp_path / "password").write_text("\n", "utf-8-sig")
+    cli("users set", name, "--password-file", tmp_path / "password", status=2)
+    cli("users set", name, input="\ufeff\n", status=2)
 
 
 def test_a_protected_cluster_asks_first(protected_cli, name):
