@@ -38,7 +38,7 @@ def test_only_the_latest_password_logs_in(cli, name, login, tmp_path):
     def wait_for_status(password: str, status: int) -> None:
         for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
             flags = login(name, password, mechanism)
-            eventually(lambda flags=flags: cli("topics list", *flags, status=None).status == status)
+            eventually(lambda flags=flags: cli("groups list", *flags, status=None).status == status)
 
     cli("users set --mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512", name, input="\ufeffpä ß\r\n")
     wait_for_status("pä ß", 0)
