@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from playwright.async_api import Browser, Page, async_playwright
+from playwright.async_api import CDPSession, Page, async_playwright
 
 from benchmarks.bench import Bench, node_pids
 from benchmarks.figures import Figure
@@ -20,6 +20,7 @@ CHROMIUM = shutil.which("chromium")
 FLAGS = ("--disable-gpu", f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {HOST}")
 PATIENCE = 120
 SETTLING_SECONDS = 10
+IDLE_PER_CENT = 5
 _UNTIL_SHOWN = """async text => {
   while (!document.querySelector("main")?.textContent.includes(text)) {
     await new Promise(resolve => setTimeout(resolve, 20));
@@ -31,8 +32,8 @@ _UNTIL_SHOWN = """async text => {
 class ConsoleBrowser:
     """One tab on the console of the cluster's last node."""
 
-    def __init__(self, browser: Browser, page: Page, cluster: LocalCluster) -> None:
-        self._browser = browser
+    def __init__(self, session: CDPSession, page: Page, cluster: LocalCluster) -> None:
+        self._session = session
         self._page = page
         self._cluster = cluster
         self._node = cluster.plan.nodes[-1]
@@ -52,20 +53,30 @@ class ConsoleBrowser:
     async def cost(self, name: str, seconds: int, idle_nodes: float) -> Figure:
         """The CPU of the open page: console, browser, and the nodes beyond their idle share."""
         await asyncio.sleep(SETTLING_SECONDS)
-        session = await self._browser.new_browser_cdp_session()
-
-        async def browser_cpu() -> dict[int, float]:
-            processes = (await session.send("SystemInfo.getProcessInfo"))["processInfo"]
-            return {each["id"]: each["cpuTime"] for each in processes}
-
-        before = await browser_cpu()
+        before = await self._browser_cpu()
         console, nodes = await asyncio.gather(
             cpu_share({"console": self.console_pid()}, seconds), cpu_share(node_pids(self._cluster), seconds)
         )
-        browser = 100 * sum(cpu - before.get(pid, 0) for pid, cpu in (await browser_cpu()).items()) / seconds
+        browser = await self._browser_share(before, seconds)
         added = max(0.0, nodes - idle_nodes)
         note = f"console {console:.2f}, nodes {added:.2f}, Chromium {browser:.2f}; over {seconds} s"
         return Figure(name, console + added + browser, "% of a core", 2, note)
+
+    async def wait_until_started(self) -> None:
+        """Wait for the end of Chromium's own start, which goes on for a CPU-second after the first tab."""
+        for _ in range(SETTLING_SECONDS):
+            before = await self._browser_cpu()
+            await asyncio.sleep(1)
+            if await self._browser_share(before, 1) < IDLE_PER_CENT:
+                return
+
+    async def _browser_cpu(self) -> dict[int, float]:
+        processes = (await self._session.send("SystemInfo.getProcessInfo"))["processInfo"]
+        return {each["id"]: each["cpuTime"] for each in processes}
+
+    async def _browser_share(self, before: dict[int, float], seconds: float) -> float:
+        after = await self._browser_cpu()
+        return 100 * sum(cpu - before.get(pid, 0) for pid, cpu in after.items()) / seconds
 
 
 async def cpu_share(pids: dict[str, int], seconds: float) -> float:
@@ -84,9 +95,11 @@ def lacks_chromium(bench: Bench) -> bool:
 
 @asynccontextmanager
 async def console_browser(cluster: LocalCluster) -> AsyncIterator[ConsoleBrowser]:
-    """A browser with an empty cache."""
+    """An idle browser with an empty cache."""
     async with (
         async_playwright() as playwright,
         await playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS) as browser,
     ):
-        yield ConsoleBrowser(browser, await browser.new_page(), cluster)
+        tab = ConsoleBrowser(await browser.new_browser_cdp_session(), await browser.new_page(), cluster)
+        await tab.wait_until_started()
+        yield tab

@@ -5,26 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from pathlib import Path
-from typing import Final
 
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
 from kraft.console.api.dispatch import api_error, dispatch
 from kraft.console.gateway.handover import MAX_HEADER_BYTES
-from kraft.console.guard import SECURITY_HEADERS, AccessRules, ApiError, RequestSlots
+from kraft.console.guard import AccessRules, ApiError, RequestSlots
+from kraft.console.page_files import PageFiles
 from kraft.console.routes import ROUTES
 from kraft.console.state import ConsoleOptions, ConsoleState
 from kraft.operations.target import Target
-
-STATIC: Final = Path(__file__).parent / "static"
-_MEDIA_TYPES: Final = {
-    ".html": "text/html; charset=utf-8",
-    ".js": "text/javascript; charset=utf-8",
-    ".css": "text/css; charset=utf-8",
-    ".svg": "image/svg+xml",
-}
 
 
 def create_console(target: Target, options: ConsoleOptions) -> web.Application:
@@ -35,16 +26,16 @@ def create_console(target: Target, options: ConsoleOptions) -> web.Application:
     for route in ROUTES:
         pattern = route.path.replace("}", ":[^/]+}")  # aiohttp's default excludes names with braces
         app.router.add_route(route.method, pattern, partial(dispatch, console, route))
-    app.router.add_get("/", partial(_send_file, STATIC / "index.html"))
-    for path in STATIC.rglob("*"):
-        if path.suffix in _MEDIA_TYPES:
-            app.router.add_get(f"/static/{path.relative_to(STATIC).as_posix()}", partial(_send_file, path))
+    send_file = partial(_send_file, PageFiles())
+    app.router.add_get("/", send_file)
+    app.router.add_get("/static/{name:.+}", send_file)
     return app
 
 
-async def _send_file(path: Path, _: web.Request) -> web.StreamResponse:
-    own = {"Content-Type": _MEDIA_TYPES[path.suffix], "Cache-Control": "no-cache"}
-    return web.FileResponse(path, headers=SECURITY_HEADERS | own)
+async def _send_file(files: PageFiles, request: web.Request) -> web.StreamResponse:
+    if (response := files.answer(request)) is None:
+        raise web.HTTPNotFound
+    return response
 
 
 def _guarding(access: AccessRules | None) -> Middleware:

@@ -2,6 +2,7 @@
 
 Searches and large tables would hold the node's event loop and its GIL. So the node only checks each request,
 and forwards the request to a child process. The first request starts the child, and an idle child is ended.
+The node sends the page's files itself, so a browser loads them while the child starts.
 """
 
 from __future__ import annotations
@@ -69,7 +70,10 @@ class ConsoleGateway:
         try:
             with self._slots:
                 body = await read_body(request)
-                return await relay(self._running_process().http, request, body, headers)
+                process = self._running_process()
+                if (file := process.files.answer(request)) is not None:
+                    return file
+                return await relay(process.http, request, body, headers)
         finally:
             if self._idle_timer is not None:
                 self._idle_timer.cancel()

@@ -18,6 +18,7 @@ import msgspec
 from aiohttp.client_proto import ResponseHandler
 
 from kraft.console.gateway.handover import ChildSettings
+from kraft.console.page_files import PageFiles
 from kraft.process.child_exit import watch_exit
 
 
@@ -39,6 +40,8 @@ class ConsoleProcess:
 
     def __init__(self, settings: ChildSettings) -> None:
         self.settings = settings
+        self.files = PageFiles()
+        """The files that fit this process's API, even if the package was upgraded under the node."""
         # The node's own variables may hold the cluster's secret.
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("KAFKA_", "KRAFT_"))}
         ours, theirs = socket.socketpair()

@@ -7,8 +7,8 @@ from ipaddress import ip_network
 
 import pytest
 
-from kraft.console.app import STATIC
 from kraft.console.guard import MAX_BODY_BYTES, AccessRules
+from kraft.console.page_files import STATIC
 from kraft.console.routes import ROUTES
 from tests.admin.console.calling import client_of, console_of
 
