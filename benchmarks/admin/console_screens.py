@@ -10,6 +10,8 @@ from benchmarks.bench import Bench, node_pids
 from benchmarks.figures import Figure
 from kraft.local_cluster import LocalCluster
 
+IDLE_SECONDS = 60
+"""The idle nodes cost more than an open page, so their share needs a long measurement too."""
 SCREENS = {
     "cluster": ("cluster", "127.0.0.1:"),
     "topics": ("topics", TOPICS[0]),
@@ -27,8 +29,8 @@ async def measure_console(bench: Bench, cluster: LocalCluster) -> Sequence[Figur
     """Load each screen into an empty tab."""
     if lacks_chromium(bench):
         return []
-    seconds = bench.rounds(300, 60)
-    idle = await cpu_share(node_pids(cluster), seconds / 5)
+    seconds = bench.rounds(300, 120)  # offsets and groups are read about every 100 s
+    idle = await cpu_share(node_pids(cluster), IDLE_SECONDS)
     async with console_browser(cluster) as browser:
         first = await browser.open(*SCREENS["cluster"])
         figures = [
