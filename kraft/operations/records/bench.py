@@ -179,7 +179,7 @@ class _Bench(msgspec.Struct, frozen=True):
         for partition, offsets in resolved.ranges.items():
             reader.read(partition, offsets)
         while reader.unread:
-            count += sum(len(records) for part in await reader.poll() for records in part.steps())
+            count += sum(len(list(records)) for part in await reader.poll() for records in part.steps())
             self.on_progress(1 + count / self.options.records)
         if count != self.options.records:
             reason = f"{self.options.records:,} records were written, and {count:,} were read"

@@ -9,10 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kafkawire.records import Record
+from kafkawire.records import Record, build_batch
+from kraft.client.consuming.decoding import split_batches
 from kraft.operations.errors import OperationError
 from kraft.operations.records.decoding.decoders import RecordDecoder
-from kraft.operations.records.query import RecordFilter, RecordQuery
+from kraft.operations.records.query import Decoding, RecordFilter, RecordQuery, ValueFormat
 from kraft.operations.records.scanning.fields import FieldCondition
 from kraft.operations.records.scanning.matching import RecordMatcher
 from kraft.operations.records.scanning.merge import TimestampMerge
@@ -68,6 +69,25 @@ async def test_no_escape_hides_a_string(characters):
     text = "".join(character for character, _ in characters)
     document = f'{{"x":"{"".join(spelled(*each) for each in characters)}"}}'.encode()
     assert await passes(RecordFilter(value=text, fields=(f"x={json.dumps(text)}",)), document)
+
+
+@pytest.mark.parametrize(
+    ("key", "form", "is_skipped"),
+    [
+        (b"41", "auto", True),
+        (None, "auto", True),
+        (b"42", "auto", False),
+        (msgspec.msgpack.encode({"id": 42}), "auto", False),
+        (b"\0\0\0\0\1T", "auto", False),
+        (b"B", "hex", False),
+    ],
+)
+async def test_records_are_skipped_only_if_no_decoded_key_can_match(key, form, is_skipped):
+    query = RecordQuery("t", filter=RecordFilter("*42*"), key_decoding=Decoding(ValueFormat(form)))
+    matcher = RecordMatcher(await RecordDecoder.load(Target("never-opened:1"), query))
+    batch = build_batch([(0, each, b"42") for each in (b"a", key, b"z")])
+    fetched = split_batches(memoryview(batch), 0, None, committed_only=False, lazy=True)
+    assert matcher.lacks_key(fetched.records) == is_skipped
 
 
 async def test_keys_and_headers_match_as_a_whole():

@@ -130,9 +130,16 @@ class ValueDecoder:
             return plain_value(data, f"not {self._format}: no known schema id precedes the value")
         return values.recognised_value(data)
 
+    def are_searchable(self, payloads: Sequence[bytes]) -> bool:
+        """Whether the first bytes show that `searchable` changes no payload."""
+        return not payloads or (self._is_plain(min(payloads)) and self._is_plain(max(payloads)))
+
+    def _is_plain(self, data: bytes) -> bool:
+        return self._fixed is None and b"\x01" <= data < b"\x80"  # neither a schema id nor MessagePack
+
     def searchable(self, data: bytes) -> bytes:
         """The decoded text in UTF-8, for filters. Text and binary values stay as they are."""
-        if self._fixed is None and data and 0 < data[0] < 0x80:  # neither a schema id nor MessagePack
+        if self._is_plain(data):
             return data
         decoded = self.decode(data)
         self.doubt = self.doubt or decoded.problem

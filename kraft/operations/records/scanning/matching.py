@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from kafkawire.records import Record
+from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.operations.records.decoding.decoders import RecordDecoder
 from kraft.operations.records.decoding.values import MALFORMED, plain_value
 from kraft.operations.records.scanning.fields import FieldCondition, parse_document
@@ -36,6 +37,13 @@ class RecordMatcher:
         ]
         self._fields = [FieldCondition(each) for each in wanted.fields]
         self._needle = max((each.needle for each in self._fields), key=len, default=b"")
+
+    def lacks_key(self, records: LazyRecords) -> bool:
+        """Whether the undecoded keys rule out all records. This test is cheap, since it builds no Record."""
+        if self._key is None:
+            return False
+        keys = [key for columns in records.columns() for key in columns.keys if key is not None]
+        return not any(map(self._key, keys)) and self._decoder.keys.are_searchable(keys)
 
     async def matches(self, records: list[Record]) -> list[Record]:
         """The records that pass the filter."""

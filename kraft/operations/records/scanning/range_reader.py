@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from kafkawire.records import Record
 from kraft.client.bell import Bell
 from kraft.client.cluster import Topic
 from kraft.client.consuming.fetcher import Fetcher, FetchOptions
@@ -45,11 +44,11 @@ class RangePart(NamedTuple):
     responses: list[LazyRecords]
     size: int
 
-    def steps(self) -> Iterator[list[Record]]:
-        """Decode the records in lists of up to STEP_RECORDS."""
+    def steps(self) -> Iterator[LazyRecords]:
+        """Split the records, still undecoded, into steps of up to STEP_RECORDS."""
         for records in self.responses:
             for start in range(0, len(records), STEP_RECORDS):
-                yield list(records.part(start, start + STEP_RECORDS))
+                yield records.part(start, start + STEP_RECORDS)
 
 
 class ReadTrail:

@@ -16,6 +16,7 @@ from typing import Final, Self
 import msgspec
 
 from kafkawire.records import Record
+from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.operations.errors import invalid, translated
 from kraft.operations.records.decoding.decoders import RecordDecoder
 from kraft.operations.records.known_topics import known_topic
@@ -224,7 +225,7 @@ class TopicScan:
             covered, reached = range(matches[0].offset, covered.stop), matches[0].timestamp
         self._merge.add(part.partition, covered, matches, reached)
 
-    async def _filtered(self, records: list[Record]) -> list[Record]:
+    async def _filtered(self, records: LazyRecords) -> list[Record]:
         await asyncio.sleep(0)
         self.scanned += len(records)
-        return await self._matcher.matches(records)
+        return [] if self._matcher.lacks_key(records) else await self._matcher.matches(list(records))
