@@ -29,7 +29,7 @@ async def measure_console(bench: Bench, cluster: LocalCluster) -> Sequence[Figur
     """Load each screen into an empty tab."""
     if lacks_chromium(bench):
         return []
-    seconds = bench.rounds(300, 120)  # offsets and groups are read about every 100 s
+    seconds = bench.rounds(300, 140)  # about the pause between two samples of offsets and groups
     idle = await cpu_share(node_pids(cluster), IDLE_SECONDS)
     async with console_browser(cluster) as browser:
         first = await browser.open(*SCREENS["cluster"])

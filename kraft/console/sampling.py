@@ -8,7 +8,7 @@ from typing import Final
 from kraft.operations.target import Target
 from kraft.operations.watching.watcher import ClusterView, ClusterWatcher
 
-EFFORT: Final = 0.5
+EFFORT: Final = 0.4
 """An open page may cost 2 % of a core, of which its requests and the browser take about half."""
 
 
