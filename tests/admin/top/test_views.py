@@ -178,7 +178,7 @@ async def test_views_and_commands_share_the_login_and_show_a_refusal(cli, apache
     async with top("secure", "messages", FORBIDDEN) as seat:
         await seat.sees("3/3 brokers", "TOPIC_AUTHORIZATION_FAILED")
         await seat.enter(f":topics describe {FORBIDDEN}")
-        await seat.sees("Exit status 5")
+        await seat.sees("Exit status 1")
 
 
 @pytest.mark.long
