@@ -154,7 +154,7 @@ def test_a_lasting_rate_is_not_removed_unasked(cli, name, verb):
 
 
 @pytest.mark.usefixtures("lasting_rate")
-def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name, is_kafka_3):
+def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name):
     cli("reassign apply - --confirm live", input=plan_for(name, [1]))
     said = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
-    assert f"--broker 3 leader.replication.throttled.rate={'RATE' if is_kafka_3 else 5000000}" in said
+    assert "--broker 3 leader.replication.throttled.rate=5000000" in said
