@@ -84,9 +84,9 @@ test-apache:
 test-apache-sdk: $(TOOLS) bytecode
 	$(BESIDE_APACHE) -- $(BIN)/python -m pytest -n 3 -m apache $(or $(ARGS),$(APACHE_TESTS))
 
-# One test at a time, because some tests change the whole cluster. The console's tests also need Chromium.
+# One test at a time and in a fixed order, because some tests change the whole cluster. The console's tests also need Chromium.
 test-apache-admin: $(TOOLS) bytecode
-	$(BESIDE_APACHE) --cluster -- $(BIN)/python -m pytest -m apache $(or $(ARGS),tests/admin)
+	$(BESIDE_APACHE) --cluster -- $(BIN)/python -m pytest -p no:randomly -m apache $(or $(ARGS),tests/admin)
 
 test-apache-oldest:
 	$(MAKE) test-apache-sdk KAFKA=2

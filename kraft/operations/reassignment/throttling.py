@@ -22,7 +22,7 @@ _Lists = dict[tuple[str, str], set[str]]
 
 
 class ActiveThrottles(msgspec.Struct, frozen=True):
-    """The topics with throttled replicas, and each broker's bytes a second. Kafka 3 hides the rate."""
+    """The topics with throttled replicas, and each broker's bytes a second; None for a hidden rate."""
 
     topics: tuple[str, ...]
     rates: dict[int, int | None]
