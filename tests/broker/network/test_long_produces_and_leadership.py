@@ -56,11 +56,11 @@ async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> 
     async def calls(count: int) -> int:
         partitions = [led_partition(f"t{number}") for number in range(count)]
         answer = OwnHandler(*partitions).send(*[(each.topic, batch(1)) for each in partitions])
-        while not partitions[-1].acknowledgements:  # noqa: ASYNC110 - it is the loop that has to go round
+        while not all(each.acknowledgements for each in partitions):  # noqa: ASYNC110 - the loop must turn
             await asyncio.sleep(0)
         counts = [calls_of(partial(give_to, each, 2, epoch=2)) for each in partitions]
         assert {each.error_code for each in await answer.results()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
-        return min(counts)
+        return sorted(counts)[count // 2]
 
     assert await calls(200) == await calls(5)
 
