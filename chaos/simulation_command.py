@@ -17,7 +17,7 @@ from chaos.cluster.plan import LENGTH, Plan
 from chaos.cluster.shrinking import shrink
 from chaos.cluster.simulation import run_plan
 from chaos.harness.options import OptionError, parse_seed
-from chaos.simulation.layers import LAYERS, Outcome, find, leave_the_dead_alone, run_plan_aside, run_seeds
+from chaos.simulation.layers import LAYERS, LayerResult, find, leave_the_dead_alone, run_plan_aside, run_seeds
 from kraft.complaints import MISUSE, complain
 
 LayerName = Annotated[
@@ -122,7 +122,7 @@ def _trace(console: Console, plan: Plan) -> int:
         signal.signal(signal.SIGPIPE, before)
 
 
-def _tell(console: Console, layer: str, plan: Plan, outcome: Outcome) -> int:
+def _tell(console: Console, layer: str, plan: Plan, outcome: LayerResult) -> int:
     if outcome.problem is None:
         console.print(f"seed {outcome.seed} held, trace {outcome.trace:08x}")
         return 0
@@ -153,7 +153,7 @@ class Search(NamedTuple):
     name: str
     first: int
     within: int
-    found: Outcome | None
+    found: LayerResult | None
     seconds: float
 
 

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 
-class Outcome(Enum):
+class ProposalOutcome(Enum):
     """The outcome of a proposal, as reported to the proposer."""
 
     COMMITTED = auto()
@@ -83,7 +83,11 @@ class MetadataLog(Protocol):
         """The size limit of a proposal, as measured by `batch_bytes`."""
 
     def propose(
-        self, term: int, expected_offset: int, records: Sequence[bytes], done: Callable[[Outcome], None]
+        self,
+        term: int,
+        expected_offset: int,
+        records: Sequence[bytes],
+        done: Callable[[ProposalOutcome], None],
     ) -> None:
         """Append `records` if this node leads `term`; they commit only at `expected_offset`.
 

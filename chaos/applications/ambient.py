@@ -14,7 +14,7 @@ from types import ModuleType
 from typing import Any, TextIO
 
 from chaos.applications.processes import ApplicationLoop
-from chaos.applications.report import Timeline
+from chaos.applications.report import FaultTimeline
 
 
 def running_application() -> ApplicationLoop | None:
@@ -71,7 +71,7 @@ def _close_generator(generator: AsyncGenerator[object, object]) -> None:
 class _Output(io.TextIOBase):
     """Adds the lines that an application prints to the timeline."""
 
-    def __init__(self, timeline: Timeline, echo: TextIO | None) -> None:
+    def __init__(self, timeline: FaultTimeline, echo: TextIO | None) -> None:
         self._timeline = timeline
         self._echo = echo
         self._unfinished = ""
@@ -86,7 +86,7 @@ class _Output(io.TextIOBase):
         return len(text)
 
 
-def capture_output(timeline: Timeline, *, echo: bool) -> None:
+def capture_output(timeline: FaultTimeline, *, echo: bool) -> None:
     """Send the application's output and log to the timeline. The nodes' logs are dropped."""
     sys.stdout = sys.stderr = _Output(timeline, sys.stdout if echo else None)
     handler = logging.StreamHandler(sys.stderr)

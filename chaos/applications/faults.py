@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from chaos.applications.processes import Service
-from chaos.applications.report import Timeline
+from chaos.applications.report import FaultTimeline
 from chaos.cluster.faults import CLIENT_PAUSES
 from chaos.cluster.hardships import Hardships
 from chaos.cluster.machines.loops import Life
 from chaos.cluster.machines.nodes import Machine
-from chaos.cluster.machines.streams import End
+from chaos.cluster.machines.streams import StreamEnd
 from kafkawire.apis import APIS, ApiKey
 from kraft.testing.virtual.simulation import FaultKind
 
@@ -46,7 +46,7 @@ TEST_MACHINE = 1000
 
 
 def draw_intervals(kinds: Collection[FaultKind], rng: random.Random) -> dict[str, float]:
-    """Choose at least one action of these kinds, as `Climate.every`."""
+    """Choose at least one action of these kinds, as `ClusterClimate.every`."""
     shares = {action: share for kind in sorted(kinds) for action, share in KINDS[kind].items()}
     chosen: list[str] = []
     while shares and not chosen:
@@ -57,7 +57,7 @@ def draw_intervals(kinds: Collection[FaultKind], rng: random.Random) -> dict[str
 class ApplicationFaults(Hardships):
     """Adds faults of services and of clients' connections."""
 
-    timeline: Timeline
+    timeline: FaultTimeline
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -68,7 +68,7 @@ class ApplicationFaults(Hardships):
         self._aims = self._plan.chance("aims")
         self._aim_chance = self._aims.choice(AIM_CHANCES)
         self._aims_left = MAX_AIMED
-        self._target: End | None = None
+        self._target: StreamEnd | None = None
         """The connection of the write that the current fault follows."""
         self._occasion = self._length = ""
         """Phrases for the description of the current fault."""
@@ -103,7 +103,7 @@ class ApplicationFaults(Hardships):
             machine.clock.skew_ms = 0
         super().mend()
 
-    def aim(self, end: End, key: ApiKey) -> None:
+    def aim(self, end: StreamEnd, key: ApiKey) -> None:
         """Perhaps let a fault follow a write."""
         self.begin()
         chance = self._aim_chance if end.machine in self.services or not self.services else AIM_CHANCES[0]
@@ -112,7 +112,7 @@ class ApplicationFaults(Hardships):
             delay = self._aims.uniform(0, 3 * self._shape.latency)
             self._world.call_at(self._world.now + delay, self._strike, end, key)
 
-    def _strike(self, end: End, key: ApiKey) -> None:
+    def _strike(self, end: StreamEnd, key: ApiKey) -> None:
         self._target, self._occasion = end, f", just after {end.loop.name} sent {APIS[key].name}"
         self.happen_now(self._aims.choice(list(self._climate.every)))
         self._target, self._occasion = None, ""

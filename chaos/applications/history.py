@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from chaos.applications.faults import TEST_MACHINE, ApplicationFaults, draw_intervals
 from chaos.applications.processes import ApplicationLoop, Environment, Service
-from chaos.applications.report import Timeline, awaits_of, summary_of, traceback_of
+from chaos.applications.report import FaultTimeline, awaits_of, summary_of, traceback_of
 from chaos.applications.traffic import Traffic
 from chaos.cluster.clients.consumer_protocol_members import SETTINGS as CONSUMER_PROTOCOL_SETTINGS
 from chaos.cluster.machines.loops import Life
@@ -20,7 +20,7 @@ from chaos.cluster.machines.pace import longer_pauses
 from chaos.cluster.machines.shared_images import shared_images
 from chaos.cluster.metadata_truth import MetadataTruth
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import LOOK_EVERY, History
+from chaos.cluster.simulation import LOOK_EVERY, ClusterHistory
 from chaos.simulation.scenario import Scenario
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.peers.isolation import isolation_timeout
@@ -49,7 +49,7 @@ def _plan(seed: int, options: SimulationOptions) -> Plan:
     return Plan(seed, length=options.duration, scenario=Scenario(shape, climate))
 
 
-class ApplicationHistory(History):
+class ApplicationHistory(ClusterHistory):
     """Runs a test under one seed, and serves as the test's `Simulation`."""
 
     faults_class = ApplicationFaults
@@ -61,7 +61,7 @@ class ApplicationHistory(History):
         super().__init__(_plan(seed, options))
         self.metadata = MetadataTruth(self.world.checks, lambda *_: None)
         self._began = self.world.now
-        self.timeline = self._faults.timeline = Timeline(lambda: self.now)
+        self.timeline = self._faults.timeline = FaultTimeline(lambda: self.now)
         session = int(self._settings()["group.consumer.session.timeout.ms"]) / 1000
         self._traffic = Traffic(self.world, session, self._faults.aim)
         brokers = tuple((host(each), KAFKA_PORT) for each in self._surroundings.bootstrap)

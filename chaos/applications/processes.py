@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from chaos.applications.report import Timeline, summary_of
+from chaos.applications.report import FaultTimeline, summary_of
 from chaos.applications.traffic import Traffic
 from chaos.cluster.machines.loops import ProcessLoop
-from chaos.cluster.machines.streams import Address, End, Streams, StreamTransport
+from chaos.cluster.machines.streams import Address, StreamEnd, Streams, StreamTransport
 from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.errors import KafkaError
 from kraft.client.connections import Connection
@@ -28,7 +28,7 @@ class Environment:
 
     streams: Streams
     traffic: Traffic
-    timeline: Timeline
+    timeline: FaultTimeline
     brokers: tuple[Address, ...]
     chance: Callable[[str], random.Random]
     fail: Callable[[str, BaseException], None]
@@ -38,7 +38,7 @@ class Environment:
 class _WatchedTransport(StreamTransport):
     """Shows each request to `Traffic`."""
 
-    def __init__(self, end: End, protocol: Connection, peer: Address, traffic: Traffic) -> None:
+    def __init__(self, end: StreamEnd, protocol: Connection, peer: Address, traffic: Traffic) -> None:
         self._traffic = traffic
         self._unsent = b""
         super().__init__(end, protocol, peer)
@@ -78,7 +78,7 @@ class ApplicationLoop(ProcessLoop):
             if task._log_traceback and (error := task.exception()) is not None:
                 self.on_error(error)
 
-    def connections(self) -> list[End]:
+    def connections(self) -> list[StreamEnd]:
         """The established connections of the process."""
         return [end for end in self._environment.streams.open_ends if end.loop is self and end.on_lost]
 

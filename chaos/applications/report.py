@@ -19,7 +19,7 @@ _SIMULATION = f"{Path(__file__).parents[1]}/"
 _ASYNCIO = str(Path(asyncio.__file__).parent)
 
 
-class Timeline:
+class FaultTimeline:
     """The latest faults and lines of output. `now` gives the seconds since the test began."""
 
     def __init__(self, now: Callable[[], float]) -> None:

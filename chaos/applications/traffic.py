@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from chaos.cluster.machines.loops import World
-from chaos.cluster.machines.streams import End
+from chaos.cluster.machines.streams import StreamEnd
 from kafkawire.apis import ApiKey
 from kafkawire.headers import parse_request_header
 from kafkawire.messages import decode_request
@@ -18,7 +18,7 @@ CLIENT_PATIENCE = 35.0
 class Traffic:
     """The requests of all processes of an application. `on_write` gets the sender and the API of a write."""
 
-    def __init__(self, world: World, session: float, on_write: Callable[[End, ApiKey], None]) -> None:
+    def __init__(self, world: World, session: float, on_write: Callable[[StreamEnd, ApiKey], None]) -> None:
         self._world = world
         self._on_write = on_write
         self.last_work = world.now
@@ -26,9 +26,9 @@ class Traffic:
         self.longest_session = session
         """The longest session timeout of any group member, in seconds. Classic members choose their own."""
         self._commits: set[int] = set()
-        self._last_requests: dict[End, float] = {}
+        self._last_requests: dict[StreamEnd, float] = {}
 
-    def sent(self, end: End, frame: memoryview) -> None:
+    def sent(self, end: StreamEnd, frame: memoryview) -> None:
         """Note a request. `frame` begins after the size."""
         header = parse_request_header(frame)
         key, body = ApiKey(header.api_key), frame[header.body :]

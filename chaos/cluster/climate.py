@@ -60,7 +60,7 @@ Settlers act only beside renewers, and zombies only beside copiers.
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class ClusterShape:
     """The cluster of one history. Times are seconds."""
 
     controllers: int
@@ -117,7 +117,7 @@ class Shape:
 
 
 @dataclass(frozen=True, slots=True)
-class Climate:
+class ClusterClimate:
     """Fault rates and durations of a history, in seconds."""
 
     every: Mapping[str, float]
@@ -128,9 +128,9 @@ class Climate:
     """Mean duration of cuts, pauses and similar faults."""
 
 
-def draw_shape(rng: random.Random) -> Shape:
+def draw_shape(rng: random.Random) -> ClusterShape:
     """Draw a random cluster shape."""
-    return Shape(
+    return ClusterShape(
         controllers=rng.choice((1, 1, 3)),
         brokers=rng.choice((3, 3, 3, 4)),
         partitions=rng.choice((1, 2, 3)),
@@ -147,7 +147,7 @@ def draw_shape(rng: random.Random) -> Shape:
     )
 
 
-def with_rare_clients(shape: Shape, chance: Callable[[str], random.Random]) -> Shape:
+def with_rare_clients(shape: ClusterShape, chance: Callable[[str], random.Random]) -> ClusterShape:
     """The shape with its rarer clients. Renewers bring their own writer and reader, which replace others."""
     kinds = tuple(kind for kind, share in RARE_CLIENTS.items() if chance(kind).random() < share)
     if "renewers" in kinds:
@@ -155,7 +155,7 @@ def with_rare_clients(shape: Shape, chance: Callable[[str], random.Random]) -> S
     return replace(shape, rare_clients=kinds)
 
 
-def draw_climate(rng: random.Random) -> Climate:
+def draw_climate(rng: random.Random) -> ClusterClimate:
     """Draw random fault rates: some kinds are disabled, others are very frequent."""
     every = {}
     calm = rng.random() < CALM
@@ -163,10 +163,10 @@ def draw_climate(rng: random.Random) -> Climate:
         mean, present = rng.uniform(low, high), rng.random() >= missing
         if present and not calm:
             every[kind] = mean
-    return Climate(every, down=rng.uniform(0.1, 2.0), lasting=rng.uniform(0.2, 3.0))
+    return ClusterClimate(every, down=rng.uniform(0.1, 2.0), lasting=rng.uniform(0.2, 3.0))
 
 
-def with_hardships(climate: Climate, chance: Callable[[str], random.Random]) -> Climate:
+def with_hardships(climate: ClusterClimate, chance: Callable[[str], random.Random]) -> ClusterClimate:
     """Add the rarer fault kinds, unless the climate is fault-free."""
     every = dict(climate.every)
     for kind, (low, high, missing) in HARDSHIPS.items():

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from uuid import UUID
 
-from chaos.cluster.climate import Climate, Shape
+from chaos.cluster.climate import ClusterClimate, ClusterShape
 from chaos.cluster.machines.loops import ProcessLoop
 from chaos.cluster.machines.nodes import Machine, NodeProcess, is_the_worlds
 from chaos.cluster.machines.streams import Streams
@@ -29,8 +29,8 @@ class Faults:
         machines: dict[int, Machine],
         streams: Streams,
         plan: Plan,
-        shape: Shape,
-        climate: Climate,
+        shape: ClusterShape,
+        climate: ClusterClimate,
         trace: Trace,
         image: Callable[[], MetadataImage],
     ) -> None:

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import HistoryResult
+from chaos.cluster.simulation import ClusterResult
 
-Run = Callable[[Plan], HistoryResult]
+Run = Callable[[Plan], ClusterResult]
 
 
-def shrink(plan: Plan, run: Run, tell: Callable[[Plan], None]) -> tuple[Plan, HistoryResult]:
+def shrink(plan: Plan, run: Run, tell: Callable[[Plan], None]) -> tuple[Plan, ClusterResult]:
     """Return the smallest failing plan found and its result. Calls `tell` at every step.
 
     Raises ValueError if the plan does not fail.
@@ -30,19 +30,19 @@ def shrink(plan: Plan, run: Run, tell: Callable[[Plan], None]) -> tuple[Plan, Hi
     return plan, result
 
 
-def _shorter(plan: Plan, result: HistoryResult) -> list[Plan]:
+def _shorter(plan: Plan, result: ClusterResult) -> list[Plan]:
     return [replace(plan, length=max(0.5, min(plan.length, result.length)))]
 
 
-def _without_kinds(plan: Plan, result: HistoryResult) -> list[Plan]:
+def _without_kinds(plan: Plan, result: ClusterResult) -> list[Plan]:
     return [plan.less(kind) for kind in result.kinds]
 
 
-def _without_each(plan: Plan, result: HistoryResult) -> list[Plan]:
+def _without_each(plan: Plan, result: ClusterResult) -> list[Plan]:
     return [plan.less(name) for name in (*result.clients, *result.faults)]
 
 
-def _kind(result: HistoryResult) -> str:
+def _kind(result: ClusterResult) -> str:
     """Classify a failure by its error or its first anomaly."""
     error, _, text = (result.problem or "").partition(":")
     return f"{error}:{text.partition(':')[0]}" if error == "anomalies" else error

@@ -18,18 +18,18 @@ from uuid import UUID
 from chaos.cluster.clients.administrators import Administrator, Founder
 from chaos.cluster.clients.clients import (
     Auditor,
-    Client,
+    ClientSurroundings,
     LastReader,
     LastWriter,
     Notebook,
-    Reader,
-    Surroundings,
+    SimulatedClient,
+    SimulatedReader,
     Writer,
 )
 from chaos.cluster.clients.consumer_protocol_members import SETTINGS as CONSUMER_PROTOCOL_SETTINGS
 from chaos.cluster.clients.consumer_protocol_members import ConsumerProtocolMember
 from chaos.cluster.clients.disbanders import Disbander, LastWitness
-from chaos.cluster.clients.group_clients import Copier, Inquirer, Member, ZombieCopier
+from chaos.cluster.clients.group_clients import Copier, Inquirer, SimulatedMember, ZombieCopier
 from chaos.cluster.clients.limit_writers import LimitWriter
 from chaos.cluster.clients.old_producers import SETTINGS as OLD_PRODUCER_SETTINGS
 from chaos.cluster.clients.old_producers import OldWriter
@@ -76,7 +76,7 @@ LIMIT_WRITER = 86
 ZOMBIE = 87
 
 
-class HistoryResult(NamedTuple):
+class ClusterResult(NamedTuple):
     """The result of a history."""
 
     seed: int
@@ -98,8 +98,8 @@ class HistoryResult(NamedTuple):
         return tuple(dict.fromkeys(each.split("#")[0] for each in self.faults))
 
 
-class History:
-    """Runs one plan, and serves as the `ClusterView` of its invariants."""
+class ClusterHistory:
+    """Runs one plan, and serves as the `CheckedCluster` of its invariants."""
 
     faults_class = Hardships
 
@@ -129,7 +129,7 @@ class History:
         )
         self.notebook = Notebook(self.world)
         brokers = tuple(range(1, self._shape.brokers + 1))
-        self._surroundings = Surroundings(
+        self._surroundings = ClientSurroundings(
             self.world,
             self._streams,
             self.notebook,
@@ -139,7 +139,7 @@ class History:
             COPIES,
             self._shape.partitions,
         )
-        self._clients: list[Client] = []
+        self._clients: list[SimulatedClient] = []
 
     def _settings(self) -> dict[str, str]:
         shape = self._shape
@@ -177,11 +177,11 @@ class History:
 
     @property
     def image(self) -> MetadataImage:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         return self.metadata.image
 
     def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         machine = self._machines.get(broker_id)
         process = None if machine is None else machine.process
         if process is None or process.broker is None:
@@ -189,7 +189,7 @@ class History:
         return process.broker.replicas.by_key(key)
 
     def lost_power(self, broker_id: int, incarnation: UUID) -> bool:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         del broker_id  # no two processes share an incarnation
         return incarnation in self._faults.lossy
 
@@ -251,9 +251,9 @@ class History:
         founder.start()
         self._await("the topic is not created", 30.0, lambda: founder.done)
 
-    def _last(self) -> list[Client]:
+    def _last(self) -> list[SimulatedClient]:
         around = self._surroundings
-        last: list[Client] = [LastReader(around, 99)]
+        last: list[SimulatedClient] = [LastReader(around, 99)]
         if self._shape.members or self._shape.copiers:
             last.append(Inquirer(around, 100))
         for client in self._clients:
@@ -272,9 +272,13 @@ class History:
 
     def _start_clients(self) -> None:
         shape = self._shape
-        kinds: list[type[Client]] = [Writer] * shape.producers + [Reader] * shape.readers
-        kinds += [Member] * shape.members + [Copier] * shape.copiers + [Auditor] * min(1, shape.copiers)
-        clients: list[Client] = [kind(self._surroundings, number) for number, kind in enumerate(kinds)]
+        kinds: list[type[SimulatedClient]] = [Writer] * shape.producers + [SimulatedReader] * shape.readers
+        kinds += (
+            [SimulatedMember] * shape.members + [Copier] * shape.copiers + [Auditor] * min(1, shape.copiers)
+        )
+        clients: list[SimulatedClient] = [
+            kind(self._surroundings, number) for number, kind in enumerate(kinds)
+        ]
         administrator = Administrator(self._surroundings, len(clients))
         administrator.every = {
             kind: mean for kind, mean in self._climate.every.items() if self.plan.has(kind)
@@ -286,8 +290,8 @@ class History:
         for client in self._clients:
             client.start()
 
-    def _rare_clients(self) -> list[Client]:
-        around, clients = self._surroundings, list[Client]()
+    def _rare_clients(self) -> list[SimulatedClient]:
+        around, clients = self._surroundings, list[SimulatedClient]()
         if "renewers" in self._shape.rare_clients:
             renewer = Renewer(around, RENEWER)
             if "settlers" in self._shape.rare_clients:
@@ -311,9 +315,9 @@ class History:
                 self.world.call_at(self.world.now + when, self._faults.happen_now, "starve")
         return clients
 
-    def result(self, problem: str | None) -> HistoryResult:
+    def result(self, problem: str | None) -> ClusterResult:
         """Build the history's result."""
-        return HistoryResult(
+        return ClusterResult(
             self.plan.seed,
             problem,
             self.trace.checksum,
@@ -355,17 +359,17 @@ class History:
             self._pass(LOOK_EVERY)
 
 
-def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:
     """Run one history. `problem` reports a violated invariant, an anomaly or an unhandled error."""
     return run_plan(Plan(seed, scenario=scenario))
 
 
-def run_plan(plan: Plan, *, printed: bool = False) -> HistoryResult:
+def run_plan(plan: Plan, *, printed: bool = False) -> ClusterResult:
     """Like `run_history`, for a plan that may omit faults or clients."""
-    return outcome_of(History(plan, printed=printed))
+    return outcome_of(ClusterHistory(plan, printed=printed))
 
 
-def outcome_of(history: History) -> HistoryResult:
+def outcome_of(history: ClusterHistory) -> ClusterResult:
     """Run this history."""
     problem = None
     try:

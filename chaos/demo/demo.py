@@ -20,8 +20,8 @@ from pathlib import Path
 from rich.console import Console
 from rich.live import Live
 
-from chaos.demo.faults import Fault, Faults
-from chaos.demo.view import Progress, Wait, live_view, progress_line, report_lines
+from chaos.demo.faults import DemoFaults, Fault
+from chaos.demo.view import DemoProgress, ProducerWait, live_view, progress_line, report_lines
 from chaos.demo.workload import Line
 from chaos.judge.anomalies import Judgement
 from chaos.judge.history import encode_value, record_of
@@ -60,11 +60,11 @@ class DemoOptions:
 
 
 @dataclass(slots=True)
-class Run:
+class DemoRun:
     """Observations of one demo run."""
 
     history: ProducerHistory
-    progress: Progress
+    progress: DemoProgress
     started: float
     meter: WaitMeter = field(default_factory=WaitMeter)
     suffered: list[tuple[str, Fault, Sequence[int]]] = field(default_factory=list)
@@ -88,11 +88,11 @@ class Run:
         """Add a line to the display."""
         self.progress.events.append(f"{time.monotonic() - self.started:6.1f} s  {event}")
 
-    def waits(self) -> list[Wait]:
+    def waits(self) -> list[ProducerWait]:
         """The producer's wait after each fault, in the affected partitions and up to the next fault."""
         ends = [fault.at for _, fault, _ in self.suffered[1:]] + [math.inf]
         return [
-            Wait(what, 1000 * self.meter.longest(hit, fault.at, end))
+            ProducerWait(what, 1000 * self.meter.longest(hit, fault.at, end))
             for (what, fault, hit), end in zip(self.suffered, ends, strict=True)
         ]
 
@@ -104,7 +104,7 @@ async def run_demo(
     options = options or DemoOptions()
     gc.freeze()  # spare the collector from rescanning the long-lived input
     started = time.monotonic()
-    run = Run(ProducerHistory(PRODUCER, TOPIC, time.monotonic), Progress(len(lines)), started)
+    run = DemoRun(ProducerHistory(PRODUCER, TOPIC, time.monotonic), DemoProgress(len(lines)), started)
     plan = plan_cluster(options.controllers, options.brokers, directory)
     async with (
         LocalCluster(plan) as nodes,
@@ -120,7 +120,7 @@ async def run_demo(
             configs={"min.insync.replicas": str(options.min_insync_replicas)},
         )
         await watcher.partition_count(TOPIC)
-        faults = Faults(nodes, lambda fault: run.tell(f"node {fault.node_id} {fault.what}"))
+        faults = DemoFaults(nodes, lambda fault: run.tell(f"node {fault.node_id} {fault.what}"))
         try:
             async with Cluster(plan.bootstrap) as client, asyncio.TaskGroup() as group:
                 group.create_task(_hurt(run, faults, watcher))
@@ -143,7 +143,7 @@ def exit_status(judgement: Judgement) -> int:
     return 0 if judgement.held and totals.acknowledged == totals.sent == totals.read else 1
 
 
-async def _stream(run: Run, client: Cluster, lines: list[Line], partitions: int) -> None:
+async def _stream(run: DemoRun, client: Cluster, lines: list[Line], partitions: int) -> None:
     options = ProducerOptions(buffer_size=4 * 1024 * 1024)
     places: dict[bytes, int] = {}
     gates = {
@@ -163,7 +163,7 @@ async def _stream(run: Run, client: Cluster, lines: list[Line], partitions: int)
             run.progress.sent += 1
 
 
-async def _hurt(run: Run, faults: Faults, watcher: Cluster) -> None:
+async def _hurt(run: DemoRun, faults: DemoFaults, watcher: Cluster) -> None:
     """Kill the leader of partition 0 halfway through, later the active controller; restart both."""
     await run.half.wait()
     await watcher.refresh([TOPIC])
@@ -205,7 +205,7 @@ async def _until_another_is_active(admin: Admin, node_id: int) -> int:
     return quorum.leader_id
 
 
-async def _read_back(run: Run, client: Cluster, partitions: int) -> None:
+async def _read_back(run: DemoRun, client: Cluster, partitions: int) -> None:
     """Read every partition from its start to the end that it has now."""
     names = [TopicPartition(TOPIC, index) for index in range(partitions)]
     async with Consumer(client) as consumer, asyncio.timeout(READ_TIMEOUT):
@@ -225,7 +225,7 @@ async def _read_back(run: Run, client: Cluster, partitions: int) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _watched(run: Run, watcher: Cluster, console: Console) -> AsyncIterator[None]:
+async def _watched(run: DemoRun, watcher: Cluster, console: Console) -> AsyncIterator[None]:
     """Show progress while the body runs: a live picture on a terminal, a line a second elsewhere."""
     watching = asyncio.create_task(_watch(run, watcher))
     showing = asyncio.create_task(_show(run, console))
@@ -237,7 +237,7 @@ async def _watched(run: Run, watcher: Cluster, console: Console) -> AsyncIterato
         await asyncio.gather(watching, showing, return_exceptions=True)
 
 
-async def _show(run: Run, console: Console) -> None:
+async def _show(run: DemoRun, console: Console) -> None:
     progress = run.progress
     shown = before = 0
     with (
@@ -259,7 +259,7 @@ async def _show(run: Run, console: Console) -> None:
                 console.print(progress_line(progress), highlight=False)
 
 
-async def _watch(run: Run, watcher: Cluster) -> None:
+async def _watch(run: DemoRun, watcher: Cluster) -> None:
     """Poll leaders and high watermarks a few times a second, tolerating failed requests."""
     async with Consumer(watcher) as consumer:
         while True:

@@ -25,7 +25,7 @@ class Fault:
     at: float
 
 
-class Faults:
+class DemoFaults:
     """Injects faults into a local cluster, records them and reports each to `tell` at once.
 
     A restarted node has `start_timeout` seconds to become ready.

@@ -17,7 +17,7 @@ MAX_EVENTS = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Wait:
+class ProducerWait:
     """The producer's wait caused by one fault, in milliseconds."""
 
     fault: str
@@ -25,7 +25,7 @@ class Wait:
 
 
 @dataclass(slots=True)
-class Progress:
+class DemoProgress:
     """The state of a run, updated by its watchers. Times are seconds since its start."""
 
     total: int
@@ -39,7 +39,7 @@ class Progress:
     events: list[str] = field(default_factory=list)
 
 
-def progress_line(progress: Progress) -> str:
+def progress_line(progress: DemoProgress) -> str:
     """A progress line for non-terminal output."""
     return (
         f"{progress.elapsed:6.1f} s  sent {progress.sent:,}  acknowledged {progress.acknowledged:,} "
@@ -47,7 +47,7 @@ def progress_line(progress: Progress) -> str:
     )
 
 
-def live_view(progress: Progress) -> RenderableType:
+def live_view(progress: DemoProgress) -> RenderableType:
     """Render the live view."""
     done = progress.read or progress.acknowledged
     head = Text.assemble(
@@ -60,7 +60,7 @@ def live_view(progress: Progress) -> RenderableType:
     return Group(head, bar_line, _partition_table(progress), *map(Text, progress.events[-MAX_EVENTS:]))
 
 
-def _partition_table(progress: Progress) -> Table:
+def _partition_table(progress: DemoProgress) -> Table:
     table = Table(box=None, padding=(0, 2, 0, 0), pad_edge=False, header_style="dim")
     for column in ("partition", "leader", "epoch", "in sync", "high watermark"):
         table.add_column(column, justify="left" if column == "in sync" else "right")
@@ -77,7 +77,7 @@ def _partition_table(progress: Progress) -> Table:
     return table
 
 
-def report_lines(judgement: Judgement, waits: Sequence[Wait], seconds: float) -> list[str]:
+def report_lines(judgement: Judgement, waits: Sequence[ProducerWait], seconds: float) -> list[str]:
     """The result of a run, a figure a line."""
     figures = (
         ("sent", judgement.totals.sent),

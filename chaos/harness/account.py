@@ -14,7 +14,7 @@ from chaos.harness.verdict import OUTAGE, complaints, failovers, percentiles, un
 from chaos.harness.watcher import CONTROLLER
 from chaos.judge.anomalies import Judgement
 from chaos.launch import PACKAGES
-from chaos.report.report import Election, FaultSpan, Latency, Rates, RunRecord, Unavailability
+from chaos.report.report import FaultSpan, Latency, Rates, ReportedElection, RunRecord, Unavailability
 
 SEVERAL = "several"
 
@@ -100,7 +100,7 @@ def _outages(scene: Scene) -> Iterator[Unavailability]:
         yield Unavailability(pause.start - scene.began, pause.end - scene.began, str(place))
 
 
-def _elections(scene: Scene) -> Iterator[Election]:
+def _elections(scene: Scene) -> Iterator[ReportedElection]:
     for each in scene.watcher.elections:
         what = "controller" if each.what == CONTROLLER else "partition"
-        yield Election(each.at - scene.began, what, f"{each.what}: {each.before} → {each.after}")
+        yield ReportedElection(each.at - scene.began, what, f"{each.what}: {each.before} → {each.after}")

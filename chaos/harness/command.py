@@ -10,8 +10,8 @@ from rich.console import Console
 
 from chaos.harness.nemeses.registry import NEMESES, choose
 from chaos.harness.options import (
+    HarnessOptions,
     OptionError,
-    RunOptions,
     parse_duration,
     parse_libraries,
     parse_nodes,
@@ -74,7 +74,7 @@ class RunText(NamedTuple):
     clients: str | None
 
 
-def parse_options(text: RunText, records: int | None, out: Path | None, *, keep: bool) -> RunOptions:
+def parse_options(text: RunText, records: int | None, out: Path | None, *, keep: bool) -> HarnessOptions:
     """Parse and validate all options. Raises OptionError."""
     controllers, brokers = parse_nodes(text.nodes)
     duration = parse_duration(text.duration)
@@ -85,7 +85,7 @@ def parse_options(text: RunText, records: int | None, out: Path | None, *, keep:
         f"kraft chaos run --nodes {text.nodes} --nemesis {','.join(nemeses)} --for {text.duration} "
         f"--every {text.every} --seed {seed} --records {records} --workload {text.workload}"
     )
-    return RunOptions(
+    return HarnessOptions(
         controllers=controllers,
         brokers=brokers,
         nemeses=nemeses,

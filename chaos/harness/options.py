@@ -35,7 +35,7 @@ class OptionError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class RunOptions:
+class HarnessOptions:
     """Options of a run.
 
     Times are seconds; `records` is the total of all producers; `command` repeats the run.

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from chaos.harness.clients.observations import Observations
 from chaos.harness.schedule import Injury, Schedule
-from chaos.harness.watcher import CONTROLLER, Watcher
+from chaos.harness.watcher import CONTROLLER, RunWatcher
 
 LAST_FAULTS = 5
 LAST_ELECTIONS = 3
@@ -25,7 +25,7 @@ class Scene:
     began: float
     records: int
     observations: Observations
-    watcher: Watcher
+    watcher: RunWatcher
     schedule: Schedule
     phase: str = "starting"
 
@@ -80,7 +80,7 @@ def _broken(present: str) -> Text:
     return Text(present, style="bold red") if present else Text("nothing is broken", style="green")
 
 
-def _leaders(watcher: Watcher) -> Text:
+def _leaders(watcher: RunWatcher) -> Text:
     leads = Counter(partition.leader for partition in watcher.partitions.values())
     behind = sum(len(each.isr) < len(each.replicas) for each in watcher.partitions.values())
     headless = leads.pop(-1, 0)

@@ -13,22 +13,22 @@ from pathlib import Path
 from rich.console import Console
 from rich.live import Live
 
-from chaos.demo.faults import Fault, Faults
-from chaos.harness.clients.crew import ClientError, Crew
+from chaos.demo.faults import DemoFaults, Fault
+from chaos.harness.clients.crew import Crew, CrewError
 from chaos.harness.clients.observations import Observations
-from chaos.harness.clients.tasks import Role
+from chaos.harness.clients.tasks import ClientRole
 from chaos.harness.clients.workloads import Cast, cast, read_back_task
 from chaos.harness.nemeses.behind import SNAPSHOT_BYTES, ControllerBehind
 from chaos.harness.nemeses.clocks import ClockSkew
 from chaos.harness.nemeses.power import PowerCut
-from chaos.harness.options import RunOptions
+from chaos.harness.options import HarnessOptions
 from chaos.harness.picture import Scene, describe, picture, status_line
 from chaos.harness.power.disks import Disks
 from chaos.harness.replicas import differing
 from chaos.harness.schedule import BOUND, NotRecoveredError, Schedule
 from chaos.harness.skewed_node import set_offset
 from chaos.harness.stage import NodeEndedError, Stage, clock_file
-from chaos.harness.watcher import Watcher
+from chaos.harness.watcher import RunWatcher
 from chaos.launch import module_command
 from kafkawire.errors import KafkaError
 from kraft.client.cluster import Cluster
@@ -54,14 +54,14 @@ GRACE = 120.0
 LOOK_EVERY = 0.25
 LOOKS_A_LINE = 20
 
-FAILURES = (ClientError, NodeEndedError, NotRecoveredError, StartError, KafkaError, *CONNECTION_FAILURES)
+FAILURES = (CrewError, NodeEndedError, NotRecoveredError, StartError, KafkaError, *CONNECTION_FAILURES)
 
 
 @dataclass(slots=True)
 class Run:
     """One run and its result. `failure` is a one-line reason if the run did not complete."""
 
-    options: RunOptions
+    options: HarnessOptions
     directory: Path
     console: Console
     scene: Scene | None = None
@@ -102,11 +102,11 @@ class Run:
         ):
             people = cast(self.options, plan.bootstrap, self.directory / "clients")
             stage = Stage(
-                nodes, network, Observer(client, BOUND), Faults(nodes, _say_nothing, BOUND),
+                nodes, network, Observer(client, BOUND), DemoFaults(nodes, _say_nothing, BOUND),
                 list(people.topics), list(people.groups), disks,
             )  # fmt: skip
             schedule = Schedule(stage, self.options.nemeses, self.options.seed, self.options.every)
-            scene = Scene(time.monotonic(), people.records, observations, Watcher(eye), schedule)
+            scene = Scene(time.monotonic(), people.records, observations, RunWatcher(eye), schedule)
             self.scene = scene
             try:
                 async with self._shown(scene, crew):
@@ -138,14 +138,14 @@ class Run:
         stage.check_that_all_run()
         await stage.mend()
         await stage.until_whole()
-        await crew.done(Role.PRODUCE, timeout=GRACE)
-        await crew.finish(Role.PRODUCE)
-        await crew.finish(Role.GROUP, Role.COPY, Role.READ)
+        await crew.done(ClientRole.PRODUCE, timeout=GRACE)
+        await crew.finish(ClientRole.PRODUCE)
+        await crew.finish(ClientRole.GROUP, ClientRole.COPY, ClientRole.READ)
         scene.phase = "reading back"
         await crew.start([read_back_task(people, stage.nodes.plan.bootstrap, self.directory / "clients")])
-        await crew.done(Role.READ_BACK, timeout=BOUND + self.options.records / 5000)
-        if crew.running(Role.READ_BACK):
-            raise ClientError("reading everything back took too long")
+        await crew.done(ClientRole.READ_BACK, timeout=BOUND + self.options.records / 5000)
+        if crew.running(ClientRole.READ_BACK):
+            raise CrewError("reading everything back took too long")
         scene.phase = "judging"
         stage.check_that_all_run()
         await stage.nodes.stop()
@@ -198,7 +198,7 @@ class Run:
 
         def ended(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and task.exception() is not None and body is not None:
-                failed.append(task.exception() or ClientError("a client failed"))
+                failed.append(task.exception() or CrewError("a client failed"))
                 body.cancel()
 
         showing.add_done_callback(ended)

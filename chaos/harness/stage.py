@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from chaos.demo.faults import Faults
+from chaos.demo.faults import DemoFaults
 from chaos.harness.power.disks import Disks
 from kraft.local_cluster import LocalCluster, NodePlan
 from kraft.testing.network.links import Network
@@ -27,7 +27,7 @@ class Stage:
     nodes: LocalCluster
     network: Network
     observer: Observer
-    faults: Faults
+    faults: DemoFaults
     topics: list[tuple[str, int]] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
     disks: Disks | None = None

@@ -15,7 +15,7 @@ from chaos.harness.account import run_record
 from chaos.harness.clients.journal import events
 from chaos.harness.interruptions import InterruptedRun, Interruptions
 from chaos.harness.nemeses.power import PowerCut
-from chaos.harness.options import OptionError, RunOptions
+from chaos.harness.options import HarnessOptions, OptionError
 from chaos.harness.power.mounting import enter_private_mounts
 from chaos.harness.run import Run
 from chaos.harness.verdict import held, verdict_lines
@@ -27,7 +27,7 @@ from chaos.report.writing import require_drawing, write_report
 HELD, FAILED, INTERRUPTED = 0, 1, 130
 
 
-def run_chaos(options: RunOptions, console: Console) -> int:
+def run_chaos(options: HarnessOptions, console: Console) -> int:
     """Return the exit status: HELD only if the run completed without a violation."""
     require_drawing()
     options.out.mkdir(parents=True, exist_ok=True)

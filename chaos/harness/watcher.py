@@ -18,7 +18,7 @@ CONTROLLER = "controller"
 
 
 @dataclass(frozen=True, slots=True)
-class Election:
+class ObservedElection:
     """A leader change. `what` is `topic-partition` or CONTROLLER; `at` is the time of detection."""
 
     at: float
@@ -29,13 +29,13 @@ class Election:
 
 
 @dataclass(slots=True)
-class Watcher:
+class RunWatcher:
     """Run `watch` in a task; the attributes hold its observations."""
 
     cluster: Cluster
     partitions: dict[tuple[str, int], Partition] = field(default_factory=dict)
     controller: int = -1
-    elections: list[Election] = field(default_factory=list)
+    elections: list[ObservedElection] = field(default_factory=list)
     _known: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     async def watch(self) -> None:
@@ -67,4 +67,4 @@ class Watcher:
             return
         self._known[what] = (leader, epoch)
         if before != leader:
-            self.elections.append(Election(time.monotonic(), what, before, leader, epoch))
+            self.elections.append(ObservedElection(time.monotonic(), what, before, leader, epoch))

@@ -30,10 +30,10 @@ from chaos.judge.history import (
     Stored,
     Trimmed,
 )
-from chaos.judge.ledger import ACKNOWLEDGED, NOWHERE, REFUSED, Ledger, Places
+from chaos.judge.ledger import ACKNOWLEDGED, NOWHERE, REFUSED, JudgedPlaces, Ledger
 from chaos.judge.polls import PollOrder
 from chaos.judge.promises import Promises
-from chaos.judge.transactions import Fate, Transactions
+from chaos.judge.transactions import Fate, JudgedTransactions
 
 __all__ = ["Anomaly", "Checker", "Judgement", "Totals", "check"]
 
@@ -43,8 +43,8 @@ class Checker:
 
     def __init__(self) -> None:
         self._findings = Findings()
-        self._places = Places()
-        self._transactions = Transactions()
+        self._places = JudgedPlaces()
+        self._transactions = JudgedTransactions()
         self._ledger = Ledger(self._places, self._transactions, self._findings)
         self._polls = PollOrder(self._places, self._findings)
         self._commits = OffsetCommits()

@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import Committed, Ended, OffsetFetched, Outcome
-from chaos.judge.transactions import Fate, Transaction
+from chaos.judge.transactions import Fate, JudgedTransaction
 
 _Register: TypeAlias = tuple[str, str, int]
 """Group, topic, partition."""
@@ -50,7 +50,7 @@ class OffsetCommits:
             began = event.at if event.began is None else event.began
             register.possible[event.offset] = min(began, register.possible.get(event.offset, began))
 
-    def ended(self, event: Ended, transaction: Transaction) -> None:
+    def ended(self, event: Ended, transaction: JudgedTransaction) -> None:
         """Apply a transaction's offset commits, which can take effect once its end is requested."""
         outcomes = {Fate.COMMITTED: Outcome.ACKNOWLEDGED, Fate.UNDECIDED: Outcome.UNKNOWN}
         outcome = outcomes.get(transaction.fate, Outcome.REFUSED)
@@ -65,7 +65,7 @@ class OffsetCommits:
         if last is not None and event.offset != last.offset:
             register.fetched.append((event, last))
 
-    def judge(self, findings: Findings, transactions: Iterable[Transaction]) -> None:
+    def judge(self, findings: Findings, transactions: Iterable[JudgedTransaction]) -> None:
         """Report fetches that no commit explains, counting commits of `transactions` with unknown outcome."""
         unheard = self._unheard(transactions)
         for (group, topic, partition), register in self._registers.items():
@@ -83,7 +83,7 @@ class OffsetCommits:
         return self._registers.setdefault((event.group, event.topic, event.partition), _Commits())
 
     @staticmethod
-    def _unheard(transactions: Iterable[Transaction]) -> dict[tuple[str, str, int, int | None], float]:
+    def _unheard(transactions: Iterable[JudgedTransaction]) -> dict[tuple[str, str, int, int | None], float]:
         """Request times of commits whose client died before the response, by place and offset."""
         asked: dict[tuple[str, str, int, int | None], float] = {}
         for transaction in transactions:

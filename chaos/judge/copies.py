@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from chaos.judge.findings import Anomaly, Findings
-from chaos.judge.ledger import NOWHERE, READ_AS_COMMITTED, REFUSED, Ledger, Places
+from chaos.judge.ledger import NOWHERE, READ_AS_COMMITTED, REFUSED, JudgedPlaces, Ledger
 from chaos.judge.promises import Promises
-from chaos.judge.transactions import NO_TRANSACTION, Fate, Transactions
+from chaos.judge.transactions import NO_TRANSACTION, Fate, JudgedTransactions
 
 
 class Copies:
     """The copies in a history. Copiers copy every record from the start of a partition."""
 
-    def __init__(self, ledger: Ledger, transactions: Transactions, promises: Promises) -> None:
+    def __init__(self, ledger: Ledger, transactions: JudgedTransactions, promises: Promises) -> None:
         self._ledger = ledger
         self._transactions = transactions
         self._promises = promises
 
-    def judge(self, findings: Findings, places: Places) -> None:
+    def judge(self, findings: Findings, places: JudgedPlaces) -> None:
         """Report records that have two committed copies in one topic, or lack a required copy."""
         ledger = self._ledger
         self._judge_twice(findings)

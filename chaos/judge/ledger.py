@@ -12,7 +12,7 @@ from typing import cast
 
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import ALTERED, Outcome, Polled, Read, Sent, Settled, Stored
-from chaos.judge.transactions import NO_TRANSACTION, Transactions
+from chaos.judge.transactions import NO_TRANSACTION, JudgedTransactions
 
 NOWHERE = -1
 EVERYWHERE = range(2**63)
@@ -70,7 +70,7 @@ class Stream:
         self.place = place
 
 
-class Run:
+class PolledRange:
     """Consecutive records of one partition within a poll."""
 
     __slots__ = ("numbers", "offsets", "place")
@@ -80,7 +80,7 @@ class Run:
         _, _, self.offsets, self.numbers = zip(*records, strict=True)
 
 
-class Places:
+class JudgedPlaces:
     """All partitions of a history."""
 
     def __init__(self) -> None:
@@ -104,21 +104,21 @@ class Places:
         for place in self._all.values():
             place.compacted |= place.topic == topic
 
-    def runs(self, records: Sequence[Read]) -> Iterator[Run]:
+    def runs(self, records: Sequence[Read]) -> Iterator[PolledRange]:
         """Split a poll's records at each change of partition."""
         start = 0
         for position in range(1, len(records)):
             if records[position][1] != records[start][1] or records[position][0] != records[start][0]:
-                yield Run(self.get(*records[start][:2]), records[start:position])
+                yield PolledRange(self.get(*records[start][:2]), records[start:position])
                 start = position
         if records:
-            yield Run(self.get(*records[start][:2]), records[start:])
+            yield PolledRange(self.get(*records[start][:2]), records[start:])
 
 
 class Ledger:
     """Columns of all sent records, updated by sends, delivery reports and reads."""
 
-    def __init__(self, places: Places, transactions: Transactions, findings: Findings) -> None:
+    def __init__(self, places: JudgedPlaces, transactions: JudgedTransactions, findings: Findings) -> None:
         self._places = places
         self._transactions = transactions
         self._findings = findings

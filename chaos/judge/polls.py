@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import Polled
-from chaos.judge.ledger import Place, Places, Run
+from chaos.judge.ledger import JudgedPlaces, Place, PolledRange
 
 VisibleOffsets = Callable[[Place, bool], list[int]]
 """The sorted offsets that a consumer must see in a partition: committed records only, or all."""
@@ -49,7 +49,7 @@ class _Gaps:
 class PollOrder:
     """Consumes all polls in order. A new assignment resets the client's positions."""
 
-    def __init__(self, places: Places, findings: Findings) -> None:
+    def __init__(self, places: JudgedPlaces, findings: Findings) -> None:
         self._places = places
         self._findings = findings
         self._positions: dict[str, _Position] = {}
@@ -65,7 +65,7 @@ class PollOrder:
         elif position.assignment != assignment:
             self._positions[client] = _Position(position.number, assignment)
 
-    def polled(self, poll: Polled, runs: list[Run]) -> None:
+    def polled(self, poll: Polled, runs: list[PolledRange]) -> None:
         """Check the start and the offset order of each run."""
         self.assigned(poll.client, poll.assignment)
         position = self._positions[poll.client]
@@ -83,7 +83,7 @@ class PollOrder:
             met = position.met.get(number) or offsets
             position.met[number] = range(min(met[0], *offsets), max(met[-1], *offsets) + 1)
 
-    def _look(self, poll: Polled, run: Run, before: int, internal: bool) -> None:
+    def _look(self, poll: Polled, run: PolledRange, before: int, internal: bool) -> None:
         for offset in run.offsets:
             if offset <= before:
                 kind = Anomaly.INTERNAL_NONMONOTONIC_POLL if internal else Anomaly.EXTERNAL_NONMONOTONIC_POLL

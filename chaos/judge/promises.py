@@ -15,13 +15,13 @@ from chaos.judge.ledger import (
     Place,
 )
 from chaos.judge.polls import PollOrder
-from chaos.judge.transactions import NO_TRANSACTION, Fate, Transactions
+from chaos.judge.transactions import NO_TRANSACTION, Fate, JudgedTransactions
 
 
 class Promises:
     """Judges the state of a history at one moment."""
 
-    def __init__(self, ledger: Ledger, transactions: Transactions, polls: PollOrder) -> None:
+    def __init__(self, ledger: Ledger, transactions: JudgedTransactions, polls: PollOrder) -> None:
         self._ledger = ledger
         self._transactions = transactions
         self._polls = polls

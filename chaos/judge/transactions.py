@@ -22,7 +22,7 @@ class Fate(Enum):
     """The commit was requested, but the response was lost or the client died first."""
 
 
-class Transaction:
+class JudgedTransaction:
     """One transaction: its outcome, its offset commits, and premature reads of its records."""
 
     __slots__ = ("asked", "client", "commits", "early", "ending", "seen", "told")
@@ -62,21 +62,21 @@ class Transaction:
         return self.fate is Fate.COMMITTED or (self.fate is Fate.UNDECIDED and self.seen)
 
 
-class Transactions:
+class JudgedTransactions:
     """All transactions of a history, by their number."""
 
     def __init__(self) -> None:
-        self._all: dict[int, Transaction] = {}
+        self._all: dict[int, JudgedTransaction] = {}
         self._reads_from: set[tuple[int, int]] = set()
 
-    def __iter__(self) -> Iterator[Transaction]:
+    def __iter__(self) -> Iterator[JudgedTransaction]:
         return iter(self._all.values())
 
-    def get(self, number: int) -> Transaction:
+    def get(self, number: int) -> JudgedTransaction:
         """Return transaction `number`, creating it on first use."""
         found = self._all.get(number)
         if found is None:
-            found = self._all[number] = Transaction()
+            found = self._all[number] = JudgedTransaction()
         return found
 
     def began(self, number: int, client: str) -> None:
@@ -90,7 +90,7 @@ class Transactions:
         if event.commit and transaction.asked is None:
             transaction.asked = event.at
 
-    def ended(self, event: Ended) -> Transaction:
+    def ended(self, event: Ended) -> JudgedTransaction:
         """Record a commit or abort response."""
         transaction = self.get(event.transaction)
         transaction.end(event)
@@ -125,7 +125,7 @@ class Transactions:
             findings.note(Anomaly.READ_CYCLE, "{} transactions read from each other: {}", len(circle), names)
 
     def _early(
-        self, findings: Findings, number: int, transaction: Transaction, record: int, reader: str
+        self, findings: Findings, number: int, transaction: JudgedTransaction, record: int, reader: str
     ) -> None:
         own = reader == transaction.client
         if own or transaction.asked is not None:

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from chaos.cluster.clients.administrators import REPLICAS
-from chaos.cluster.clients.clients import Client, LastReader, LastWriter, Surroundings, Writer
+from chaos.cluster.clients.clients import ClientSurroundings, LastReader, LastWriter, SimulatedClient, Writer
 from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess, is_the_worlds
 from chaos.cluster.machines.pace import longer_pauses
 from chaos.cluster.machines.shared_images import shared_images
 from chaos.cluster.metadata_truth import MetadataTruth
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import History, HistoryResult, outcome_of
+from chaos.cluster.simulation import ClusterHistory, ClusterResult, outcome_of
 from chaos.judge.anomalies import Judgement, check
 from chaos.operations.costly_work import costly_work
 from chaos.replication.invariants import ViolationError
@@ -48,7 +48,7 @@ FIRST_WRITER = 300
 START_BOUND = 30.0
 
 
-class OperationsHistory(History):
+class OperationsHistory(ClusterHistory):
     """A history with one operator action and no other faults."""
 
     def __init__(self, plan: Plan, *, printed: bool = False) -> None:
@@ -67,7 +67,7 @@ class OperationsHistory(History):
         }
 
     def run(self) -> Judgement:
-        """See `History`."""
+        """See `ClusterHistory`."""
         operation = self.plan.scenario.operation or operation_of(self.plan.seed)
         self.trace.note("operation", operation)
         with longer_pauses(), shared_images():
@@ -254,7 +254,7 @@ class SteadyWriter(Writer):
     longest_wait = 0.0
 
     async def work(self, cluster: Cluster) -> None:
-        """See `Client`."""
+        """See `SimulatedClient`."""
         async with IdempotentProducer(
             cluster, on_acknowledged=self._acknowledged, clock_ms=self.now_ms
         ) as producer:
@@ -267,17 +267,17 @@ class SteadyWriter(Writer):
                 await self.sleep_until(began + 0.2)
 
 
-class Operator(Client):
+class Operator(SimulatedClient):
     """Runs one administrative action."""
 
     def __init__(
-        self, surroundings: Surroundings, number: int, action: Callable[[Admin], Awaitable[object]]
+        self, surroundings: ClientSurroundings, number: int, action: Callable[[Admin], Awaitable[object]]
     ) -> None:
         super().__init__(surroundings, number)
         self._action = action
 
     async def work(self, cluster: Cluster) -> None:
-        """See `Client`."""
+        """See `SimulatedClient`."""
         await self._action(Admin(cluster, START_BOUND))
 
 
@@ -286,6 +286,6 @@ def operation_of(seed: int) -> str:
     return OPERATIONS[seed % len(OPERATIONS)]
 
 
-def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> ClusterResult:
     """As `chaos.cluster.simulation.run_history`."""
     return outcome_of(OperationsHistory(Plan(seed, scenario=scenario), printed=printed))

@@ -11,7 +11,7 @@ import cbor2
 
 from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.storage.journal import Journal
-from metadata.log import CommittedBatch, Leadership, Outcome
+from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 
 _RECORD = Struct(">QqQI")
 """Number of the proposal, its term, its offset, position of the record in it."""
@@ -35,7 +35,7 @@ class TracedProposal:
     records: tuple[bytes, ...]
 
 
-class Trace:
+class EventChecksum:
     """A running checksum of all events. Two runs of one seed must produce the same checksum."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class QuorumInvariants:
     """Watches all nodes of one history. Every method raises InvariantError."""
 
     def __init__(self) -> None:
-        self.trace = Trace()
+        self.trace = EventChecksum()
         self._truth: list[tuple[bytes, int]] = []
         """The record and term at each offset, as first delivered by any node."""
         self._checksums: list[int] = [0]
@@ -82,17 +82,17 @@ class QuorumInvariants:
         proposal = self._open[self._number] = TracedProposal(self._number, node_id, term, offset, records)
         return proposal
 
-    def answered(self, number: int, outcome: Outcome) -> None:
+    def answered(self, number: int, outcome: ProposalOutcome) -> None:
         """Check that a proposal's outcome is reported once and correctly."""
         proposal = self._open.pop(number, None)
         self._check(proposal is not None, f"proposal {number} was answered twice")
         assert proposal is not None
-        if outcome is Outcome.COMMITTED:
+        if outcome is ProposalOutcome.COMMITTED:
             self.acknowledged += 1
             end = proposal.offset + len(proposal.records)
             there = tuple(record for record, _ in self._truth[proposal.offset : end])
             self._check(there == proposal.records, f"acknowledged proposal {number} is not in the log")
-        elif outcome is Outcome.REJECTED:
+        elif outcome is ProposalOutcome.REJECTED:
             self._check(number not in self._landed, f"rejected proposal {number} is in the log")
             self._rejected.add(number)
 

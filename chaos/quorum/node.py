@@ -12,31 +12,31 @@ import cbor2
 
 from chaos.quorum.invariants import QuorumInvariants
 from chaos.simulation.disk import CuttableStorage, DiskConditions, SimulatedDisk
-from chaos.simulation.network import Network
+from chaos.simulation.network import SimulatedNetwork
 from chaos.simulation.virtual_time import Scheduler, Timer
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.links import RaftMessage
 from kraft.quorum.storage.stored import QuorumStore
-from metadata.log import CommittedBatch, Leadership, Outcome
+from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 
 DIRECTORY = "kraft"
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class QuorumWorld:
     """State shared by all nodes of one history."""
 
     scheduler: Scheduler
-    network: Network
+    network: SimulatedNetwork
     invariants: QuorumInvariants
     rng: random.Random
 
 
 class SimulatedLinks:
-    """`QuorumLinks` over a `Network`; messages go through CBOR, as they do between processes."""
+    """`QuorumLinks` over a `SimulatedNetwork`; messages go through CBOR, as they do between processes."""
 
-    def __init__(self, network: Network, node_id: int) -> None:
+    def __init__(self, network: SimulatedNetwork, node_id: int) -> None:
         self._network = network
         self._node_id = node_id
         self.on_connected: Callable[[int], None] = _ignore
@@ -63,7 +63,7 @@ def _ignore(*args: Any) -> None:
 class SimulatedNode:
     """A node that keeps its disk across crashes and gets a new driver. A paused node defers its events."""
 
-    def __init__(self, world: World, config: QuorumConfig, disk: DiskConditions) -> None:
+    def __init__(self, world: QuorumWorld, config: QuorumConfig, disk: DiskConditions) -> None:
         self._world = world
         self._config = config
         self.node_id = config.node_id
@@ -224,9 +224,9 @@ class SimulatedNode:
             self.speculative_offset = offset + len(proposal.records)
         self.do(partial(driver.propose, term, offset, proposal.records, partial(self._done, proposal.number)))
 
-    def _done(self, number: int, outcome: Outcome) -> None:
+    def _done(self, number: int, outcome: ProposalOutcome) -> None:
         self._world.invariants.answered(number, outcome)
-        if outcome is not Outcome.COMMITTED:
+        if outcome is not ProposalOutcome.COMMITTED:
             self.speculative_offset = None
 
 

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from chaos.quorum.invariants import InvariantError, QuorumInvariants
-from chaos.quorum.node import SimulatedNode, World
+from chaos.quorum.node import QuorumWorld, SimulatedNode
 from chaos.simulation.disk import DiskConditions
-from chaos.simulation.network import Network, NetworkConditions
+from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.virtual_time import Chances, EventQueue
 from kraft.quorum.config import QuorumConfig
@@ -31,11 +31,11 @@ SEESAW = {
     "length": 3.5,
     "propose": 0.02,
 }
-"""The climate in which `History._seesaw` is the only fault."""
+"""The climate in which `QuorumHistory._seesaw` is the only fault."""
 
 
 @dataclass(frozen=True, slots=True)
-class Climate:
+class QuorumClimate:
     """Fault rates: mean seconds between events of each kind (None: never), and their durations."""
 
     length: float
@@ -58,13 +58,13 @@ class Climate:
     """Fraction of proposals that are stale."""
 
 
-def draw_climate(rng: random.Random) -> Climate:
+def draw_climate(rng: random.Random) -> QuorumClimate:
     """Draw random fault rates: some kinds are disabled, others are very frequent."""
 
     def every(low: float, high: float, never: float) -> float | None:
         return None if rng.random() < never else rng.uniform(low, high)
 
-    climate = Climate(
+    climate = QuorumClimate(
         length=rng.uniform(1.5, 4.0),
         crash=every(0.3, 3.0, 0.2),
         power=rng.random(),
@@ -117,7 +117,7 @@ def draw_config(rng: random.Random, node_id: int, voters: tuple[int, ...]) -> Qu
     )
 
 
-class HistoryResult(NamedTuple):
+class QuorumResult(NamedTuple):
     """The result of a history."""
 
     seed: int
@@ -129,7 +129,7 @@ class HistoryResult(NamedTuple):
     snapshots_installed: int
 
 
-class History:
+class QuorumHistory:
     """One seed, from an empty disk to a mended quorum."""
 
     def __init__(self, seed: int, scenario: Scenario = RANDOM) -> None:
@@ -141,10 +141,10 @@ class History:
         self._climate = override(draw_climate(rng), scenario.climate)
         shape = override(draw_shape(rng), scenario.shape)
         conditions = NetworkConditions(latency=(0.0002, shape.latency), dead_after=shape.dead_after)
-        self._network = Network(self._queue, rng, conditions)
+        self._network = SimulatedNetwork(self._queue, rng, conditions)
         self.invariants = QuorumInvariants()
         self._network.on_send = self.invariants.sent
-        world = World(self._queue, self._network, self.invariants, rng)
+        world = QuorumWorld(self._queue, self._network, self.invariants, rng)
         voters = tuple(range(1, shape.voters + 1))
         self.nodes = [
             SimulatedNode(
@@ -306,10 +306,10 @@ class History:
                 return
         raise InvariantError(f"no progress in {CALM_BOUND} s after everything was mended")
 
-    def result(self, seed: int, problem: str | None) -> HistoryResult:
+    def result(self, seed: int, problem: str | None) -> QuorumResult:
         """Build the history's result."""
         counters = [node.driver.counters for node in self.nodes if node.driver is not None]
-        return HistoryResult(
+        return QuorumResult(
             seed,
             problem,
             self.invariants.trace.checksum,
@@ -319,9 +319,9 @@ class History:
         )
 
 
-def run_history(seed: int, scenario: Scenario = RANDOM) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM) -> QuorumResult:
     """Run one history. `problem` reports a violated invariant or a node's exception."""
-    history = History(seed, scenario)
+    history = QuorumHistory(seed, scenario)
     try:
         history.run()
     except (InvariantError, AssertionError, LookupError, ValueError, TypeError) as error:

@@ -1,7 +1,7 @@
 """One simulated broker: the real replication core, driven by events instead of asyncio.
 
-`Machine` holds the disk, which outlives a process. `BrokerProcess` is one incarnation: it registers, receives
-metadata, follows, leads and dies. It calls the cores as `kraft.broker` does, in the same order.
+`BrokerMachine` holds the disk, which outlives a process. `BrokerProcess` is one incarnation: it registers,
+receives metadata, follows, leads and dies. It calls the cores as `kraft.broker` does, in the same order.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 from uuid import UUID
 
-from chaos.replication.fetching import FetchServer, FollowerLoops
-from chaos.replication.process import Surroundings
-from chaos.replication.upkeep import IsrUpdates, Syncs
+from chaos.replication.fetching import ModelFetchServer, ModelFollowerLoops
+from chaos.replication.process import BrokerSurroundings
+from chaos.replication.upkeep import ModelIsrUpdates, Syncs
 from chaos.replication.world import ControllerNode, Links, SimulatedSettings
 from chaos.simulation.batches import corrupt, stored_batches
 from chaos.simulation.trace import Trace
@@ -54,7 +54,7 @@ def _nothing(*args: object) -> None:
     del args
 
 
-class Cluster(Surroundings):
+class BrokerEnvironment(BrokerSurroundings):
     """A broker's environment. Machines restart a dead process after `mean_down` seconds."""
 
     def __init__(
@@ -70,7 +70,7 @@ class Cluster(Surroundings):
         super().__init__(queue, rng, links, controller, settings)
         self.trace = trace
         self.mean_down = mean_down
-        self.machines: dict[int, Machine] = {}
+        self.machines: dict[int, BrokerMachine] = {}
         self.invariants: ReplicationInvariants
 
     def process(self, broker_id: int) -> BrokerProcess | None:
@@ -78,30 +78,30 @@ class Cluster(Surroundings):
         machine = self.machines.get(broker_id)
         return None if machine is None else machine.process
 
-    def server(self, broker_id: int) -> FetchServer | None:
+    def server(self, broker_id: int) -> ModelFetchServer | None:
         """The fetch server of a broker's live process."""
         process = self.process(broker_id)
         return None if process is None else process.serving
 
     @property
     def image(self) -> MetadataImage:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         return self.controller.image
 
     def replica(self, broker_id: int, key: TopicIdPartition) -> LocalReplica | None:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         process = self.process(broker_id)
         return None if process is None else process.replicas.by_key(key)
 
     def lost_power(self, broker_id: int, incarnation: UUID) -> bool:
-        """See `ClusterView`."""
+        """See `CheckedCluster`."""
         return self.machines[broker_id].lossy_incarnation == incarnation
 
 
-class Machine:
+class BrokerMachine:
     """A broker's disk, and the process on it, if one runs."""
 
-    def __init__(self, broker_id: int, cluster: Cluster) -> None:
+    def __init__(self, broker_id: int, cluster: BrokerEnvironment) -> None:
         self.broker_id = broker_id
         self.cluster = cluster
         self.replace_disk()
@@ -176,7 +176,7 @@ class Machine:
 class BrokerProcess:
     """One incarnation of a broker."""
 
-    def __init__(self, machine: Machine, incarnation: UUID) -> None:
+    def __init__(self, machine: BrokerMachine, incarnation: UUID) -> None:
         self.machine = machine
         self.cluster = machine.cluster
         self.broker_id = machine.broker_id
@@ -196,9 +196,9 @@ class BrokerProcess:
         self.replicas = Replicas(
             self.broker_id, self.directories, self.cluster.settings, self.outbox, self._fetcher_changed
         )
-        self.following = FollowerLoops(self, self.cluster.server)
-        self.serving = FetchServer(self)
-        self._isr_updates = IsrUpdates(self)
+        self.following = ModelFollowerLoops(self, self.cluster.server)
+        self.serving = ModelFetchServer(self)
+        self._isr_updates = ModelIsrUpdates(self)
         self._syncs = Syncs(self)
 
     @property
@@ -307,7 +307,7 @@ class BrokerProcess:
     # Metadata.
 
     def image_arrived(self, image: MetadataImage) -> None:
-        """See `Subscriber`."""
+        """See `MetadataSubscriber`."""
         self.enter(self._take_image, image)
 
     def _take_image(self, image: MetadataImage) -> None:

@@ -15,7 +15,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from replication.partition import LocalReplica
 
 if TYPE_CHECKING:
-    from chaos.replication.broker import BrokerProcess, Cluster
+    from chaos.replication.broker import BrokerEnvironment, BrokerProcess
 
 ALL = -1
 LEADER_ONLY = 1
@@ -100,12 +100,12 @@ def produce(
         answer(Produced(ErrorCode.NONE, appended.first_offset))
 
 
-class Producer:
+class ModelProducer:
     """Writes `total` batches to one partition: with acks=all as an idempotent producer, else without a
     sequence."""
 
     def __init__(
-        self, cluster: Cluster, client_id: int, key: TopicIdPartition, acks: int, total: int
+        self, cluster: BrokerEnvironment, client_id: int, key: TopicIdPartition, acks: int, total: int
     ) -> None:
         self._cluster = cluster
         self._client_id = client_id
@@ -204,7 +204,7 @@ class Producer:
         self._pump()
 
 
-def believed_leader(cluster: Cluster, index: int) -> int:
+def believed_leader(cluster: BrokerEnvironment, index: int) -> int:
     """The leader according to some broker's possibly stale metadata."""
     rng = cluster.rng
     asked = cluster.process(rng.randint(1, len(cluster.machines)))
@@ -215,10 +215,10 @@ def believed_leader(cluster: Cluster, index: int) -> int:
     return partition.leader
 
 
-class Consumer:
+class ModelConsumer:
     """Reads one partition from its start and occasionally requests its end offset."""
 
-    def __init__(self, cluster: Cluster, client_id: int, key: TopicIdPartition) -> None:
+    def __init__(self, cluster: BrokerEnvironment, client_id: int, key: TopicIdPartition) -> None:
         self._cluster = cluster
         self._client_id = client_id
         self._key = key

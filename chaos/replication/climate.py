@@ -5,11 +5,11 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from chaos.replication.world import Shape
+from chaos.replication.world import ReplicationShape
 
 
 @dataclass(frozen=True, slots=True)
-class Climate:
+class ReplicationClimate:
     """Fault rates: mean seconds between events of each kind (None: never), and their durations."""
 
     length: float
@@ -35,13 +35,13 @@ class Climate:
     """The topic is deleted, and created again under the same name."""
 
 
-def draw_climate(rng: random.Random) -> Climate:
+def draw_climate(rng: random.Random) -> ReplicationClimate:
     """Draw random fault rates: some kinds are disabled, others are very frequent."""
 
     def every(low: float, high: float, never: float) -> float | None:
         return None if rng.random() < never else rng.uniform(low, high)
 
-    return Climate(
+    return ReplicationClimate(
         length=rng.uniform(2.0, 5.0),
         crash=every(0.3, 3.0, 0.2),
         power=rng.random(),
@@ -63,11 +63,11 @@ def draw_climate(rng: random.Random) -> Climate:
     )
 
 
-def draw_shape(rng: random.Random) -> Shape:
+def draw_shape(rng: random.Random) -> ReplicationShape:
     """Draw a random cluster shape."""
     brokers = rng.choice((3, 3, 3, 4, 5))
     replicas = min(brokers, rng.choice((2, 3, 3, 3, 4)))
-    return Shape(
+    return ReplicationShape(
         brokers=brokers,
         replicas=replicas,
         partitions=rng.choice((1, 1, 2)),

@@ -35,13 +35,13 @@ class _Loop:
         self.timer: Timer | None = None
 
 
-class FollowerLoops:
+class ModelFollowerLoops:
     """Keeps one fetch in flight to each leader that this broker follows.
 
     `server` looks up a live broker's fetch server.
     """
 
-    def __init__(self, process: Process, server: Callable[[int], FetchServer | None]) -> None:
+    def __init__(self, process: Process, server: Callable[[int], ModelFetchServer | None]) -> None:
         self._process = process
         self._server = server
         self._loops: dict[int, _Loop] = {}
@@ -141,7 +141,7 @@ class FollowerLoops:
         self._ask(loop)
 
 
-class FetchServer:
+class ModelFetchServer:
     """Answers the followers of the partitions that this broker leads."""
 
     def __init__(self, process: Process) -> None:

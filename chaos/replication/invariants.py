@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Protocol
 from uuid import UUID
 
-from chaos.replication.known_logs import Batch, Shadow, Truth, peek
+from chaos.replication.known_logs import KnownBatch, Shadow, Truth, peek
 from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.header import headers
@@ -23,7 +23,7 @@ from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 
-class ClusterView(Protocol):
+class CheckedCluster(Protocol):
     """Cluster state that the invariants need besides the changed partition."""
 
     @property
@@ -44,7 +44,7 @@ class ViolationError(Exception):
 class ReplicationInvariants:
     """Checks every process after each of its events, and every controller image."""
 
-    def __init__(self, view: ClusterView, trace: Trace) -> None:
+    def __init__(self, view: CheckedCluster, trace: Trace) -> None:
         self._view = view
         self._trace = trace
         self._truths: dict[TopicIdPartition, Truth] = {}
@@ -104,7 +104,7 @@ class ReplicationInvariants:
             return position
         number = truth.holding(position)
         for _, header in headers(read.records.bytes()):
-            if number >= len(truth.batches) or truth.batches[number] != Batch.of(header):
+            if number >= len(truth.batches) or truth.batches[number] != KnownBatch.of(header):
                 raise ViolationError(f"{header} was read from {partition!r} and is not what was committed")
             number += 1
             position = header.next_offset
@@ -197,7 +197,7 @@ class ReplicationInvariants:
             raise ViolationError(f"{broker_id} has nothing at {seen} in a log up to {end}: {partition!r}")
         return True
 
-    def _damaged(self, key: TopicIdPartition, offset: int) -> list[Batch]:
+    def _damaged(self, key: TopicIdPartition, offset: int) -> list[KnownBatch]:
         """The committed batch, if any, that belongs at an unreadable offset. Other replicas have it."""
         truth = self._truth(key)
         number = truth.holding(offset)

@@ -15,7 +15,7 @@ from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
 
-class Batch(NamedTuple):
+class KnownBatch(NamedTuple):
     """The identifying fields of a batch."""
 
     base: int
@@ -28,8 +28,8 @@ class Batch(NamedTuple):
     records: int
 
     @classmethod
-    def of(cls, header: BatchHeader) -> Batch:
-        """Build a `Batch` from its header."""
+    def of(cls, header: BatchHeader) -> KnownBatch:
+        """Build a `KnownBatch` from its header."""
         return cls(
             header.base_offset,
             header.next_offset,
@@ -59,7 +59,7 @@ class Shadow:
 
     def __init__(self, partition: LocalReplica) -> None:
         self.partition = partition
-        self.batches: list[Batch] = []
+        self.batches: list[KnownBatch] = []
         self.epochs: dict[int, int] = {}
         self.end = 0
         self.high_watermark = -1
@@ -81,7 +81,7 @@ class Shadow:
             or log.latest_epoch != self.epoch
         )
 
-    def has(self, batch: Batch) -> bool:
+    def has(self, batch: KnownBatch) -> bool:
         return self.epochs.get(batch.base) == batch.epoch
 
     def cut(self, end: int) -> None:
@@ -90,7 +90,7 @@ class Shadow:
             del self.epochs[self.batches.pop().base]
         self.end = self.batches[-1].next_offset if self.batches else 0
 
-    def ending_at(self, offset: int) -> Batch | None:
+    def ending_at(self, offset: int) -> KnownBatch | None:
         """The batch that ends at `offset`."""
         number = bisect_right(self.batches, offset, key=lambda batch: batch.next_offset) - 1
         if number >= 0 and self.batches[number].next_offset == offset:
@@ -103,7 +103,7 @@ class Truth:
 
     def __init__(self, key: TopicIdPartition) -> None:
         self.topic_id = UUID(bytes=key[0])
-        self.batches: list[Batch] = []
+        self.batches: list[KnownBatch] = []
         self.end = 0
         self.sequences: dict[int, tuple[int, int]] = {}
         """Each producer's latest epoch and next expected sequence number."""
@@ -117,7 +117,7 @@ class Truth:
         return bisect_right(self.batches, offset, key=lambda batch: batch.next_offset)
 
 
-def peek(log: Log, offset: int, end: int) -> list[Batch] | None:
+def peek(log: Log, offset: int, end: int) -> list[KnownBatch] | None:
     """Read batches from `offset` without side effects on the log; None if they are corrupt."""
     integrity = log.integrity
     doubts = {file: copy(doubt) for file, doubt in integrity.doubts.items()}
@@ -128,4 +128,4 @@ def peek(log: Log, offset: int, end: int) -> list[Batch] | None:
         return None
     finally:
         integrity.doubts, integrity.damaged = doubts, damaged
-    return [Batch.of(header) for _, header in headers(content)]
+    return [KnownBatch.of(header) for _, header in headers(content)]

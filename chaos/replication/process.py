@@ -17,7 +17,7 @@ from replication.replicas import Replicas
 
 
 @dataclass(eq=False)
-class Surroundings:
+class BrokerSurroundings:
     """Time, randomness, network, controller and topic, shared by all brokers of one history."""
 
     queue: EventQueue
@@ -39,7 +39,7 @@ class Process(Protocol):
     """Seconds added to every sync."""
 
     @property
-    def cluster(self) -> Surroundings: ...
+    def cluster(self) -> BrokerSurroundings: ...
 
     @property
     def now(self) -> float: ...

@@ -12,8 +12,8 @@ from itertools import count
 from typing import NamedTuple
 from uuid import UUID
 
-from chaos.replication.broker import Cluster, Machine
-from chaos.replication.clients import ALL, LEADER_ONLY, Consumer, Producer
+from chaos.replication.broker import BrokerEnvironment, BrokerMachine
+from chaos.replication.clients import ALL, LEADER_ONLY, ModelConsumer, ModelProducer
 from chaos.replication.climate import draw_climate, draw_shape
 from chaos.replication.invariants import ReplicationInvariants, ViolationError
 from chaos.replication.world import (
@@ -39,7 +39,7 @@ DISK_STALLS = (0.0, 0.1, 0.5, 2.0)
 """Seconds added to every sync of a slow disk."""
 
 
-class HistoryResult(NamedTuple):
+class ReplicationResult(NamedTuple):
     """The result of a history."""
 
     seed: int
@@ -50,7 +50,7 @@ class HistoryResult(NamedTuple):
     events: int
 
 
-class History:
+class ReplicationHistory:
     """One seed, from empty disks to equal logs."""
 
     def __init__(self, seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> None:
@@ -65,15 +65,17 @@ class History:
         links = Links(self._queue, rng, self._shape.latency, self._shape.loss)
         controller = ControllerNode(self._queue, rng, links, self._shape)
         settings = SimulatedSettings(self._shape)
-        self._cluster = Cluster(self._queue, rng, links, controller, settings, self.trace, self._climate.down)
+        self._cluster = BrokerEnvironment(
+            self._queue, rng, links, controller, settings, self.trace, self._climate.down
+        )
         self.invariants = self._cluster.invariants = ReplicationInvariants(self._cluster, self.trace)
         for broker_id in range(1, self._shape.brokers + 1):
-            self._cluster.machines[broker_id] = Machine(broker_id, self._cluster)
+            self._cluster.machines[broker_id] = BrokerMachine(broker_id, self._cluster)
         controller.on_image = self.invariants.image_changed
         self._mourning = Mourning(self._shape.min_isr, lambda: self._cluster.image, self._running)
         self._client_ids = count(FIRST_CLIENT)
-        self._producers: list[Producer] = []
-        self._consumers: list[Consumer] = []
+        self._producers: list[ModelProducer] = []
+        self._consumers: list[ModelConsumer] = []
 
     def run(self) -> None:
         """Raises ViolationError, or whatever a core raises."""
@@ -110,7 +112,7 @@ class History:
         self._cluster.controller.create_topic()
 
     @property
-    def _machines(self) -> list[Machine]:
+    def _machines(self) -> list[BrokerMachine]:
         return list(self._cluster.machines.values())
 
     def _step(self, until: float) -> bool:
@@ -130,8 +132,10 @@ class History:
             key = (topic.topic_id.bytes, index)
             for acks in (ALL, ALL, LEADER_ONLY):
                 batches = self._rng.randint(5, 20)
-                self._producers.append(Producer(self._cluster, next(self._client_ids), key, acks, batches))
-            self._consumers.append(Consumer(self._cluster, next(self._client_ids), key))
+                self._producers.append(
+                    ModelProducer(self._cluster, next(self._client_ids), key, acks, batches)
+                )
+            self._consumers.append(ModelConsumer(self._cluster, next(self._client_ids), key))
         begins = [each.begin for each in self._producers] + [each.begin for each in self._consumers]
         for begin in begins:
             self._queue.call_at(self._queue.time() + self._rng.random(), begin)
@@ -199,7 +203,7 @@ class History:
             process.disk_stall = self._rng.choice(DISK_STALLS)
             self.trace.note("slow-disk", process.broker_id, process.disk_stall)
 
-    def _expendable_machine(self) -> Machine | None:
+    def _expendable_machine(self) -> BrokerMachine | None:
         """A machine that may lose data. No other machine fails until it has caught up."""
         machine = self._rng.choice(self._machines)
         if (
@@ -272,9 +276,9 @@ class History:
         return [*waiting, *problems(self._cluster, self.invariants)]
 
 
-def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> HistoryResult:
+def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False) -> ReplicationResult:
     """Run one history. `problem` reports a violated invariant or a core's exception."""
-    history = History(seed, scenario, printed=printed)
+    history = ReplicationHistory(seed, scenario, printed=printed)
     problem = None
     try:
         history.run()
@@ -292,4 +296,4 @@ def run_history(seed: int, scenario: Scenario = RANDOM, *, printed: bool = False
             raise
         problem = f"{type(error).__name__}: {error}"
     checksum, acknowledged = history.trace.checksum, history.invariants.acknowledgements
-    return HistoryResult(seed, problem, checksum, acknowledged, history.events)
+    return ReplicationResult(seed, problem, checksum, acknowledged, history.events)

@@ -24,7 +24,7 @@ SYNC_TAKES = 0.3
 Changes = list[tuple[LocalReplica, IsrChange]]
 
 
-class IsrUpdates:
+class ModelIsrUpdates:
     """Mirrors `kraft.broker.peers.isr_updates` without asyncio. One request is in flight at a time."""
 
     def __init__(self, process: Process) -> None:

@@ -45,7 +45,7 @@ MAX_MESSAGE_BYTES = 300
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class ReplicationShape:
     """The cluster of one history: broker count, topic settings and network latency (seconds)."""
 
     brokers: int
@@ -144,7 +144,7 @@ def _nothing(*args: object) -> None:
     del args
 
 
-class Subscriber(Protocol):
+class MetadataSubscriber(Protocol):
     """A broker process that receives metadata."""
 
     broker_id: int
@@ -161,7 +161,7 @@ Answered = Callable[[Reply | KafkaError], object]
 class ControllerNode:
     """The active controller on the network, and the delivery of its images."""
 
-    def __init__(self, queue: EventQueue, rng: random.Random, links: Links, shape: Shape) -> None:
+    def __init__(self, queue: EventQueue, rng: random.Random, links: Links, shape: ReplicationShape) -> None:
         self._queue = queue
         self._rng = rng
         self._links = links
@@ -170,8 +170,8 @@ class ControllerNode:
         config = ControllerConfig("cluster", session_timeout=SESSION_TIMEOUT, leader_balance_interval=2.0)
         self._controller = InstantController(config, rng, queue.time(), self._changed)
         self._images: list[MetadataImage] = [self._controller.image]
-        self._fed: dict[Subscriber, int] = {}
-        self._feeding: set[Subscriber] = set()
+        self._fed: dict[MetadataSubscriber, int] = {}
+        self._feeding: set[MetadataSubscriber] = set()
         self.lagging: set[int] = set()
         """Brokers that receive no metadata, although their requests are answered."""
 
@@ -236,7 +236,7 @@ class ControllerNode:
 
     # Metadata delivery to brokers.
 
-    def subscribe(self, process: Subscriber) -> None:
+    def subscribe(self, process: MetadataSubscriber) -> None:
         """Deliver images to a process for as long as it lives."""
         self._fed[process] = 0
         self._feed_later(process, self._links.delay())
@@ -253,12 +253,12 @@ class ControllerNode:
             return 1.5 * self._rng.random()
         return self._links.delay()
 
-    def _feed_later(self, process: Subscriber, delay: float) -> None:
+    def _feed_later(self, process: MetadataSubscriber, delay: float) -> None:
         if process not in self._feeding:
             self._feeding.add(process)
             self._queue.call_at(self._queue.time() + delay, self._feed, process)
 
-    def _feed(self, process: Subscriber) -> None:
+    def _feed(self, process: MetadataSubscriber) -> None:
         self._feeding.discard(process)
         if not process.alive:
             self._fed.pop(process, None)
@@ -282,7 +282,7 @@ class ControllerNode:
 class SimulatedSettings:
     """Implements `replication.replicas.TopicSettings` for the single topic."""
 
-    shape: Shape
+    shape: ReplicationShape
     log: LogConfig = field(init=False)
     _replication: dict[str, ReplicationSettings] = field(init=False, default_factory=dict)
 

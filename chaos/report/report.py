@@ -53,7 +53,7 @@ class Unavailability(NamedTuple):
     text: str = ""
 
 
-class Election(NamedTuple):
+class ReportedElection(NamedTuple):
     """A leader change. `what` is "controller", "partition" or "coordinator"."""
 
     at: float
@@ -80,7 +80,7 @@ class RunRecord:
     rates: Sequence[Rates] = ()
     latencies: Sequence[Latency] = ()
     unavailable: Sequence[Unavailability] = ()
-    elections: Sequence[Election] = ()
+    elections: Sequence[ReportedElection] = ()
     judgement: Judgement | None = None
     interrupted: str | None = None
     complaints: Sequence[str] = ()

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from chaos.replication.invariants import ClusterView, ReplicationInvariants
+from chaos.replication.invariants import CheckedCluster, ReplicationInvariants
 from replication.leader import LeaderRole
 
 
-def problems(view: ClusterView, invariants: ReplicationInvariants) -> Iterator[str]:
+def problems(view: CheckedCluster, invariants: ReplicationInvariants) -> Iterator[str]:
     """Reasons why the replicas have not converged; empty if they have."""
     for entry in view.image.topics.partitions():
         name = f"{entry.topic.name}-{entry.number}"

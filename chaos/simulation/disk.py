@@ -12,7 +12,7 @@ from chaos.simulation.virtual_time import Randomness, Scheduler
 from logstore.disk.memory import MemoryStorage
 from logstore.disk.storage import StorageError
 
-Work = Callable[[], None]
+DiskJob = Callable[[], None]
 Done = Callable[[StorageError | None], None]
 
 
@@ -105,7 +105,7 @@ class DiskConditions:
 
 @dataclass(slots=True)
 class _Job:
-    work: Work
+    work: DiskJob
     done: Done
     begun: bool = False
     error: StorageError | None = None
@@ -127,7 +127,7 @@ class SimulatedDisk:
         self._jobs: deque[_Job] = deque()
         self._lifetime = 0
 
-    def run(self, work: Work, done: Done) -> None:
+    def run(self, work: DiskJob, done: Done) -> None:
         """Do `work` later, then call `done`."""
         self._jobs.append(_Job(work, done))
         if len(self._jobs) == 1:

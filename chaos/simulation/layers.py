@@ -33,7 +33,7 @@ WORTH_GATHERING = 16
 """Histories per process needed to repay the 0.1 s spent on setting up huge pages."""
 
 
-class Outcome(Protocol):
+class LayerResult(Protocol):
     """The result of a history."""
 
     @property
@@ -52,7 +52,7 @@ class Layer:
     """One simulation and the bugs that it has to find."""
 
     what: str
-    run: Callable[[int, Scenario], Outcome]
+    run: Callable[[int, Scenario], LayerResult]
     mutants: Mapping[str, Mutant]
     heavy: bool = False
     """Whether histories are long enough to benefit from `kraft.process.huge_pages`."""
@@ -77,12 +77,12 @@ LAYERS: Mapping[str, Layer] = {
 
 def run_seeds(
     layer: str, first: int, count: int, jobs: int, scenario: Scenario = RANDOM
-) -> Iterator[Outcome]:
+) -> Iterator[LayerResult]:
     """Run `count` seeds from `first` in worker processes; yield the results in seed order."""
     yield from _run(layer, None, scenario, first, count, jobs)
 
 
-def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> Outcome | None:
+def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> LayerResult | None:
     """The first of these seeds that fails while a bug is planted; None if all pass. Raises MisfitError."""
     for outcome in _run(layer, mutant, LAYERS[layer].mutants[mutant].scenario, first, count, jobs):
         if outcome.problem is not None:
@@ -96,7 +96,7 @@ def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> Outcome 
 
 def _run(
     layer: str, mutant: str | None, scenario: Scenario, first: int, count: int, jobs: int
-) -> Iterator[Outcome]:
+) -> Iterator[LayerResult]:
     size = max(1, min(CHUNK, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
     with multiprocessing.get_context("fork").Pool(jobs, _settle, maxtasksperchild=1) as pool:
@@ -104,7 +104,7 @@ def _run(
             yield from outcomes
 
 
-def run_plan_aside(plan: Plan) -> simulation.HistoryResult:
+def run_plan_aside(plan: Plan) -> simulation.ClusterResult:
     """Run one history of the cluster in a process of its own."""
     with multiprocessing.get_context("fork").Pool(1, _settle) as pool:
         return pool.apply(simulation.run_plan, (plan,))
@@ -127,7 +127,7 @@ def _unheard(_: object) -> None:
     """See `leave_the_dead_alone`."""
 
 
-def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range) -> list[Outcome]:
+def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range) -> list[LayerResult]:
     """Run the seeds. With a mutant, stop at the first failing history."""
     definition = LAYERS[layer]
     if mutant is None and definition.heavy and len(seeds) >= WORTH_GATHERING:

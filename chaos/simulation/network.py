@@ -25,7 +25,7 @@ class NetworkConditions:
     dead_after: float = 3.0
 
 
-class Endpoint(Protocol):
+class NetworkNode(Protocol):
     """A node on the network."""
 
     def connected(self, peer: int) -> None: ...
@@ -50,19 +50,19 @@ class _Link:
     """Messages buffered until the cut is healed."""
 
 
-class Network:
+class SimulatedNetwork:
     """A full mesh of the joined nodes, except for cut links."""
 
     def __init__(self, scheduler: Scheduler, rng: Randomness, conditions: NetworkConditions) -> None:
         self._scheduler = scheduler
         self._rng = rng
         self.conditions = conditions
-        self._endpoints: dict[int, Endpoint] = {}
+        self._endpoints: dict[int, NetworkNode] = {}
         self._links: dict[Direction, _Link] = {}
         self._cut: set[Direction] = set()
         self.on_send: Callable[[int, int, Any], None] = lambda *_: None
 
-    def join(self, node: int, endpoint: Endpoint) -> None:
+    def join(self, node: int, endpoint: NetworkNode) -> None:
         """Bring a node up; links to and from it open after a moment."""
         self._endpoints[node] = endpoint
         for peer in sorted(self._endpoints):
@@ -154,7 +154,7 @@ class Network:
             self._later(self.conditions.notice, self._closed, self._endpoints[sender], sender, receiver)
         self._dial_later(direction)
 
-    def _closed(self, endpoint: Endpoint, sender: int, receiver: int) -> None:
+    def _closed(self, endpoint: NetworkNode, sender: int, receiver: int) -> None:
         if self._endpoints.get(sender) is endpoint:
             endpoint.disconnected(receiver)
 

@@ -27,7 +27,7 @@ noun = Noun()
 
 _ADD = "kraft context add local --bootstrap-server localhost:9092"
 _NAME = typer.Argument(help="The context's name", autocompletion=complete_contexts)
-Address = Annotated[
+AddressOption = Annotated[
     str | None, typer.Option("--bootstrap-server", "-b", metavar="HOST:PORT", help="Brokers, comma-separated")
 ]
 SettingsFile = Annotated[
@@ -110,7 +110,7 @@ async def describe(session: Invocation, name: Annotated[str | None, _NAME] = Non
 async def add(
     session: Invocation,
     name: Annotated[str, typer.Argument(help="The new context's name")],
-    bootstrap_server: Address = None,
+    bootstrap_server: AddressOption = None,
     command_config: SettingsFile = None,
     client_settings: Settings = None,
     ask_password: AskPassword = False,
@@ -143,7 +143,7 @@ async def add(
 async def alter(
     session: Invocation,
     name: Annotated[str, _NAME],
-    bootstrap_server: Address = None,
+    bootstrap_server: AddressOption = None,
     command_config: SettingsFile = None,
     client_settings: Settings = None,
     unset: Annotated[
@@ -211,7 +211,7 @@ async def import_(
     name: Annotated[
         str | None, typer.Option(help="The context's name (default: the profile's or the file's)")
     ] = None,
-    bootstrap_server: Address = None,
+    bootstrap_server: AddressOption = None,
     colour: Marking = None,
     protected: Protected = None,
     overwrite: Annotated[

@@ -12,10 +12,10 @@ from cli.frame.connection import assignments as assignments  # noqa: PLC0414
 from cli.frame.help import CONNECTION_SECTION
 from cli.terminal.documents import OutputFormat
 
-TopicName = Annotated[
+TopicArgument = Annotated[
     str, typer.Argument(metavar="TOPIC", help="The topic's name", autocompletion=complete_topics)
 ]
-GroupName = Annotated[
+GroupArgument = Annotated[
     str, typer.Argument(metavar="GROUP", help="The group's id", autocompletion=complete_groups)
 ]
 Execute = Annotated[bool, typer.Option("--execute", help="Make the change instead of showing a preview")]

@@ -13,7 +13,7 @@ import msgspec
 
 from metadata.controller.commands.all_commands import Reply
 from metadata.controller.controller import Deciding
-from metadata.log import MetadataLog, Outcome
+from metadata.log import MetadataLog, ProposalOutcome
 
 MAX_RECORDS_PER_PROPOSAL = 2000
 MAX_BYTES_IN_LOG = 8 * 1024 * 1024
@@ -55,7 +55,7 @@ class CommitTimes(msgspec.Struct):
     seconds: float = 0.0
 
 
-Settled = Callable[[Outcome, Sequence[EncodedStep]], None]
+Settled = Callable[[ProposalOutcome, Sequence[EncodedStep]], None]
 
 
 class Pipeline:
@@ -130,12 +130,12 @@ class Pipeline:
             self._last.decided += share
         else:
             self._forget(share)
-            self._settled(Outcome.COMMITTED, share)
+            self._settled(ProposalOutcome.COMMITTED, share)
 
-    def _done(self, proposal: _Proposal, outcome: Outcome) -> None:
+    def _done(self, proposal: _Proposal, outcome: ProposalOutcome) -> None:
         if self._last is proposal:
             self._last = None
-        if outcome is Outcome.COMMITTED:
+        if outcome is ProposalOutcome.COMMITTED:
             self._times.count += 1
             self._times.seconds += self._times.now() - proposal.proposed_at
         self._in_log -= 1

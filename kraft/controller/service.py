@@ -38,7 +38,7 @@ from metadata.controller.controller import Controller
 from metadata.controller.decision import ControllerConfig
 from metadata.image import MetadataImage
 from metadata.loader import MetadataLoader
-from metadata.log import CommittedBatch, Leadership, MetadataLog, Outcome, batch_bytes
+from metadata.log import CommittedBatch, Leadership, MetadataLog, ProposalOutcome, batch_bytes
 from metadata.records import MetadataRecord
 from metadata.replay import replay
 from metadata.serde import MAX_RECORD_BYTES, encode_record
@@ -310,9 +310,9 @@ class ControllerService:
         elif not future.done():
             future.set_result(decided.reply)
 
-    def _settled(self, state: _Active, outcome: Outcome, share: Sequence[EncodedStep]) -> None:
+    def _settled(self, state: _Active, outcome: ProposalOutcome, share: Sequence[EncodedStep]) -> None:
         """Handle the outcome of a proposal."""
-        if outcome is Outcome.COMMITTED:
+        if outcome is ProposalOutcome.COMMITTED:
             for decided in share:
                 self._committed(state, decided)
         else:
@@ -321,7 +321,7 @@ class ControllerService:
                 self._give_up(decided.command, self.not_active())
         self._begin_again(state)
 
-    def _void(self, state: _Active, outcome: Outcome) -> None:
+    def _void(self, state: _Active, outcome: ProposalOutcome) -> None:
         """Invalidate all decisions that depend on a lost proposal."""
         if self._state is state:
             self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)

@@ -26,9 +26,9 @@ from kraft.quorum.storage.compaction import RaftLogCompaction
 from kraft.quorum.storage.disk import DiskWorker
 from kraft.quorum.storage.journal import Journal
 from kraft.quorum.storage.stored import QuorumStore
-from metadata.log import CommittedBatch, Leadership, MetadataLogListener, Outcome
+from metadata.log import CommittedBatch, Leadership, MetadataLogListener, ProposalOutcome
 
-Event = Callable[[], None]
+QueuedCall = Callable[[], None]
 _TICK = 1e-6
 """pysyncobj acts when a deadline lies in the past, not when it is reached."""
 
@@ -85,7 +85,7 @@ class QuorumDriver:
         self._proposals = Proposals(config.max_pending_proposals, config.max_pending_bytes)
         self._leadership = Leadership(self._raft.term, None)
         self._leading: int | None = None
-        self._events: deque[Event] = deque()
+        self._events: deque[QueuedCall] = deque()
         self._notices: deque[Callable[[], None]] = deque()
         self._inside = False
         self._stopped = False
@@ -117,7 +117,7 @@ class QuorumDriver:
         leading = None if self._stopped else self.leading_term
         accepted = guard.accepts_proposal(term, leading) and len(command) < self._config.max_entry_bytes
         if not (accepted and self._proposals.queue(proposal)):
-            self._notices.append(partial(done, Outcome.REJECTED))
+            self._notices.append(partial(done, ProposalOutcome.REJECTED))
         if not self._inside:
             self.on_reschedule()
 
@@ -225,7 +225,7 @@ class QuorumDriver:
 
     # Events, one at a time.
 
-    def _handle(self, event: Event) -> None:
+    def _handle(self, event: QueuedCall) -> None:
         if self._stopped:
             return
         self._events.append(event)
@@ -329,7 +329,7 @@ class QuorumDriver:
             if guard.accepts_proposal(proposal.term, leading):
                 accepted.append(proposal)
             else:
-                self._notices.append(self._proposals.forget(proposal, Outcome.REJECTED).tell)
+                self._notices.append(self._proposals.forget(proposal, ProposalOutcome.REJECTED).tell)
         if accepted:
             first = self._raft.append([proposal.command for proposal in accepted])
             for index, proposal in enumerate(accepted, first):
@@ -338,14 +338,14 @@ class QuorumDriver:
 
     def apply_entry(self, index: int, term: int, command: bytes) -> None:
         """Called by pysyncobj for each committed entry, in order."""
-        outcome = Outcome.REJECTED
+        outcome = ProposalOutcome.REJECTED
         batch = decode_batch(command)
         if batch is not None:
             if guard.lands(batch.term, batch.expected_offset, term, self.next_offset):
                 committed = CommittedBatch(self.next_offset, term, batch.records)
                 self._compaction.applied(index, len(batch.records), len(command))
                 self._listener.on_committed(committed)
-                outcome = Outcome.COMMITTED
+                outcome = ProposalOutcome.COMMITTED
             else:
                 self.counters.skipped_entries += 1
         resolved = self._proposals.applied(index, term, outcome)
@@ -384,7 +384,7 @@ class QuorumDriver:
             run = self._disk.compute if job.computes else self._disk.run
             run(job.work, partial(self._done, job.finished))
 
-    def _done(self, event: Event, error: Exception | None) -> None:
+    def _done(self, event: QueuedCall, error: Exception | None) -> None:
         if error is None:
             self._handle(event)
         elif not self._stopped:

@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from metadata.log import Outcome
+from metadata.log import ProposalOutcome
 
-ProposalDone = Callable[[Outcome], None]
+ProposalDone = Callable[[ProposalOutcome], None]
 
 
 class Proposal(NamedTuple):
@@ -23,7 +23,7 @@ class ResolvedProposal(NamedTuple):
     """A proposal whose outcome is known."""
 
     done: ProposalDone
-    outcome: Outcome
+    outcome: ProposalOutcome
 
     def tell(self) -> None:
         """Notify the proposer."""
@@ -66,21 +66,23 @@ class Proposals:
         """Record that the proposal was appended at `index`."""
         self._appended[index] = proposal
 
-    def forget(self, proposal: Proposal, outcome: Outcome) -> ResolvedProposal:
+    def forget(self, proposal: Proposal, outcome: ProposalOutcome) -> ResolvedProposal:
         """Stop tracking a proposal."""
         self._bytes -= len(proposal.command)
         return ResolvedProposal(proposal.done, outcome)
 
-    def applied(self, index: int, term: int, outcome: Outcome) -> ResolvedProposal | None:
+    def applied(self, index: int, term: int, outcome: ProposalOutcome) -> ResolvedProposal | None:
         """Resolve the proposal, if any, that waited for the applied entry at `index`."""
         proposal = self._appended.pop(index, None)
         if proposal is None:
             return None
-        return self.forget(proposal, outcome if proposal.term == term else Outcome.REJECTED)
+        return self.forget(proposal, outcome if proposal.term == term else ProposalOutcome.REJECTED)
 
     def abandon(self) -> list[ResolvedProposal]:
         """Resolve all proposals after losing leadership. Only appended proposals may still commit."""
-        resolved = [self.forget(proposal, Outcome.UNKNOWN) for _, proposal in sorted(self._appended.items())]
+        resolved = [
+            self.forget(proposal, ProposalOutcome.UNKNOWN) for _, proposal in sorted(self._appended.items())
+        ]
         self._appended.clear()
-        resolved += [self.forget(proposal, Outcome.REJECTED) for proposal in self.take_queued()]
+        resolved += [self.forget(proposal, ProposalOutcome.REJECTED) for proposal in self.take_queued()]
         return resolved

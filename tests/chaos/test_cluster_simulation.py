@@ -19,10 +19,10 @@ from typer.testing import CliRunner
 from chaos.__main__ import app
 from chaos.cluster import scenarios
 from chaos.cluster.clients import limit_writers
-from chaos.cluster.climate import Shape, draw_climate
+from chaos.cluster.climate import ClusterShape, draw_climate
 from chaos.cluster.machines.nodes import NodeProcess
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import TOPIC, History, run_plan
+from chaos.cluster.simulation import TOPIC, ClusterHistory, run_plan
 from chaos.simulation.layers import leave_the_dead_alone, run_seeds
 from chaos.simulation.planting import Mutant
 from kafkawire.errors import ErrorCode, KafkaError
@@ -147,16 +147,16 @@ def test_what_is_left_out_does_not_happen() -> None:
     assert " fault kill#" not in ran.stdout
 
 
-def idle(controllers: int) -> History:
+def idle(controllers: int) -> ClusterHistory:
     """A cluster that serves, without clients or faults."""
-    history = History(Plan(0, scenario=scenarios.small_cluster({}, controllers=controllers)))
+    history = ClusterHistory(Plan(0, scenario=scenarios.small_cluster({}, controllers=controllers)))
     for machine in history._machines.values():
         machine.start()
     history._await("the cluster does not come up", 30.0, history._serves)
     return history
 
 
-def active_controller(history: History) -> NodeProcess:
+def active_controller(history: ClusterHistory) -> NodeProcess:
     processes = [machine.process for machine in history._machines.values() if machine.process is not None]
     return next(each for each in processes if each.member is not None and each.member.service.active)
 
@@ -237,7 +237,7 @@ def test_little_is_lost_of_a_controller(harm: Callable[[], int]) -> None:
 
 def test_a_new_controller_knows_live_brokers_by_their_links(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the default election timeouts, the successor is active before brokers notice the pause."""
-    monkeypatch.setattr(Shape, "quorum", staticmethod(dict))
+    monkeypatch.setattr(ClusterShape, "quorum", staticmethod(dict))
     assert in_a_child(fencings_while_one_of_three_controllers_is_paused) == 0
     bug = Mutant("open links prove no life", ((ControllerEndpoints, "_link_opened", lambda *_: None),))
     with bug.applied():

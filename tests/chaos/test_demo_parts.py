@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from chaos.demo.demo import exit_status
-from chaos.demo.view import Progress, Wait, live_view, progress_line, report_lines
+from chaos.demo.view import DemoProgress, ProducerWait, live_view, progress_line, report_lines
 from chaos.demo.workload import file_lines, standard_library
 from chaos.judge.anomalies import Anomaly
 from chaos.judge.history import ALTERED
@@ -109,7 +109,7 @@ def test_the_standard_library_is_a_real_input() -> None:
     assert first.key.endswith(b".py")
 
 
-def rendered(progress: Progress) -> str:
+def rendered(progress: DemoProgress) -> str:
     from rich.console import Console
 
     console = Console(width=80, color_system=None, force_terminal=False)
@@ -119,7 +119,7 @@ def rendered(progress: Progress) -> str:
 
 
 def test_the_live_view_shows_partitions_and_the_last_events() -> None:
-    progress = Progress(
+    progress = DemoProgress(
         total=1000,
         sent=400,
         acknowledged=300,
@@ -141,7 +141,7 @@ def test_the_live_view_shows_partitions_and_the_last_events() -> None:
 def test_the_report_names_every_figure(history: ProducerHistory) -> None:
     history.polled(0, [0], [ALTERED])
     history.read_back(0, 3)
-    lines = report_lines(history.judgement(), [Wait("leader 1 killed", 412.4)], 12.34)
+    lines = report_lines(history.judgement(), [ProducerWait("leader 1 killed", 412.4)], 12.34)
     assert [line.split() for line in lines[:7]] == [
         ["sent", "3"],
         ["acknowledged", "3"],

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import pytest
 
-from chaos.replication.clients import LEADER_ONLY, Producer
+from chaos.replication.clients import LEADER_ONLY, ModelProducer
 from chaos.replication.invariants import ViolationError
 from chaos.replication.mutants import MUTANTS
-from chaos.replication.simulation import History
+from chaos.replication.simulation import ReplicationHistory
 from chaos.replication.world import TOPIC
 from chaos.simulation.scenario import Scenario
 
@@ -20,7 +20,7 @@ LEADER = 1
 ONE_PARTITION = Scenario({"brokers": 3, "replicas": 3, "partitions": 1, "idle_partitions": 0, "min_isr": 2})
 
 
-class ScriptedHistory(History):
+class ScriptedHistory(ReplicationHistory):
     """One partition on brokers 1, 2 and 3, with min.insync.replicas 2 and no random faults."""
 
     def replay(self, transcript: Callable[[ScriptedHistory], None]) -> None:
@@ -46,7 +46,7 @@ class ScriptedHistory(History):
 
     def produce(self) -> None:
         key = (self._cluster.image.topics.get(TOPIC).topic_id.bytes, 0)
-        producer = Producer(self._cluster, next(self._client_ids), key, LEADER_ONLY, 1)
+        producer = ModelProducer(self._cluster, next(self._client_ids), key, LEADER_ONLY, 1)
         producer.begin()
         while not producer.done:
             self.wait(0.2)

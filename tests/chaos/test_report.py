@@ -13,10 +13,10 @@ import pytest
 from chaos.judge.anomalies import Anomaly, Judgement, Totals
 from chaos.report.panels import clock_text, fault_colours, grouped, lanes_of
 from chaos.report.report import (
-    Election,
     FaultSpan,
     Latency,
     Rates,
+    ReportedElection,
     RunRecord,
     Unavailability,
     Verdict,
@@ -82,7 +82,7 @@ def rich_run(**how: object) -> RunRecord:
             Latency(float(n), 4.0, 30.0 + n % 50, 900.0 if n % 6 == 0 else 90.0) for n in range(600)
         ],
         "unavailable": [Unavailability(6.0 * n, 6.0 * n + 0.4, "orders-1") for n in range(100)],
-        "elections": [Election(6.0 * n + 0.3, "partition", "orders-1: broker-2") for n in range(100)],
+        "elections": [ReportedElection(6.0 * n + 0.3, "partition", "orders-1: broker-2") for n in range(100)],
         "figures": {"p99 of all": "31 ms"},
     }
     return run(**(usual | how))

@@ -6,23 +6,23 @@ import pytest
 
 from chaos.cluster.plan import LENGTH, Plan
 from chaos.cluster.shrinking import shrink
-from chaos.cluster.simulation import HistoryResult
+from chaos.cluster.simulation import ClusterResult
 
 FAULTS = ("kill#0", "pause#0", "pause#1", "cut#0")
 CLIENTS = ("writer-0", "reader-1")
 
 
-def came_to(plan: Plan, problem: str | None, length: float = 12.0) -> HistoryResult:
+def came_to(plan: Plan, problem: str | None, length: float = 12.0) -> ClusterResult:
     """A plan's result, with only its remaining faults and clients."""
     faults = tuple(each for each in FAULTS if plan.has(each) and plan.has(each.split("#")[0]))
-    return HistoryResult(plan.seed, problem, 0, 0, 0, length, faults, tuple(filter(plan.has, CLIENTS)))
+    return ClusterResult(plan.seed, problem, 0, 0, 0, length, faults, tuple(filter(plan.has, CLIENTS)))
 
 
-def needing(*names: str, otherwise: str | None = None) -> tuple[Plan, HistoryResult]:
+def needing(*names: str, otherwise: str | None = None) -> tuple[Plan, ClusterResult]:
     """Shrink a history that needs these parts to lose a write within twelve seconds, and otherwise has
     another result."""
 
-    def run(plan: Plan) -> HistoryResult:
+    def run(plan: Plan) -> ClusterResult:
         result = came_to(plan, None)
         there = all(name in (*result.faults, *result.clients) for name in names) and plan.length >= 12.0
         return result._replace(problem="anomalies: lost write: 1;   why" if there else otherwise)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from chaos.demo.faults import Faults
+from chaos.demo.faults import DemoFaults
 from chaos.judge.anomalies import Judgement
 from chaos.judge.history import encode_value, record_of
 from chaos.judge.producer_history import ProducerHistory
@@ -40,7 +40,7 @@ class World(Observer):
     def __init__(self, nodes: LocalCluster, client: Cluster) -> None:
         super().__init__(client, TIMEOUT)
         self.nodes = nodes
-        self.faults = Faults(nodes, lambda _: None)
+        self.faults = DemoFaults(nodes, lambda _: None)
         self.controllers = [node.node_id for node in nodes.plan.nodes if node.votes]
         self.brokers = [node.node_id for node in nodes.plan.nodes if not node.votes]
 

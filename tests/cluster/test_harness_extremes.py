@@ -8,12 +8,12 @@ import pytest
 from rich.console import Console
 
 from chaos.harness.clients.journal import parse_line
-from chaos.harness.clients.tasks import Pace, Role
+from chaos.harness.clients.tasks import ClientRole, Pace
 from chaos.harness.clients.workloads import LARGE_CONFIGS, LARGE_SIZE, cast
 from chaos.harness.command import RunText, parse_options
 from chaos.harness.nemeses.registry import NEMESES
 from chaos.harness.nemeses.replaced import empty
-from chaos.harness.options import RunOptions
+from chaos.harness.options import HarnessOptions
 from chaos.harness.trial import HELD, run_chaos
 
 
@@ -25,7 +25,7 @@ def options_of(
     workload: str = "produce",
     duration: str = "1s",
     keep: bool = False,
-) -> RunOptions:
+) -> HarnessOptions:
     text = RunText(nodes, nemesis, duration, "1s", "1", workload, "kraft")
     return parse_options(text, 500, out, keep=keep)
 
@@ -51,7 +51,7 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
     options = options_of(tmp_path, nodes="1+1", nemesis="kill", workload="produce,large", duration="45s")
     people = cast(options, "127.0.0.1:1", tmp_path)
     large, small = (
-        next(task for task in people.tasks if task.role is Role.PRODUCE and task.topic == topic)
+        next(task for task in people.tasks if task.role is ClientRole.PRODUCE and task.topic == topic)
         for topic in ("large-kraft", "produced-kraft")
     )
     assert (large.size, large.records, small.records) == (LARGE_SIZE, 3, 500)

@@ -10,9 +10,9 @@ from uuid import UUID
 import pytest
 
 from chaos.quorum.invariants import QuorumInvariants
-from chaos.quorum.node import SimulatedNode, World
+from chaos.quorum.node import QuorumWorld, SimulatedNode
 from chaos.simulation.disk import DiskConditions
-from chaos.simulation.network import Network, NetworkConditions
+from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.controller import pipeline
@@ -62,7 +62,7 @@ class Unwatched(QuorumInvariants):
 class ControllerNode(SimulatedNode):
     """A voter whose state machine is the controller's service."""
 
-    def __init__(self, world: World, config: QuorumConfig, clock: VirtualClock) -> None:
+    def __init__(self, world: QuorumWorld, config: QuorumConfig, clock: VirtualClock) -> None:
         super().__init__(world, config, DiskConditions())
         static = {"min.insync.replicas": str(config.node_id)}
         rng = random.Random(config.node_id)
@@ -93,8 +93,8 @@ class Quorum:
     def __init__(self, **settings: int) -> None:
         rng = random.Random(7)
         self.queue = EventQueue()
-        self.network = Network(self.queue, rng, NetworkConditions())
-        world = World(self.queue, self.network, Unwatched(), rng)
+        self.network = SimulatedNetwork(self.queue, rng, NetworkConditions())
+        world = QuorumWorld(self.queue, self.network, Unwatched(), rng)
         clock = VirtualClock(self.queue)
         self.nodes = [
             ControllerNode(world, QuorumConfig(node_id=voter, voters=(1, 2, 3), **settings), clock)

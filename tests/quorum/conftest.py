@@ -8,19 +8,19 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from chaos.quorum.invariants import QuorumInvariants
-from chaos.quorum.node import SimulatedNode, World
+from chaos.quorum.node import QuorumWorld, SimulatedNode
 from chaos.simulation.disk import DiskConditions
-from chaos.simulation.network import Network, NetworkConditions
+from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.driver import QuorumDriver
-from metadata.log import CommittedBatch, Leadership, Outcome
+from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 
 
 class RecordingNode(SimulatedNode):
     """A simulated node with a state machine that is a list of records. Survives crashes as the node does."""
 
-    def __init__(self, world: World, config: QuorumConfig, disk: DiskConditions) -> None:
+    def __init__(self, world: QuorumWorld, config: QuorumConfig, disk: DiskConditions) -> None:
         super().__init__(world, config, disk)
         self.records: list[bytes] = []
         self.batches: list[CommittedBatch] = []
@@ -73,9 +73,9 @@ class Cluster:
     def __init__(self, count: int, seed: int = 1, **settings: float) -> None:
         self.rng = random.Random(seed)
         self.queue = EventQueue()
-        self.network = Network(self.queue, self.rng, NetworkConditions())
+        self.network = SimulatedNetwork(self.queue, self.rng, NetworkConditions())
         self.invariants = Unwatched()
-        world = World(self.queue, self.network, self.invariants, self.rng)
+        world = QuorumWorld(self.queue, self.network, self.invariants, self.rng)
         voters = tuple(range(1, count + 1))
         self.nodes = [
             RecordingNode(
@@ -115,9 +115,9 @@ class Cluster:
     def _leads(node: RecordingNode) -> bool:
         return node.driver is not None and node.driver.leadership.leader_id == node.node_id
 
-    def propose(self, node: RecordingNode, records: Sequence[bytes]) -> list[Outcome]:
+    def propose(self, node: RecordingNode, records: Sequence[bytes]) -> list[ProposalOutcome]:
         """Propose at the node's term and offset; the list gets the outcome later."""
-        outcomes: list[Outcome] = []
+        outcomes: list[ProposalOutcome] = []
         term = node.log.leadership.term
         node.do(lambda: node.log.propose(term, node.log.next_offset, records, outcomes.append))
         return outcomes
@@ -126,7 +126,7 @@ class Cluster:
         """Commit records through the current leader."""
         outcomes = self.propose(self.leader(), records)
         self.until(lambda: bool(outcomes))
-        assert outcomes == [Outcome.COMMITTED]
+        assert outcomes == [ProposalOutcome.COMMITTED]
 
     def isolate(self, node_id: int) -> None:
         for other in self.nodes:

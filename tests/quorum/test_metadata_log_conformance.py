@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from metadata.log import Leadership, Outcome
+from metadata.log import Leadership, ProposalOutcome
 
 pytestmark = pytest.mark.parametrize("size", [1, 3, 5])
 
@@ -39,8 +39,8 @@ def test_a_batch_carries_the_term_it_was_proposed_in(make_cluster, size):
 def test_done_is_called_once_and_not_from_inside_propose(make_cluster, size):
     cluster = make_cluster(size)
     leader = cluster.leader()
-    outcomes: list[Outcome] = []
-    inside: list[Outcome] = []
+    outcomes: list[ProposalOutcome] = []
+    inside: list[ProposalOutcome] = []
 
     def propose():
         leader.log.propose(leader.log.leadership.term, 0, [b"a"], outcomes.append)
@@ -50,7 +50,7 @@ def test_done_is_called_once_and_not_from_inside_propose(make_cluster, size):
     leader.do(propose)
     cluster.run(1.0)
     assert inside == []
-    assert sorted(outcomes, key=str) == [Outcome.COMMITTED, Outcome.REJECTED]
+    assert sorted(outcomes, key=str) == [ProposalOutcome.COMMITTED, ProposalOutcome.REJECTED]
 
 
 def test_committed_is_told_after_the_batch_was_delivered(make_cluster, size):
@@ -68,7 +68,7 @@ def test_committed_is_told_after_the_batch_was_delivered(make_cluster, size):
 def test_several_proposals_in_flight_keep_their_order(make_cluster, size):
     cluster = make_cluster(size)
     leader = cluster.leader()
-    outcomes: list[tuple[int, Outcome]] = []
+    outcomes: list[tuple[int, ProposalOutcome]] = []
 
     def propose():
         for number in range(20):
@@ -81,19 +81,19 @@ def test_several_proposals_in_flight_keep_their_order(make_cluster, size):
 
     leader.do(propose)
     cluster.until(lambda: len(outcomes) == 20)
-    assert outcomes == [(number, Outcome.COMMITTED) for number in range(20)]
+    assert outcomes == [(number, ProposalOutcome.COMMITTED) for number in range(20)]
     assert leader.records == [b"%d" % number for number in range(20)]
 
 
 def test_a_proposal_for_another_offset_is_rejected_and_skipped_everywhere(make_cluster, size):
     cluster = make_cluster(size)
     leader = cluster.leader()
-    outcomes: list[Outcome] = []
+    outcomes: list[ProposalOutcome] = []
     term = leader.log.leadership.term
     for offset, record in ((1, b"too far"), (0, b"right"), (0, b"too late")):
         leader.do(lambda o=offset, r=record: leader.log.propose(term, o, [r], outcomes.append))
     cluster.until(lambda: len(outcomes) == 3)
-    assert outcomes == [Outcome.REJECTED, Outcome.COMMITTED, Outcome.REJECTED]
+    assert outcomes == [ProposalOutcome.REJECTED, ProposalOutcome.COMMITTED, ProposalOutcome.REJECTED]
     cluster.until(lambda: all(node.log.next_offset == 1 for node in cluster.nodes))
     assert all(node.records == [b"right"] for node in cluster.nodes)
 
@@ -101,7 +101,7 @@ def test_a_proposal_for_another_offset_is_rejected_and_skipped_everywhere(make_c
 def test_nobody_but_the_leader_of_the_term_appends(make_cluster, size):
     cluster = make_cluster(size)
     leader = cluster.leader()
-    outcomes: list[Outcome] = []
+    outcomes: list[ProposalOutcome] = []
     for node in cluster.nodes:
         for term in (leader.log.leadership.term - 1, leader.log.leadership.term + 1):
             node.do(lambda n=node, t=term: n.log.propose(t, 0, [b"no"], outcomes.append))
@@ -109,7 +109,7 @@ def test_nobody_but_the_leader_of_the_term_appends(make_cluster, size):
         if node is not leader:
             node.do(lambda n=node: n.log.propose(leader.log.leadership.term, 0, [b"no"], outcomes.append))
     cluster.run(1.0)
-    assert outcomes == [Outcome.REJECTED] * (3 * size - 1)
+    assert outcomes == [ProposalOutcome.REJECTED] * (3 * size - 1)
     assert all(node.records == [] for node in cluster.nodes)
 
 
@@ -171,4 +171,4 @@ def test_proposals_under_way_are_unknown_when_leadership_is_lost(make_cluster, s
     else:
         cluster.isolate(leader.node_id)
         cluster.until(lambda: bool(outcomes), bound=1.5)
-    assert outcomes == [Outcome.UNKNOWN]
+    assert outcomes == [ProposalOutcome.UNKNOWN]

@@ -8,7 +8,7 @@ from kraft.quorum.commands import encode_batch
 from kraft.quorum.config import MAX_CARRIED_BYTES, MIB, QuorumConfig
 from kraft.quorum.raft.messages import SnapshotPiece
 from kraft.quorum.storage.snapshots import IncomingSnapshot
-from metadata.log import Outcome
+from metadata.log import ProposalOutcome
 
 
 def test_a_proposal_of_the_largest_size_is_committed(make_cluster):
@@ -23,7 +23,7 @@ def test_a_proposal_beyond_the_largest_size_is_rejected_and_harms_nothing(make_c
     overhead = len(encode_batch(1, 0, [b""]))
     outcomes = cluster.propose(cluster.leader(), [b"x" * (1000 - overhead)])
     cluster.until(lambda: bool(outcomes))
-    assert outcomes == [Outcome.REJECTED]
+    assert outcomes == [ProposalOutcome.REJECTED]
     cluster.commit([b"a"])
 
 
@@ -33,7 +33,7 @@ def test_a_proposal_beyond_the_largest_size_is_rejected_and_harms_nothing(make_c
 def test_more_proposals_than_may_wait_are_rejected(make_cluster, limits, size):
     cluster = make_cluster(3, **limits)
     leader = cluster.leader()
-    outcomes: list[Outcome] = []
+    outcomes: list[ProposalOutcome] = []
 
     def propose():
         for number in range(5):
@@ -42,7 +42,7 @@ def test_more_proposals_than_may_wait_are_rejected(make_cluster, limits, size):
 
     leader.do(propose)
     cluster.until(lambda: len(outcomes) == 5)
-    assert sorted(outcomes, key=str) == [Outcome.COMMITTED] * 3 + [Outcome.REJECTED] * 2
+    assert sorted(outcomes, key=str) == [ProposalOutcome.COMMITTED] * 3 + [ProposalOutcome.REJECTED] * 2
     cluster.commit([b"there is room again"])
 
 

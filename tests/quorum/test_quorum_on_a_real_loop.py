@@ -19,7 +19,7 @@ from kraft.quorum.raft import ambient
 from kraft.quorum.storage.disk import ThreadDiskWorker
 from kraft.quorum.storage.stored import QuorumStore
 from logstore.disk.storage import LocalStorage, StorageError
-from metadata.log import Outcome
+from metadata.log import ProposalOutcome
 from metadata.serde import MalformedError
 
 
@@ -148,13 +148,13 @@ async def test_records_are_committed_everywhere_and_found_again(tmp_path, size):
     async with quorum(tmp_path, size, snapshot_interval_records=8) as nodes:
         leader = await leader_of(nodes)
         for record in expected:
-            assert await leader.propose([record]) is Outcome.COMMITTED
+            assert await leader.propose([record]) is ProposalOutcome.COMMITTED
         for node in nodes:
             await node.machine.until(lambda n=node: n.machine.records == expected)
     async with quorum(tmp_path, size) as nodes:
         leader = await leader_of(nodes)
         assert leader.machine.records == expected
-        assert await leader.propose([b"more"]) is Outcome.COMMITTED
+        assert await leader.propose([b"more"]) is ProposalOutcome.COMMITTED
 
 
 async def test_the_journal_does_not_wait_for_a_snapshot_that_is_being_encoded(tmp_path):
@@ -170,10 +170,10 @@ async def test_the_journal_does_not_wait_for_a_snapshot_that_is_being_encoded(tm
         for node in nodes:
             node.machine.take_snapshot = lambda: encode
         term = leader.driver.term
-        assert await leader.propose([b"a"] * 8) is Outcome.COMMITTED
+        assert await leader.propose([b"a"] * 8) is ProposalOutcome.COMMITTED
         await asyncio.to_thread(encoding.wait)
         try:
-            assert await leader.propose([b"b"]) is Outcome.COMMITTED
+            assert await leader.propose([b"b"]) is ProposalOutcome.COMMITTED
         finally:
             committed.set()
         assert leader.driver.leading_term == term
@@ -200,7 +200,7 @@ async def test_proposals_of_a_driver_that_stops_are_unknown(tmp_path):
         await asyncio.sleep(0)
         leader.driver.tick()
         leader.driver.stop()
-        assert await outcome is Outcome.UNKNOWN
+        assert await outcome is ProposalOutcome.UNKNOWN
 
 
 class FailingDisk:
@@ -217,7 +217,7 @@ async def test_a_failing_disk_ends_the_driver(tmp_path):
     async with quorum(tmp_path, 1) as (node,):
         await leader_of([node])
         node.driver._disk = FailingDisk()
-        assert await node.propose([b"a"]) is Outcome.UNKNOWN
+        assert await node.propose([b"a"]) is ProposalOutcome.UNKNOWN
         assert [failure.reason for failure in node.failures] == ["Input/output error"]
         assert node.driver.next_deadline == math.inf
 
@@ -231,7 +231,7 @@ async def test_an_event_that_is_left_half_done_ends_the_driver(tmp_path, failure
         leader = await leader_of(nodes)
         leader.machine.on_committed = refuse
         async with asyncio.timeout(20):
-            assert await leader.propose([b"a"]) is Outcome.UNKNOWN
+            assert await leader.propose([b"a"]) is ProposalOutcome.UNKNOWN
         assert leader.failures == [failure]
         assert leader.driver.next_deadline == math.inf
 
@@ -261,7 +261,7 @@ async def test_a_mistake_on_a_disk_thread_ends_the_driver(tmp_path):
         await leader_of([node])
         node.store.apply = stumble
         async with asyncio.timeout(20):
-            assert await node.propose([b"a"]) is Outcome.UNKNOWN
+            assert await node.propose([b"a"]) is ProposalOutcome.UNKNOWN
         assert [type(failure) for failure in node.failures] == [KeyError]
 
 
@@ -291,7 +291,7 @@ async def test_a_leaders_snapshot_is_decoded_off_the_loop(tmp_path):
         behind.machine.load_snapshot = noting_load
         behind.driver._links.on_message = lambda peer, message: None
         while leader.driver.log.first_index <= behind.driver.log.last_index + 1:
-            assert await leader.propose([b"a"]) is Outcome.COMMITTED
+            assert await leader.propose([b"a"]) is ProposalOutcome.COMMITTED
         behind.driver._links.on_message = behind.driver.receive
         await behind.machine.until(lambda: behind.machine.records == leader.machine.records)
         assert threads

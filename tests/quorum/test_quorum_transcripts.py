@@ -14,7 +14,7 @@ from kraft.quorum.raft.raft import Raft
 from kraft.quorum.storage.stored import LOG_DIRECTORY, STATE_FILE
 from logstore.disk.storage import StorageError
 from logstore.recovery.recovery import LogLoader
-from metadata.log import Outcome
+from metadata.log import ProposalOutcome
 
 TERM_FILE = f"{DIRECTORY}/{LOG_DIRECTORY}/{STATE_FILE}"
 SEEDS = range(8)
@@ -58,7 +58,7 @@ def power_cut_keeps_entries_and_loses_their_term(cluster):
     old.crash(power_lost=False)
     outcomes = cluster.propose(cluster.leader(), [b"c"])
     cluster.run(1.0)
-    assert outcomes == [Outcome.COMMITTED], "the follower is not counted"
+    assert outcomes == [ProposalOutcome.COMMITTED], "the follower is not counted"
 
 
 def power_cut_follows_a_failed_sync(cluster):

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
-from chaos.simulation.network import Network, NetworkConditions
+from chaos.simulation.network import NetworkConditions, SimulatedNetwork
 from chaos.simulation.virtual_time import EventQueue
 from logstore.disk.storage import StorageError
 
@@ -74,7 +74,7 @@ def queue():
 
 @pytest.fixture
 def net(queue):
-    return Network(queue, random.Random(1), NetworkConditions(dead_after=1.0))
+    return SimulatedNetwork(queue, random.Random(1), NetworkConditions(dead_after=1.0))
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ def test_no_docstring_starts_with_a_question_word() -> None:
 def test_no_two_classes_of_the_product_share_a_name() -> None:
     """Declared messages are exempt: the hand-written form of a message has Kafka's name too."""
     homes = defaultdict(list)
-    for name, path in sources(*(set(PACKAGES) - {"chaos"})):
+    for name, path in sources(*PACKAGES):
         for node in parsed(path).body:
             if isinstance(node, ast.ClassDef) and not name.startswith("kafkawire/protocol/"):
                 homes[node.name].append(name)

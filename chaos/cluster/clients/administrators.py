@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from chaos.cluster.clients.clients import Client, Surroundings
+from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.configs.incremental_alter_configs import (
@@ -38,7 +38,7 @@ async def create_topic(admin: Admin, topic: str, partitions: int) -> None:
             raise
 
 
-class Founder(Client):
+class Founder(SimulatedClient):
     """Creates the topics that all clients use."""
 
     async def work(self, cluster: Cluster) -> None:
@@ -47,10 +47,10 @@ class Founder(Client):
             await create_topic(Admin(cluster), topic, around.partitions)
 
 
-class Administrator(Client):
+class Administrator(SimulatedClient):
     """Runs each kind of admin operation at the climate's interval. Rejections are expected."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.every: dict[str, float] = {}
         self._topics = 0

@@ -64,7 +64,7 @@ class Notebook:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class ClientSurroundings:
     """State shared by all clients.
 
     `bootstrap` holds broker ids. Records of `topic` are copied to `copies`, which has the same partition
@@ -81,14 +81,14 @@ class Surroundings:
     partitions: int
 
 
-class Client:
+class SimulatedClient:
     """A client process. Runs `work` on its own loop until `stop`."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         self.surroundings = surroundings
         self.machine = FIRST_CLIENT + number
         self.loop = ProcessLoop(surroundings.world, f"client-{self.machine}")
-        self.name = f"{type(self).__name__.lower()}-{number}"
+        self.name = f"{type(self).__name__.removeprefix('Simulated').lower()}-{number}"
         self.rng = surroundings.chance(self.name)
         self.stopping = asyncio.Event()
         self.task: asyncio.Task[None] | None = None
@@ -156,10 +156,10 @@ class Client:
                 await self.stopping.wait()
 
 
-class Writer(Client):
+class Writer(SimulatedClient):
     """Sends bursts of records with an idempotent producer; replaces the producer after a fatal error."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self._waiting: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
 
@@ -216,12 +216,12 @@ class LastWriter(Writer):
             await producer.flush()
 
 
-class Reader(Client):
+class SimulatedReader(SimulatedClient):
     """Reads every partition from its start, and occasionally seeks back."""
 
     committed_only = False
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.topic = surroundings.topic
         self._assignment = -1
@@ -252,22 +252,22 @@ class Reader(Client):
             self.note(Polled(self.name, self.now, self._assignment, reads(fetched), self.committed_only))
 
 
-class Auditor(Reader):
+class Auditor(SimulatedReader):
     """Reads the committed copies while the copiers run."""
 
     committed_only = True
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.topic = surroundings.copies
 
 
-class LastReader(Reader):
+class LastReader(SimulatedReader):
     """Reads all committed records at the end of a history."""
 
     committed_only = True
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.topics: tuple[str, ...] = (surroundings.topic, surroundings.copies)
 

@@ -12,7 +12,7 @@ from collections.abc import Set
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from chaos.cluster.clients.clients import Client, Surroundings
+from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
 from chaos.replication.invariants import ViolationError
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -47,13 +47,13 @@ class _Claim(NamedTuple):
     """Earliest time at which the member's session can expire."""
 
 
-class ConsumerProtocolMember(Client):
+class ConsumerProtocolMember(SimulatedClient):
     """A KIP-848 group member that checks session expiry and exclusive partition ownership."""
 
     owners: dict[Place, _Claim]
     """The last owner's claim on each partition; shared by all members of a history."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.owners = {}
         self._lives = 0

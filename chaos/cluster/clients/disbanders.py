@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from chaos.cluster.clients.clients import Client, Surroundings
+from chaos.cluster.clients.clients import ClientSurroundings, SimulatedClient
 from chaos.replication.invariants import ViolationError
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
@@ -29,10 +29,10 @@ PATIENCE = 8.0
 """Request timeout in seconds; after a timeout the group is abandoned."""
 
 
-class Disbander(Client):
+class Disbander(SimulatedClient):
     """Commits offsets for a group, fetches them, deletes the group, and fetches them again."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.deleted: list[str] = []
         self._groups = 0
@@ -79,10 +79,10 @@ class Disbander(Client):
                 raise
 
 
-class LastWitness(Client):
+class LastWitness(SimulatedClient):
     """Checks at the end of a history that these groups have no offsets left for the topic."""
 
-    def __init__(self, surroundings: Surroundings, number: int, groups: Sequence[str]) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int, groups: Sequence[str]) -> None:
         super().__init__(surroundings, number)
         self._groups = groups
 

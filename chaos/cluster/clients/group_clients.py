@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from chaos.cluster.clients.clients import FETCH_WAIT, Client, Surroundings, reads
+from chaos.cluster.clients.clients import FETCH_WAIT, ClientSurroundings, SimulatedClient, reads
 from chaos.judge.history import (
     Assigned,
     Committed,
@@ -42,13 +42,13 @@ RIVALRIES = 0.5
 """Fraction of histories in which all copiers share one transactional id and fence each other."""
 
 
-class GroupClient(Client):
+class GroupClient(SimulatedClient):
     """A group member that occasionally leaves and rejoins."""
 
     group = READERS
     committed_only = False
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.assignment = -1
 
@@ -107,7 +107,7 @@ class GroupClient(Client):
             self.note(OffsetFetched(self.name, self.now, consumer.options.group_id, *each, offset, began))
 
 
-class Member(GroupClient):
+class SimulatedMember(GroupClient):
     """Consumes in a group and commits its position."""
 
     async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:  # noqa: ARG002
@@ -143,7 +143,7 @@ class Copier(GroupClient):
     group = COPIERS
     committed_only = True
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self._unsettled: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
         rivals = surroundings.chance(COPIERS).random() < RIVALRIES
@@ -237,7 +237,7 @@ class Copier(GroupClient):
 class ZombieCopier(Copier):
     """A copier whose process freezes between a poll and its transaction, until its session has expired."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self._transactional_id = self.name  # only the group's generation can fence it
 

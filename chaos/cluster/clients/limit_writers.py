@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from chaos.cluster.clients.administrators import create_topic
-from chaos.cluster.clients.clients import Client
+from chaos.cluster.clients.clients import SimulatedClient
 from chaos.cluster.clients.disbanders import commit_once
 from chaos.replication.invariants import ViolationError
 from kafkawire.errors import ErrorCode, KafkaError
@@ -23,7 +23,7 @@ LARGEST_VALUE = 1_048_588 - 72
 ROUNDS = 2
 
 
-class LimitWriter(Client):
+class LimitWriter(SimulatedClient):
     """Writes the largest batch to the topic with the longest name, and commits with the longest group id.
 
     The replication invariants check that every replica gets these records.

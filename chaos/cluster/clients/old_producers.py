@@ -31,7 +31,7 @@ class OldWriter(Writer):
     """
 
     async def dial(self, make: Callable[[], Connection], name: str, port: int) -> None:
-        """See `Client`."""
+        """See `SimulatedClient`."""
 
         def make_old() -> Connection:
             connection = make()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from chaos.cluster.clients.administrators import create_topic
-from chaos.cluster.clients.clients import Client, LastReader, Surroundings
+from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
 from chaos.judge.history import Ended, Ending, Outcome, Sent, Settled, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
@@ -28,10 +28,10 @@ PATIENCE = 3.0
 RECORDS = 3
 
 
-class Pioneer(Client):
+class Pioneer(SimulatedClient):
     """Creates topics of one partition, and writes a transaction to each."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.topics: list[str] = []
         self.before_creation: Callable[[], object] | None = None
@@ -102,6 +102,6 @@ class Pioneer(Client):
 class LastReaderOfYoungTopics(LastReader):
     """Reads all records of the pioneers at the end of a history."""
 
-    def __init__(self, surroundings: Surroundings, number: int, pioneer: Pioneer) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int, pioneer: Pioneer) -> None:
         super().__init__(replace(surroundings, partitions=1), number)
         self.topics = tuple(pioneer.topics)

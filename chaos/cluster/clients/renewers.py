@@ -11,7 +11,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from uuid import UUID
 
-from chaos.cluster.clients.clients import Client, LastReader, Reader, Surroundings, Writer
+from chaos.cluster.clients.clients import (
+    ClientSurroundings,
+    LastReader,
+    SimulatedClient,
+    SimulatedReader,
+    Writer,
+)
 from chaos.cluster.clients.disbanders import commit_once
 from chaos.cluster.clients.incarnations import Incarnation, IncarnationCluster
 from kafkawire.apis import ApiKey
@@ -39,10 +45,10 @@ SETTINGS = {
 """Make brokers checkpoint logs and remove deleted logs within the length of a history."""
 
 
-class Renewer(Client):
+class Renewer(SimulatedClient):
     """Repeatedly deletes and recreates a topic. The last incarnation is not deleted."""
 
-    def __init__(self, surroundings: Surroundings, number: int) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self.living: Incarnation | None = None
         self._partitions = self.rng.choice((1, 1, 2))
@@ -82,7 +88,10 @@ class Renewer(Client):
         around = replace(self.surroundings, topic=incarnation.alias, partitions=incarnation.partitions)
         self._clients += 2
         number = FIRST_NUMBER + self._clients
-        clients: Sequence[Writer | Reader] = (Writer(around, number), Reader(around, number + 1))
+        clients: Sequence[Writer | SimulatedReader] = (
+            Writer(around, number),
+            SimulatedReader(around, number + 1),
+        )
         options = ClusterOptions(client_id=self.name)
         async with IncarnationCluster(self.addresses, options, self.dial, incarnation) as view:
             tasks = [asyncio.create_task(each.work(view)) for each in clients]
@@ -136,12 +145,12 @@ class Renewer(Client):
 class LastReaderOfIncarnation(LastReader):
     """Reads all records of an incarnation at the end of a history."""
 
-    def __init__(self, surroundings: Surroundings, number: int, incarnation: Incarnation) -> None:
+    def __init__(self, surroundings: ClientSurroundings, number: int, incarnation: Incarnation) -> None:
         super().__init__(replace(surroundings, partitions=incarnation.partitions), number)
         self.topics = (incarnation.alias,)
         self._incarnation = incarnation
 
     def cluster(self) -> Cluster:
-        """See `Client`."""
+        """See `SimulatedClient`."""
         options = ClusterOptions(client_id=self.name)
         return IncarnationCluster(self.addresses, options, self.dial, self._incarnation)

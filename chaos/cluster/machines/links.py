@@ -13,7 +13,7 @@ from typing import Any, cast
 
 from yarl import URL
 
-from chaos.cluster.machines.streams import Address, End, Streams
+from chaos.cluster.machines.streams import Address, StreamEnd, Streams
 from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.client.connection import PeerConnection
 from kraft.transport.errors import PeerError, PeerUnavailable, ProtocolError
@@ -26,7 +26,7 @@ from kraft.transport.server.link import Link
 
 
 @dataclass(frozen=True, slots=True)
-class Introduction:
+class ProvenIdentity:
     """The identity that each side proves in a real handshake."""
 
     node_id: int
@@ -38,7 +38,7 @@ class SimulatedSocket:
     """Stands in for the aiohttp WebSocket, session and connector that `kraft.transport.client.connection`
     sends with."""
 
-    def __init__(self, end: End) -> None:
+    def __init__(self, end: StreamEnd) -> None:
         self._end = end
 
     async def send_bytes(self, data: bytes) -> None:
@@ -62,7 +62,7 @@ class SimulatedSocket:
 class SimulatedConnection(PeerConnection):
     """A `PeerConnection` that receives each message directly, without waking a WebSocket reader."""
 
-    def __init__(self, end: End, url: URL, peer: Identity) -> None:
+    def __init__(self, end: StreamEnd, url: URL, peer: Identity) -> None:
         socket = cast(Any, SimulatedSocket(end))
         super().__init__(socket, socket, socket, cast(Any, None), url, DEFAULT_LIMITS, peer)
         self._end = end
@@ -92,7 +92,7 @@ class SimulatedPeer(Peer):
     def __init__(
         self,
         streams: Streams,
-        introduction: Introduction,
+        introduction: ProvenIdentity,
         peer_id: int,
         address: Address,
         on_up: Callable[[], None] | None = None,
@@ -128,7 +128,7 @@ class SimulatedServer:
         self._links = 0
         self._ending: set[asyncio.Task[None]] = set()
 
-    def accept(self, end: End, introduction: Introduction) -> None:
+    def accept(self, end: StreamEnd, introduction: ProvenIdentity) -> None:
         """See `Streams.listen`."""
         self._links += 1
         identity = Identity(introduction.node_id, "simulated", introduction.role, introduction.incarnation)

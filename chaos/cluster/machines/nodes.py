@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from chaos.cluster.machines.late_metadata import LateBroker
-from chaos.cluster.machines.links import Introduction, SimulatedPeer, SimulatedServer
+from chaos.cluster.machines.links import ProvenIdentity, SimulatedPeer, SimulatedServer
 from chaos.cluster.machines.loops import ProcessLoop, World
-from chaos.cluster.machines.streams import End, Streams, StreamTransport
+from chaos.cluster.machines.streams import StreamEnd, Streams, StreamTransport
 from chaos.simulation.batches import BatchOnDisk, stored_batches
 from chaos.simulation.disk import CuttableStorage, DiskConditions, PowerCutError, SimulatedDisk
 from chaos.simulation.virtual_time import SimulatedClock
@@ -25,7 +25,7 @@ from kraft.broker.peers.lifecycle import BrokerSupersededError
 from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
 from kraft.controller.quorum_member import QuorumMember, QuorumPlace
 from kraft.quorum.config import QuorumConfig
-from kraft.quorum.storage.disk import DiskWorkDone, Work
+from kraft.quorum.storage.disk import DiskJob, DiskWorkDone
 from kraft.transport.client.client import PeerOptions
 from logstore.disk.storage import StorageError
 from metadata.controller.decision import ControllerConfig
@@ -152,7 +152,7 @@ class NodeProcess:
 
         self.machine.disk.run(run, done)
 
-    def run(self, work: Work, done: DiskWorkDone) -> None:
+    def run(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
 
         def tell(error: StorageError | None) -> None:
@@ -160,7 +160,7 @@ class NodeProcess:
 
         self.machine.disk.run(work, tell)
 
-    def compute(self, work: Work, done: DiskWorkDone) -> None:
+    def compute(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
         self.run(work, done)
 
@@ -197,7 +197,7 @@ class NodeProcess:
         address = (host(self.node_id), KAFKA_PORT)
         self.machine.site.streams.listen(address, self.loop, self.node_id, self._client)
 
-    def _client(self, end: End, _hello: object) -> None:
+    def _client(self, end: StreamEnd, _hello: object) -> None:
         assert self.broker is not None
         connection = self.broker.listeners.connection("PLAINTEXT")
         StreamTransport(end, connection, (host(end.other.machine), 40_000))
@@ -255,7 +255,7 @@ class NodeProcess:
         role = "controller" if self.machine.is_controller else "broker"
         peer = SimulatedPeer(
             self.machine.site.streams,
-            Introduction(self.node_id, role, self.incarnation.hex),
+            ProvenIdentity(self.node_id, role, self.incarnation.hex),
             node_id,
             address,
             on_up,

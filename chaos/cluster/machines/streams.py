@@ -16,7 +16,7 @@ from chaos.simulation.network import NetworkConditions
 from chaos.simulation.virtual_time import Randomness
 
 Address = tuple[str, int]
-Accept = Callable[["End", Any], None]
+Accept = Callable[["StreamEnd", Any], None]
 """Takes the server's end of a new connection and the client's first message."""
 PACKET = 1400
 """Bytes that arrive together on a slow line."""
@@ -29,7 +29,7 @@ class _Listening:
     accept: Accept
 
 
-class End:
+class StreamEnd:
     """One side of a connection, which belongs to a process."""
 
     __slots__ = (
@@ -47,7 +47,7 @@ class End:
         "silent",
     )
 
-    other: End
+    other: StreamEnd
 
     def __init__(self, network: Streams, loop: ProcessLoop, machine: int) -> None:
         self._network = network
@@ -134,10 +134,10 @@ class Streams:
     rates: dict[int, float] = field(default_factory=dict)
     """Bytes per second on each connection of a client's machine. Other machines have no limit."""
     _listening: dict[Address, _Listening] = field(default_factory=dict)
-    _open: dict[End, None] = field(default_factory=dict)
+    _open: dict[StreamEnd, None] = field(default_factory=dict)
 
     @property
-    def open_ends(self) -> list[End]:
+    def open_ends(self) -> list[StreamEnd]:
         """Both ends of every connection, oldest first."""
         return list(self._open)
 
@@ -151,15 +151,15 @@ class Streams:
         """Whether a process accepts connections at the address."""
         return address in self._listening
 
-    async def connect(self, machine: int, address: Address, hello: Any = None) -> End:
+    async def connect(self, machine: int, address: Address, hello: Any = None) -> StreamEnd:
         """Connect from the current process. Raises ConnectionRefusedError. May never return."""
         loop = current_process()
-        established: asyncio.Future[End] = loop.create_future()
+        established: asyncio.Future[StreamEnd] = loop.create_future()
         self._later(self.world.host, self._knock, established, loop, machine, address, hello)
         return await established
 
     def _knock(
-        self, caller: asyncio.Future[End], loop: ProcessLoop, machine: int, address: Address, hello: Any
+        self, caller: asyncio.Future[StreamEnd], loop: ProcessLoop, machine: int, address: Address, hello: Any
     ) -> None:
         if caller.done() or loop.life is Life.DEAD:
             return
@@ -171,7 +171,7 @@ class Streams:
         if found is None or found.loop.life is Life.DEAD:
             self._later(loop, _refuse, caller, address)
             return
-        near, far = End(self, loop, machine), End(self, found.loop, found.machine)
+        near, far = StreamEnd(self, loop, machine), StreamEnd(self, found.loop, found.machine)
         near.other, far.other = far, near
         self._open[near] = self._open[far] = None
         self.world.timer(found.loop, self.world.now, found.accept, (far, hello), None)
@@ -186,7 +186,7 @@ class Streams:
 
     # -- sending ----------------------------------------------------------------------------------
 
-    def send(self, sender: End, data: bytes | None) -> None:
+    def send(self, sender: StreamEnd, data: bytes | None) -> None:
         """Schedule delivery to the other side."""
         receiver = sender.other
         if (sender.machine, receiver.machine) in self.cuts:
@@ -210,7 +210,7 @@ class Streams:
         else:
             world.timer(receiver.loop, arrival, receiver.arrive, (data,), None)
 
-    def closing(self, end: End) -> None:
+    def closing(self, end: StreamEnd) -> None:
         """Close one side. The peer is notified at once, or after a timeout if the link is cut."""
         self.forget(end)
         if (end.machine, end.other.machine) in self.cuts:
@@ -218,11 +218,11 @@ class Streams:
         else:
             self.send(end, None)
 
-    def _fall_silent(self, end: End) -> None:
+    def _fall_silent(self, end: StreamEnd) -> None:
         when = self.world.now + self.rng.uniform(0.5, 1.0) * self.conditions.dead_after
         self.world.timer(end.other.loop, when, end.other.lose, (), None)
 
-    def forget(self, end: End) -> None:
+    def forget(self, end: StreamEnd) -> None:
         """Remove this side from the open connections."""
         self._open.pop(end, None)
 
@@ -268,25 +268,25 @@ class Streams:
             else:
                 self.closing(end)
 
-    def _reset(self, end: End) -> None:
+    def _reset(self, end: StreamEnd) -> None:
         delay = self.rng.uniform(*self.conditions.notice)
         self.world.timer(end.loop, self.world.now + delay, end.lose, (), None)
 
-    def _between(self, sender: int, receiver: int) -> list[End]:
+    def _between(self, sender: int, receiver: int) -> list[StreamEnd]:
         return [end for end in self._open if end.machine == sender and end.other.machine == receiver]
 
-    def _give_up(self, end: End) -> None:
+    def _give_up(self, end: StreamEnd) -> None:
         if (end.machine, end.other.machine) in self.cuts and end in self._open:
             self._reset(end)
             self._reset(end.other)
 
 
-def _refuse(caller: asyncio.Future[End], address: Address) -> None:
+def _refuse(caller: asyncio.Future[StreamEnd], address: Address) -> None:
     if not caller.done():
         caller.set_exception(ConnectionRefusedError(f"nobody listens at {address[0]}:{address[1]}"))
 
 
-def _establish(caller: asyncio.Future[End], end: End) -> None:
+def _establish(caller: asyncio.Future[StreamEnd], end: StreamEnd) -> None:
     if caller.done():
         end.close()
     else:
@@ -296,7 +296,7 @@ def _establish(caller: asyncio.Future[End], end: End) -> None:
 class StreamTransport(asyncio.Transport):
     """The asyncio transport of one end, for a BufferedProtocol."""
 
-    def __init__(self, end: End, protocol: asyncio.BufferedProtocol, peer: Address) -> None:
+    def __init__(self, end: StreamEnd, protocol: asyncio.BufferedProtocol, peer: Address) -> None:
         super().__init__({"peername": peer})
         self._end = end
         self._protocol = protocol

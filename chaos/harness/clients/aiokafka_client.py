@@ -12,8 +12,8 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListen
 from aiokafka.errors import KafkaError as AiokafkaError
 
 from chaos.harness.clients.client_process import Stop
-from chaos.harness.clients.journal import Journal, SentRun
-from chaos.harness.clients.tasks import Pace, Role, Task, payload, wire_key
+from chaos.harness.clients.journal import ClientJournal, SentRun
+from chaos.harness.clients.tasks import ClientRole, Pace, Task, payload, wire_key
 from chaos.judge.history import Outcome, Read, encode_value, record_of
 
 FAILURES = (AiokafkaError, TimeoutError, OSError)
@@ -24,17 +24,17 @@ COMMIT_EVERY = 0.5
 REQUEST_TIMEOUT_MS = 30_000
 
 
-def run(task: Task, journal: Journal, stop: Stop) -> None:
+def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Raises one of FAILURES."""
-    roles: dict[Role, Callable[[Task, Journal, Stop], Coroutine[Any, Any, None]]] = {
-        Role.PRODUCE: produce,
-        Role.READ: read,
-        Role.GROUP: consume_in_group,
+    roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], Coroutine[Any, Any, None]]] = {
+        ClientRole.PRODUCE: produce,
+        ClientRole.READ: read,
+        ClientRole.GROUP: consume_in_group,
     }
     asyncio.run(roles[task.role](task, journal, stop))
 
 
-async def produce(task: Task, journal: Journal, stop: Stop) -> None:
+async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """The idempotent producer."""
     producer = AIOKafkaProducer(
         bootstrap_servers=task.bootstrap,
@@ -86,7 +86,7 @@ async def _poll(consumer: AIOKafkaConsumer) -> list[Read]:
     ]
 
 
-async def read(task: Task, journal: Journal, stop: Stop) -> None:
+async def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A consumer of all partitions, without a group."""
     consumer = AIOKafkaConsumer(
         bootstrap_servers=task.bootstrap,
@@ -110,7 +110,7 @@ async def read(task: Task, journal: Journal, stop: Stop) -> None:
 class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
     """Records the consumer's assignments and discards its uncommitted offsets."""
 
-    def __init__(self, journal: Journal, to_commit: dict[TopicPartition, int]) -> None:
+    def __init__(self, journal: ClientJournal, to_commit: dict[TopicPartition, int]) -> None:
         self._journal = journal
         self._to_commit = to_commit
 
@@ -126,7 +126,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
         self._journal.assigned((each.topic, each.partition) for each in assigned)
 
 
-async def consume_in_group(task: Task, journal: Journal, stop: Stop) -> None:
+async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A member that commits what it has read twice a second."""
     consumer = AIOKafkaConsumer(
         bootstrap_servers=task.bootstrap,
@@ -157,7 +157,7 @@ async def consume_in_group(task: Task, journal: Journal, stop: Stop) -> None:
 
 
 async def _commit(
-    task: Task, consumer: AIOKafkaConsumer, to_commit: dict[TopicPartition, int], journal: Journal
+    task: Task, consumer: AIOKafkaConsumer, to_commit: dict[TopicPartition, int], journal: ClientJournal
 ) -> None:
     wanted, began = dict(to_commit), time.monotonic()
     to_commit.clear()
@@ -173,7 +173,7 @@ async def _commit(
         journal.committed((task.group, place.topic, place.partition), offset, outcome, began)
 
 
-async def _all_committed(task: Task, consumer: AIOKafkaConsumer, journal: Journal) -> bool:
+async def _all_committed(task: Task, consumer: AIOKafkaConsumer, journal: ClientJournal) -> bool:
     places = [TopicPartition(task.topic, index) for index in range(task.partitions)]
     try:
         ends = await consumer.end_offsets(places)

@@ -14,7 +14,7 @@ import signal
 import sys
 from pathlib import Path
 
-from chaos.harness.clients.journal import Journal
+from chaos.harness.clients.journal import ClientJournal
 from chaos.harness.clients.tasks import Library, decode_task
 from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
@@ -51,7 +51,7 @@ def main() -> int:
     stop = Stop()
     task = arguments.task
     library = importlib.import_module(_MODULES[task.library])
-    journal = Journal(Path(task.journal))
+    journal = ClientJournal(Path(task.journal))
     announce_ready(arguments.ready_fd, NodeAddresses(0, (task.name, 0)))
     try:
         library.run(task, journal, stop)

@@ -12,8 +12,8 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from chaos.harness.clients.client_process import GAVE_UP, Stop
-from chaos.harness.clients.journal import Journal, SentRun
-from chaos.harness.clients.tasks import KEYS, Pace, Role, Task, payload, wire_key
+from chaos.harness.clients.journal import ClientJournal, SentRun
+from chaos.harness.clients.tasks import KEYS, ClientRole, Pace, Task, payload, wire_key
 from chaos.judge.history import Outcome, Read, encode_value, record_of
 
 
@@ -45,13 +45,13 @@ _FENCED = {
 }
 
 
-def run(task: Task, journal: Journal, stop: Stop) -> None:
+def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Raises one of FAILURES."""
-    roles: dict[Role, Callable[[Task, Journal, Stop], None]] = {
-        Role.PRODUCE: produce,
-        Role.READ: read,
-        Role.GROUP: consume_in_group,
-        Role.COPY: copy,
+    roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], None]] = {
+        ClientRole.PRODUCE: produce,
+        ClientRole.READ: read,
+        ClientRole.GROUP: consume_in_group,
+        ClientRole.COPY: copy,
     }
     roles[task.role](task, journal, stop)
 
@@ -60,7 +60,7 @@ def _quiet(task: Task) -> dict[str, Any]:
     return {"bootstrap.servers": task.bootstrap, "client.id": task.name, "log_level": 0}
 
 
-def produce(task: Task, journal: Journal, stop: Stop) -> None:
+def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """The idempotent producer."""
     producer = Producer(
         {
@@ -102,7 +102,7 @@ def produce(task: Task, journal: Journal, stop: Stop) -> None:
         journal.flush()
 
 
-def _reads(messages: list[Any], journal: Journal) -> list[Read]:
+def _reads(messages: list[Any], journal: ClientJournal) -> list[Read]:
     reads = []
     for message in messages:
         if message.error() is not None:
@@ -117,7 +117,7 @@ def _next_offsets(reads: list[Read]) -> dict[int, int]:
     return {read.partition: read.offset + 1 for read in reads}
 
 
-def read(task: Task, journal: Journal, stop: Stop) -> None:
+def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A consumer of all partitions, without a group."""
     consumer = Consumer(
         {
@@ -138,7 +138,7 @@ def read(task: Task, journal: Journal, stop: Stop) -> None:
 class _Member:
     """A group consumer that records its assignments."""
 
-    def __init__(self, task: Task, journal: Journal) -> None:
+    def __init__(self, task: Task, journal: ClientJournal) -> None:
         self._task = task
         self._journal = journal
         self.consumer = Consumer(
@@ -207,7 +207,7 @@ class _Member:
         return all(each.offset >= end or end == 0 for each, end in zip(committed, ends, strict=True))
 
 
-def consume_in_group(task: Task, journal: Journal, stop: Stop) -> None:
+def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A member that commits what it has read twice a second."""
     member = _Member(task, journal)
     last = time.monotonic()
@@ -227,7 +227,7 @@ def consume_in_group(task: Task, journal: Journal, stop: Stop) -> None:
     member.close()
 
 
-def _commit(task: Task, member: _Member, journal: Journal) -> None:
+def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
     wanted, began = dict(member.to_commit), time.monotonic()
     member.to_commit.clear()
     outcome = Outcome.ACKNOWLEDGED
@@ -249,7 +249,7 @@ def _commit(task: Task, member: _Member, journal: Journal) -> None:
         journal.committed((task.group, task.topic, index), offset, told, began)
 
 
-def copy(task: Task, journal: Journal, stop: Stop) -> None:
+def copy(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Consume, produce and commit in transactions until all of the source is copied."""
     producer = Producer(
         {
@@ -275,13 +275,13 @@ def copy(task: Task, journal: Journal, stop: Stop) -> None:
     member.close()
 
 
-def _give_up(journal: Journal) -> None:
+def _give_up(journal: ClientJournal) -> None:
     journal.note("stuck in a transaction")
     os._exit(GAVE_UP)
 
 
 class _Copier:
-    def __init__(self, task: Task, journal: Journal, producer: Producer, member: _Member) -> None:
+    def __init__(self, task: Task, journal: ClientJournal, producer: Producer, member: _Member) -> None:
         self._task = task
         self._journal = journal
         self._producer = producer

@@ -14,7 +14,7 @@ from typing import Self
 
 from chaos.harness.clients.client_process import GAVE_UP
 from chaos.harness.clients.observations import Observations, Tail
-from chaos.harness.clients.tasks import Role, Task, encode_task
+from chaos.harness.clients.tasks import ClientRole, Task, encode_task
 from chaos.launch import module_command
 from kraft.processes import ManagedProcess, StartError
 
@@ -26,7 +26,7 @@ RECORDS_PER_CLIENT = MOST_PROCESSES * RECORDS_PER_PROCESS
 DRAIN_TIMEOUT = 150.0
 
 
-class ClientError(Exception):
+class CrewError(Exception):
     """A client failed. The message has its name and last output."""
 
 
@@ -91,7 +91,7 @@ class Crew:
             if status != GAVE_UP or member.number >= MOST_PROCESSES:
                 said = member.process.log_path.read_text(errors="replace").strip().splitlines()
                 words = said[-1] if said else "no output"
-                raise ClientError(f"client {member.process.name} ended with status {status}: {words}")
+                raise CrewError(f"client {member.process.name} ended with status {status}: {words}")
             self.look()
             self.replaced += 1
             member.number += 1
@@ -100,7 +100,7 @@ class Crew:
             try:
                 await member.process.start()
             except StartError as error:
-                raise ClientError(str(error)) from None
+                raise CrewError(str(error)) from None
             member.is_ready = True
 
     def _successor(self, member: _Member) -> Task:
@@ -124,20 +124,20 @@ class Crew:
             if member.watch is not None and member.watch.done() and not member.watch.cancelled():
                 member.watch.result()
 
-    def running(self, *roles: Role) -> list[str]:
+    def running(self, *roles: ClientRole) -> list[str]:
         """The running clients with these roles."""
         return [member.task.name for member in self._of(roles) if not _over(member)]
 
-    def _of(self, roles: Sequence[Role]) -> list[_Member]:
+    def _of(self, roles: Sequence[ClientRole]) -> list[_Member]:
         return [member for member in self._members.values() if member.task.role in roles]
 
-    async def done(self, *roles: Role, timeout: float) -> None:
+    async def done(self, *roles: ClientRole, timeout: float) -> None:
         """Wait until the clients of these roles have ended by themselves, or for `timeout` seconds."""
         waiting = [member.watch for member in self._of(roles) if member.watch is not None]
         await asyncio.wait(waiting, timeout=timeout)
         self.look()
 
-    async def finish(self, *roles: Role, timeout: float = DRAIN_TIMEOUT) -> None:
+    async def finish(self, *roles: ClientRole, timeout: float = DRAIN_TIMEOUT) -> None:
         """Ask the clients with these roles to finish, and wait for them. Raises ClientError."""
         members = [member for member in self._of(roles) if not _over(member)]
         try:
@@ -151,7 +151,7 @@ class Crew:
                     await asyncio.wait(waiting, timeout=1.0, return_when=asyncio.ALL_COMPLETED)
         except TimeoutError:
             names = ", ".join(member.process.name for member in members if not _over(member))
-            raise ClientError(f"not done {timeout:.0f} s after the last fault: {names}") from None
+            raise CrewError(f"not done {timeout:.0f} s after the last fault: {names}") from None
         self.look()
 
 

@@ -64,7 +64,7 @@ class ReadRun(NamedTuple):
     length: int
 
 
-class Journal:
+class ClientJournal:
     """One client's journal. Each line reaches the operating system before the client continues."""
 
     def __init__(self, path: Path, clock: Callable[[], float] = time.monotonic) -> None:
@@ -166,7 +166,7 @@ def runs_of(records: Iterable[Read]) -> Iterator[ReadRun]:
         yield run
 
 
-class Line(NamedTuple):
+class JournalLine(NamedTuple):
     """A line of a journal; `fields` follow kind and time."""
 
     kind: str
@@ -193,10 +193,10 @@ class Line(NamedTuple):
         return runs
 
 
-def parse_line(text: str) -> Line:
+def parse_line(text: str) -> JournalLine:
     """Parse a line that has no trailing newline."""
     kind, at, rest = text.split(" ", 2)
-    return Line(kind, float(at), (rest,) if kind == "B" else rest.split(" "))
+    return JournalLine(kind, float(at), (rest,) if kind == "B" else rest.split(" "))
 
 
 def events(journals: Iterable[Path], start: float) -> Iterator[Event]:
@@ -209,14 +209,14 @@ def events(journals: Iterable[Path], start: float) -> Iterator[Event]:
         yield from _events(client, line._replace(at=line.at - start), start)
 
 
-def _lines(path: Path) -> Iterator[tuple[Line, str]]:
+def _lines(path: Path) -> Iterator[tuple[JournalLine, str]]:
     with open(path, encoding="utf-8") as file:
         for text in file:
             if text.endswith("\n"):
                 yield parse_line(text[:-1]), path.stem
 
 
-def _events(client: str, line: Line, start: float) -> Iterator[Event]:
+def _events(client: str, line: JournalLine, start: float) -> Iterator[Event]:
     at, fields = line.at, line.fields
     match line.kind:
         case "S":
@@ -267,4 +267,4 @@ def _transaction(text: str) -> int | None:
     return None if text == "-1" else int(text)
 
 
-__all__ = ["NONE", "Journal", "Line", "ReadRun", "SentRun", "SettledRun", "events", "parse_line"]
+__all__ = ["NONE", "ClientJournal", "JournalLine", "ReadRun", "SentRun", "SettledRun", "events", "parse_line"]

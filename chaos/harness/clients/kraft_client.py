@@ -9,10 +9,10 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from chaos.harness.clients.client_process import Stop
-from chaos.harness.clients.journal import NONE, Journal, SentRun
+from chaos.harness.clients.journal import NONE, ClientJournal, SentRun
 from chaos.harness.clients.kraft_groups import consume_in_group, copy
 from chaos.harness.clients.kraft_reading import COMMITTED, connect, reads_of
-from chaos.harness.clients.tasks import Pace, Role, Task, payload, wire_key
+from chaos.harness.clients.tasks import ClientRole, Pace, Task, payload, wire_key
 from chaos.judge.history import Outcome, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.connections import CONNECTION_FAILURES
@@ -23,19 +23,19 @@ from kraft.client.producing.producer import IdempotentProducer
 FAILURES = (KafkaError, *CONNECTION_FAILURES)
 
 
-def run(task: Task, journal: Journal, stop: Stop) -> None:
+def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Raises one of FAILURES."""
-    roles: dict[Role, Callable[[Task, Journal, Stop], Coroutine[Any, Any, None]]] = {
-        Role.PRODUCE: produce,
-        Role.READ: read,
-        Role.GROUP: consume_in_group,
-        Role.COPY: copy,
-        Role.READ_BACK: read_back,
+    roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], Coroutine[Any, Any, None]]] = {
+        ClientRole.PRODUCE: produce,
+        ClientRole.READ: read,
+        ClientRole.GROUP: consume_in_group,
+        ClientRole.COPY: copy,
+        ClientRole.READ_BACK: read_back,
     }
     asyncio.run(roles[task.role](task, journal, stop))
 
 
-async def produce(task: Task, journal: Journal, stop: Stop) -> None:
+async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """The idempotent producer."""
     pace = Pace(task, time.monotonic())
     pad = payload(task)
@@ -74,7 +74,7 @@ async def produce(task: Task, journal: Journal, stop: Stop) -> None:
         await producer.flush()
 
 
-async def read(task: Task, journal: Journal, stop: Stop) -> None:
+async def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A consumer of all partitions, without a group."""
     places = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
     async with connect(task) as cluster, Consumer(cluster, COMMITTED) as consumer:
@@ -84,7 +84,7 @@ async def read(task: Task, journal: Journal, stop: Stop) -> None:
             journal.polled(reads_of(await consumer.poll()), committed_only=True)
 
 
-async def read_back(task: Task, journal: Journal, stop: Stop) -> None:
+async def read_back(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Read every partition from its start to its current end."""
     places = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
     async with connect(task) as cluster, Consumer(cluster, COMMITTED) as consumer:

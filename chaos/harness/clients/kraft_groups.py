@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 
 from chaos.harness.clients.client_process import Stop
-from chaos.harness.clients.journal import NONE, Journal, SentRun
+from chaos.harness.clients.journal import NONE, ClientJournal, SentRun
 from chaos.harness.clients.kraft_reading import COMMITTED, connect, reads_of
 from chaos.harness.clients.tasks import KEYS, Task, payload, wire_key
 from chaos.judge.history import Outcome, Read, encode_value
@@ -30,7 +30,7 @@ COMMIT_TIMEOUT = 10.0
 class _Member:
     """A group consumer that records its assignments and tracks its uncommitted offsets."""
 
-    def __init__(self, task: Task, journal: Journal, cluster: Cluster) -> None:
+    def __init__(self, task: Task, journal: ClientJournal, cluster: Cluster) -> None:
         self._task = task
         self._journal = journal
         self._places = [TopicPartition(task.topic, index) for index in range(task.partitions)]
@@ -90,7 +90,7 @@ class _Member:
         )
 
 
-async def consume_in_group(task: Task, journal: Journal, stop: Stop) -> None:
+async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A member that commits what it has read twice a second."""
     async with connect(task) as cluster:
         member = _Member(task, journal, cluster)
@@ -112,7 +112,7 @@ def _next_offsets(reads: list[Read]) -> dict[TopicPartition, int]:
     return {TopicPartition(read.topic, read.partition): read.offset + 1 for read in reads}
 
 
-async def _commit(task: Task, member: _Member, journal: Journal) -> None:
+async def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
     wanted, began = dict(member.to_commit), time.monotonic()
     outcome = Outcome.ACKNOWLEDGED
     try:
@@ -129,7 +129,7 @@ async def _commit(task: Task, member: _Member, journal: Journal) -> None:
         journal.committed((task.group, *place), offset, outcome, began)
 
 
-async def copy(task: Task, journal: Journal, stop: Stop) -> None:
+async def copy(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Consume, produce and commit in transactions until all of the source is copied."""
     async with connect(task) as cluster:
         member = _Member(task, journal, cluster)
@@ -151,7 +151,7 @@ async def copy(task: Task, journal: Journal, stop: Stop) -> None:
 
 class _Copier:
     def __init__(
-        self, task: Task, journal: Journal, producer: TransactionalProducer, member: _Member
+        self, task: Task, journal: ClientJournal, producer: TransactionalProducer, member: _Member
     ) -> None:
         self._task = task
         self._journal = journal

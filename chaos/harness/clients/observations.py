@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaos.harness.clients.journal import NONE, Line, SentRun, parse_line
+from chaos.harness.clients.journal import NONE, JournalLine, SentRun, parse_line
 from chaos.judge.history import Outcome
 from chaos.waits import WaitMeter
 
@@ -88,7 +88,7 @@ class Observations:
         """Records delivered to consumers, including redeliveries."""
         return sum(each.read for each in self.clients.values())
 
-    def take(self, client: str, line: Line) -> None:
+    def take(self, client: str, line: JournalLine) -> None:
         """One line of the journal `client`; `a#2` is the second process of `a`."""
         counts = self.clients[client.partition("#")[0]]
         match line.kind:
@@ -113,7 +113,7 @@ class Observations:
             case _:
                 pass
 
-    def _settled(self, client: str, counts: ClientCounts, line: Line) -> None:
+    def _settled(self, client: str, counts: ClientCounts, line: JournalLine) -> None:
         settled = line.settled()
         second = self.seconds[int(line.at)]
         for sent_at, run, count in self._sent[client].parts(settled.first, settled.length):
@@ -135,7 +135,7 @@ class Tail:
     path: Path
     _position: int = 0
 
-    def lines(self) -> Iterator[Line]:
+    def lines(self) -> Iterator[JournalLine]:
         """Whole lines that are new since the last call."""
         if not self.path.exists():
             return

@@ -23,7 +23,7 @@ class Library(StrEnum):
     KRAFT = "kraft"
 
 
-class Role(StrEnum):
+class ClientRole(StrEnum):
     """The role of a client."""
 
     PRODUCE = "produce"
@@ -44,7 +44,7 @@ class Task:
 
     name: str
     library: Library
-    role: Role
+    role: ClientRole
     bootstrap: str
     journal: str
     topics: tuple[tuple[str, int], ...]
@@ -72,7 +72,7 @@ def encode_task(task: Task) -> str:
 def decode_task(text: str) -> Task:
     """Decode a task. Raises ValueError, TypeError or KeyError for invalid text."""
     fields = json.loads(text)
-    fields["library"], fields["role"] = Library(fields["library"]), Role(fields["role"])
+    fields["library"], fields["role"] = Library(fields["library"]), ClientRole(fields["role"])
     fields["topics"] = tuple((str(name), int(count)) for name, count in fields["topics"])
     return Task(**fields)
 

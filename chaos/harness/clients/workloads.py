@@ -8,8 +8,8 @@ from pathlib import Path
 
 from chaos.harness.clients.crew import RECORDS_PER_CLIENT
 from chaos.harness.clients.observations import READ_BACK
-from chaos.harness.clients.tasks import Library, Role, Task
-from chaos.harness.options import RunOptions, Workload
+from chaos.harness.clients.tasks import ClientRole, Library, Task
+from chaos.harness.options import HarnessOptions, Workload
 
 PARTITIONS = 3
 MEMBERS = 2
@@ -40,12 +40,12 @@ class Cast:
     @property
     def records(self) -> int:
         """Expected number of acknowledged records: originals plus copies."""
-        copied = {task.topic for task in self.tasks if task.role is Role.COPY}
-        producers = [task for task in self.tasks if task.role is Role.PRODUCE]
+        copied = {task.topic for task in self.tasks if task.role is ClientRole.COPY}
+        producers = [task for task in self.tasks if task.role is ClientRole.PRODUCE]
         return sum(task.records * (2 if task.topic in copied else 1) for task in producers)
 
 
-def cast(options: RunOptions, bootstrap: str, directory: Path) -> Cast:
+def cast(options: HarnessOptions, bootstrap: str, directory: Path) -> Cast:
     """Plan one topic and its clients for each workload and library."""
     casting = _Casting(options, bootstrap, directory)
     for workload in options.workloads:
@@ -62,7 +62,7 @@ def cast(options: RunOptions, bootstrap: str, directory: Path) -> Cast:
 
 
 class _Casting:
-    def __init__(self, options: RunOptions, bootstrap: str, directory: Path) -> None:
+    def __init__(self, options: HarnessOptions, bootstrap: str, directory: Path) -> None:
         self._options = options
         self._bootstrap = bootstrap
         self._directory = directory
@@ -73,13 +73,13 @@ class _Casting:
 
     def done(self) -> Cast:
         """Divide the records and the rate among producers without their own quota."""
-        producers = sum(task.role is Role.PRODUCE and not task.records for task in self._tasks)
+        producers = sum(task.role is ClientRole.PRODUCE and not task.records for task in self._tasks)
         share, rest = divmod(self._options.records, max(1, producers))
         rate = self._options.records / self._options.duration / SHARE_OF_TIME / max(1, producers)
         tasks, produced = [], 0
         for number, task in enumerate(self._tasks):
             named = replace(task, first_record=number * RECORDS_PER_CLIENT)
-            if task.role is Role.PRODUCE and not task.records:
+            if task.role is ClientRole.PRODUCE and not task.records:
                 named = replace(named, records=share + (produced < rest), rate=rate)
                 produced += 1
             tasks.append(named)
@@ -90,8 +90,8 @@ class _Casting:
         libraries = self._options.libraries
         topics = [self._topic(f"produced-{library}") for library in libraries]
         for index, library in enumerate(libraries):
-            self._add(library, Role.PRODUCE, f"producer-{library}", topics[index])
-            self._add(library, Role.READ, f"reader-{library}", topics[(index + 1) % len(topics)])
+            self._add(library, ClientRole.PRODUCE, f"producer-{library}", topics[index])
+            self._add(library, ClientRole.READ, f"reader-{library}", topics[(index + 1) % len(topics)])
 
     def group(self) -> None:
         """A producer, and a group of two members that reads and commits."""
@@ -99,9 +99,9 @@ class _Casting:
             topic = self._topic(f"grouped-{library}")
             group = f"group-{library}"
             self._groups.append(group)
-            self._add(library, Role.PRODUCE, f"feeder-{library}", topic)
+            self._add(library, ClientRole.PRODUCE, f"feeder-{library}", topic)
             for number in range(1, MEMBERS + 1):
-                self._add(library, Role.GROUP, f"member-{library}-{number}", topic, group=group)
+                self._add(library, ClientRole.GROUP, f"member-{library}-{number}", topic, group=group)
 
     def copy(self) -> None:
         """A producer, and two transactional copiers in a group."""
@@ -111,10 +111,10 @@ class _Casting:
             source, target = self._topic(f"source-{library}"), self._topic(f"copy-{library}")
             group = f"copiers-{library}"
             self._groups.append(group)
-            self._add(library, Role.PRODUCE, f"writer-{library}", source)
+            self._add(library, ClientRole.PRODUCE, f"writer-{library}", source)
             for number in range(1, MEMBERS + 1):
                 self._add(
-                    library, Role.COPY, f"copier-{library}-{number}", source, target=target, group=group
+                    library, ClientRole.COPY, f"copier-{library}-{number}", source, target=target, group=group
                 )
 
     def large(self) -> None:
@@ -125,16 +125,16 @@ class _Casting:
                 continue
             topic = self._topic(f"large-{library}")
             self._configs[topic] = LARGE_CONFIGS
-            self._add(library, Role.PRODUCE, f"lifter-{library}", topic)
+            self._add(library, ClientRole.PRODUCE, f"lifter-{library}", topic)
             self._tasks[-1] = replace(self._tasks[-1], records=count, rate=1 / LARGE_EVERY, size=LARGE_SIZE)
-            self._add(library, Role.READ, f"receiver-{library}", topic)
+            self._add(library, ClientRole.READ, f"receiver-{library}", topic)
 
     def _topic(self, name: str) -> str:
         self._topics.append((name, PARTITIONS))
         return name
 
     def _add(
-        self, library: Library, role: Role, name: str, topic: str, *, target: str = "", group: str = ""
+        self, library: Library, role: ClientRole, name: str, topic: str, *, target: str = "", group: str = ""
     ) -> None:
         journal = str(self._directory / f"{name}.journal")
         topics = ((topic, PARTITIONS),)
@@ -144,4 +144,4 @@ class _Casting:
 def read_back_task(plan: Cast, bootstrap: str, directory: Path) -> Task:
     """The task of the final read-back client."""
     journal = str(directory / f"{READ_BACK}.journal")
-    return Task(READ_BACK, Library.KRAFT, Role.READ_BACK, bootstrap, journal, plan.topics)
+    return Task(READ_BACK, Library.KRAFT, ClientRole.READ_BACK, bootstrap, journal, plan.topics)

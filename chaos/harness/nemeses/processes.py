@@ -42,7 +42,7 @@ class KillAll(Nemesis):
         await asyncio.gather(*map(self.stage.faults.restart, self.hit))
 
 
-class Pause(Nemesis):
+class PauseNode(Nemesis):
     """SIGSTOP to one node: its connections stay open but stall. The node later resumes as a zombie."""
 
     name = "pause"
@@ -81,4 +81,4 @@ class RollingRestart(Nemesis):
         """Do nothing: all nodes are already running."""
 
 
-__all__ = ["Kill", "KillAll", "Pause", "RollingRestart"]
+__all__ = ["Kill", "KillAll", "PauseNode", "RollingRestart"]

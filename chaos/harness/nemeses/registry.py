@@ -16,7 +16,7 @@ from chaos.harness.nemeses.network import (
     SlowLink,
 )
 from chaos.harness.nemeses.power import PowerCut
-from chaos.harness.nemeses.processes import Kill, KillAll, Pause, RollingRestart
+from chaos.harness.nemeses.processes import Kill, KillAll, PauseNode, RollingRestart
 from chaos.harness.nemeses.replaced import ReplacedDisk
 from chaos.harness.nemeses.swaps import PartKill, PauseKill
 from chaos.harness.nemeses.topics import BigTopics
@@ -25,7 +25,7 @@ from chaos.harness.options import OptionError, parse_nemeses
 ALL: tuple[type[Nemesis], ...] = (
     Kill,
     KillAll,
-    Pause,
+    PauseNode,
     RollingRestart,
     Cut,
     OneWayCut,

@@ -70,7 +70,7 @@ class Opcode(IntEnum):
 UNANSWERED = {Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT}
 
 
-class Request(NamedTuple):
+class FuseRequest(NamedTuple):
     """One message of the kernel; `body` is what follows the header."""
 
     opcode: int
@@ -79,10 +79,10 @@ class Request(NamedTuple):
     body: memoryview
 
 
-def parse_request(data: memoryview) -> Request:
+def parse_request(data: memoryview) -> FuseRequest:
     """A message as it was read from /dev/fuse."""
     _, opcode, unique, node, *_ = IN_HEADER.unpack_from(data)
-    return Request(opcode, unique, node, data[IN_HEADER.size :])
+    return FuseRequest(opcode, unique, node, data[IN_HEADER.size :])
 
 
 def names(data: memoryview) -> list[str]:

@@ -19,8 +19,8 @@ from random import Random
 
 from chaos.harness.power import protocol
 from chaos.harness.power.mounting import mount_fuse
-from chaos.harness.power.protocol import Opcode, Request, answer, failure, parse_request
-from chaos.harness.power.volume import Node, Volume, VolumeError
+from chaos.harness.power.protocol import FuseRequest, Opcode, answer, failure, parse_request
+from chaos.harness.power.volume import Inode, Volume, VolumeError
 from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
 
@@ -38,7 +38,7 @@ class FileServer:
         self._volume = volume
         self._clock = clock
         self._owner = os.geteuid()
-        self._handlers: dict[int, Callable[[Request], bytes]] = {
+        self._handlers: dict[int, Callable[[FuseRequest], bytes]] = {
             Opcode.INIT: self._init,
             Opcode.LOOKUP: self._look_up,
             Opcode.GETATTR: lambda request: self._attributes(self._volume.node(request.node)),
@@ -64,7 +64,7 @@ class FileServer:
             Opcode.DESTROY: lambda _: NONE,
         }
 
-    def serve(self, request: Request) -> bytes | None:
+    def serve(self, request: FuseRequest) -> bytes | None:
         """Return the complete reply, or None if the request takes no reply."""
         if request.opcode in protocol.UNANSWERED:
             return None
@@ -76,7 +76,7 @@ class FileServer:
         except VolumeError as error:
             return failure(request.unique, error.number)
 
-    def _init(self, request: Request) -> bytes:
+    def _init(self, request: FuseRequest) -> bytes:
         _, _, read_ahead, flags = protocol.INIT_IN.unpack_from(request.body)
         wanted = flags & (protocol.BIG_WRITES | protocol.MAX_PAGES_FLAG)
         return protocol.INIT_OUT.pack(
@@ -84,23 +84,23 @@ class FileServer:
             protocol.MAX_PAGES, 0, 0, 0,
         )  # fmt: skip
 
-    def _stat(self, node: Node) -> bytes:
+    def _stat(self, node: Inode) -> bytes:
         return protocol.attributes(
             node.number, len(node.data), node.mode, node.changed_at,
             directory=node.is_directory, owner=self._owner,
         )  # fmt: skip
 
-    def _entry(self, node: Node) -> bytes:
+    def _entry(self, node: Inode) -> bytes:
         # Disable caching: a power cut may change anything.
         return protocol.ENTRY_OUT.pack(node.number, 0, 0, 0, 0, 0) + self._stat(node)
 
-    def _attributes(self, node: Node) -> bytes:
+    def _attributes(self, node: Inode) -> bytes:
         return protocol.ATTR_OUT.pack(0, 0, 0) + self._stat(node)
 
-    def _look_up(self, request: Request) -> bytes:
+    def _look_up(self, request: FuseRequest) -> bytes:
         return self._entry(self._volume.look_up(request.node, protocol.names(request.body)[0]))
 
-    def _set_attributes(self, request: Request) -> bytes:
+    def _set_attributes(self, request: FuseRequest) -> bytes:
         valid, _, _, size, *rest = protocol.SETATTR_IN.unpack_from(request.body)
         node = self._volume.node(request.node)
         if valid & protocol.SET_SIZE:
@@ -109,45 +109,45 @@ class FileServer:
             node.mode = rest[7]
         return self._attributes(node)
 
-    def _make_directory(self, request: Request) -> bytes:
+    def _make_directory(self, request: FuseRequest) -> bytes:
         mode, _ = protocol.MKDIR_IN.unpack_from(request.body)
         (name,) = protocol.names(request.body[protocol.MKDIR_IN.size :])
         return self._entry(self._volume.create(request.node, name, mode, self._clock(), directory=True))
 
-    def _remove(self, request: Request, *, directory: bool) -> bytes:
+    def _remove(self, request: FuseRequest, *, directory: bool) -> bytes:
         self._volume.remove(request.node, protocol.names(request.body)[0], directory=directory)
         return NONE
 
-    def _rename(self, request: Request, head: int) -> bytes:
+    def _rename(self, request: FuseRequest, head: int) -> bytes:
         (target,) = protocol.RENAME_IN.unpack_from(request.body)
         old, new = protocol.names(request.body[head:])
         self._volume.rename(request.node, old, target, new)
         return NONE
 
-    def _opened(self, node: Node) -> bytes:
+    def _opened(self, node: Inode) -> bytes:
         node.opens += 1
         return protocol.OPEN_OUT.pack(node.number, 0, 0)
 
-    def _open(self, request: Request) -> bytes:
+    def _open(self, request: FuseRequest) -> bytes:
         return self._opened(self._volume.node(request.node))
 
-    def _create(self, request: Request) -> bytes:
+    def _create(self, request: FuseRequest) -> bytes:
         _, mode, _, _ = protocol.CREATE_IN.unpack_from(request.body)
         (name,) = protocol.names(request.body[protocol.CREATE_IN.size :])
         node = self._volume.create(request.node, name, mode, self._clock())
         return self._entry(node) + self._opened(node)
 
-    def _read(self, request: Request) -> bytes:
+    def _read(self, request: FuseRequest) -> bytes:
         _, offset, size, *_ = protocol.READ_IN.unpack_from(request.body)
         return bytes(self._volume.node(request.node).data[offset : offset + size])
 
-    def _write(self, request: Request) -> bytes:
+    def _write(self, request: FuseRequest) -> bytes:
         _, offset, size, *_ = protocol.WRITE_IN.unpack_from(request.body)
         start = protocol.WRITE_IN.size
         self._volume.write(request.node, offset, request.body[start : start + size], self._clock())
         return protocol.WRITE_OUT.pack(size, 0)
 
-    def _list(self, request: Request) -> bytes:
+    def _list(self, request: FuseRequest) -> bytes:
         _, offset, size, *_ = protocol.READ_IN.unpack_from(request.body)
         node = self._volume.node(request.node)
         found = [(".", node.number), ("..", node.number), *node.names.items()]
@@ -160,7 +160,7 @@ class FileServer:
             listed += entry
         return listed
 
-    def _release(self, request: Request) -> bytes:
+    def _release(self, request: FuseRequest) -> bytes:
         node = self._volume.nodes.get(request.node)
         if node is not None:
             node.opens = max(0, node.opens - 1)
@@ -168,11 +168,11 @@ class FileServer:
                 self._volume.collect()
         return NONE
 
-    def _sync(self, request: Request) -> bytes:
+    def _sync(self, request: FuseRequest) -> bytes:
         self._volume.node(request.node).sync()
         return NONE
 
-    def _status(self, _: Request) -> bytes:
+    def _status(self, _: FuseRequest) -> bytes:
         blocks = self._volume.capacity // protocol.BLOCK
         free = (self._volume.capacity - self._volume.used) // protocol.BLOCK
         return protocol.STATFS_OUT.pack(

@@ -24,7 +24,7 @@ class VolumeError(Exception):
         self.number = number
 
 
-class Change(NamedTuple):
+class UndoRecord(NamedTuple):
     """Undo record of a write or truncation: `old` was at `offset`, and the file had `size` bytes."""
 
     offset: int
@@ -33,7 +33,7 @@ class Change(NamedTuple):
 
 
 @dataclass(slots=True)
-class Node:
+class Inode:
     """A file or directory.
 
     `names` holds a directory's entries; `unsynced` holds a file's changes, in order.
@@ -44,7 +44,7 @@ class Node:
     is_directory: bool
     changed_at: float
     data: bytearray = field(default_factory=bytearray)
-    unsynced: list[Change] = field(default_factory=list)
+    unsynced: list[UndoRecord] = field(default_factory=list)
     names: dict[str, int] = field(default_factory=dict)
     durable_names: dict[str, int] = field(default_factory=dict)
     links: int = 0
@@ -62,41 +62,41 @@ class Volume:
     def __init__(self, capacity: int) -> None:
         self.capacity = capacity
         self.used = 0
-        self.nodes: dict[int, Node] = {ROOT: Node(ROOT, 0o755, is_directory=True, changed_at=0.0)}
+        self.nodes: dict[int, Inode] = {ROOT: Inode(ROOT, 0o755, is_directory=True, changed_at=0.0)}
         self._next = ROOT + 1
 
-    def node(self, number: int) -> Node:
+    def node(self, number: int) -> Inode:
         """Look up a node by number. Raises VolumeError(ESTALE)."""
         node = self.nodes.get(number)
         if node is None:
             raise VolumeError(errno.ESTALE)
         return node
 
-    def look_up(self, parent: int, name: str) -> Node:
+    def look_up(self, parent: int, name: str) -> Inode:
         """A name in a directory; raises VolumeError(ENOENT)."""
         number = self._directory(parent).names.get(name)
         if number is None:
             raise VolumeError(errno.ENOENT)
         return self.node(number)
 
-    def _directory(self, number: int) -> Node:
+    def _directory(self, number: int) -> Inode:
         node = self.node(number)
         if not node.is_directory:
             raise VolumeError(errno.ENOTDIR)
         return node
 
-    def create(self, parent: int, name: str, mode: int, now: float, *, directory: bool = False) -> Node:
+    def create(self, parent: int, name: str, mode: int, now: float, *, directory: bool = False) -> Inode:
         """A new empty file or directory; raises VolumeError(EEXIST)."""
         into = self._directory(parent)
         if name in into.names:
             raise VolumeError(errno.EEXIST)
-        node = Node(self._next, mode, is_directory=directory, changed_at=now)
+        node = Inode(self._next, mode, is_directory=directory, changed_at=now)
         self.nodes[node.number] = node
         self._next += 1
         self._link(into, name, node)
         return node
 
-    def _link(self, into: Node, name: str, node: Node) -> None:
+    def _link(self, into: Inode, name: str, node: Inode) -> None:
         into.names[name] = node.number
         node.links += 1
         if into.number == ROOT:
@@ -131,7 +131,7 @@ class Volume:
             return
         size, end = len(node.data), offset + len(data)
         self._take(max(0, end - size))
-        node.unsynced.append(Change(min(offset, size), bytes(node.data[offset:end]), size))
+        node.unsynced.append(UndoRecord(min(offset, size), bytes(node.data[offset:end]), size))
         if offset > size:
             node.data.extend(bytes(offset - size))
         node.data[offset:end] = data
@@ -144,7 +144,7 @@ class Volume:
         if size == before:
             return
         self._take(size - before)
-        node.unsynced.append(Change(min(size, before), bytes(node.data[size:]), before))
+        node.unsynced.append(UndoRecord(min(size, before), bytes(node.data[size:]), before))
         if size < before:
             del node.data[size:]
         else:
@@ -178,18 +178,18 @@ class Volume:
         self.collect()
         return lost
 
-    def _below(self, node: Node) -> Iterator[Node]:
+    def _below(self, node: Inode) -> Iterator[Inode]:
         yield node
         for number in {*node.names.values(), *node.durable_names.values()}:
             if number in self.nodes:
                 yield from self._below(self.nodes[number])
 
-    def _lose_names(self, node: Node) -> int:
+    def _lose_names(self, node: Inode) -> int:
         lost = len(node.names.items() ^ node.durable_names.items())
         node.names = dict(node.durable_names)
         return lost
 
-    def _lose_changes(self, node: Node, rng: Random) -> int:
+    def _lose_changes(self, node: Inode, rng: Random) -> int:
         changes = node.unsynced
         kept = rng.choice([0, 0, rng.randint(0, len(changes))])
         torn = kept < len(changes) and rng.random() < 0.3

@@ -14,7 +14,7 @@ from cli.commands.clients.group_views import group_view, list_view, reset_view
 from cli.frame.completion import complete_groups, complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.frame.options import Execute, GroupName
+from cli.frame.options import Execute, GroupArgument
 from cli.terminal.documents import OutputFormat
 from kraft.clock import SystemClock
 from kraft.operations.errors import invalid
@@ -99,7 +99,7 @@ async def list_groups(
 
 
 @noun.command("describe", task="describe group {group!r}", examples=["kraft groups describe billing"])
-async def describe(session: Invocation, group: GroupName) -> None:
+async def describe(session: Invocation, group: GroupArgument) -> None:
     """Show a group's lag in each partition, and its members."""
     found = await listing.describe_group(session.target, group)
     session.show(found, lambda: group_view(found), [group])
@@ -118,7 +118,7 @@ async def describe(session: Invocation, group: GroupName) -> None:
 )
 async def reset(
     session: Invocation,
-    group: GroupName,
+    group: GroupArgument,
     *,
     to: Annotated[
         str | None,
@@ -192,7 +192,7 @@ async def delete(
 )
 async def delete_offsets(
     session: Invocation,
-    group: GroupName,
+    group: GroupArgument,
     topics: Annotated[
         list[str],
         typer.Argument(metavar="TOPIC", help="The topics' names", autocompletion=complete_topics),
@@ -215,7 +215,7 @@ async def delete_offsets(
 )
 async def remove_member(
     session: Invocation,
-    group: GroupName,
+    group: GroupArgument,
     members: Annotated[
         list[str] | None, typer.Argument(metavar="MEMBER", help="Member ids or instance ids")
     ] = None,

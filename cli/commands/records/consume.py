@@ -17,7 +17,7 @@ from cli.commands.records.rendering import SCREEN_TEXT, RecordLayout
 from cli.frame.execution import UNAVAILABLE
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.frame.options import Output, TopicName
+from cli.frame.options import Output, TopicArgument
 from cli.terminal.documents import OutputFormat
 from kraft.operations.errors import FailureKind, OperationError, invalid
 from kraft.operations.records.query import RecordFilter, RecordQuery, parse_position
@@ -52,7 +52,7 @@ _Uncommitted = Annotated[bool, typer.Option("--uncommitted", help="Include open 
 )
 async def consume(
     session: Invocation,
-    topic: TopicName,
+    topic: TopicArgument,
     start: options.Start = "beginning",
     until: options.Until = None,
     last: options.Last = None,

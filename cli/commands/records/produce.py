@@ -16,7 +16,7 @@ from cli.commands.records.options import Rate
 from cli.commands.records.written import counted_when_interrupted, show_written
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.frame.options import TopicName
+from cli.frame.options import TopicArgument
 from cli.terminal.progress import ProgressBar
 from kraft.client.producing.outbox import wall_clock_ms
 from kraft.operations.errors import FailureKind, OperationError, invalid
@@ -78,7 +78,7 @@ _Tombstone = Annotated[
 )
 async def produce(
     session: Invocation,
-    topic: TopicName,
+    topic: TopicArgument,
     values: _Values = None,
     file: _File = None,
     form: _Input = InputFormat.AUTO,

@@ -14,7 +14,7 @@ from cli.commands.records.written import counted_when_interrupted, show_written
 from cli.frame.completion import complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.frame.options import Execute, TopicName
+from cli.frame.options import Execute, TopicArgument
 from cli.terminal.tables import Block, Fields, Table
 from kraft.operations.errors import invalid
 from kraft.operations.records.query import RecordQuery, parse_position
@@ -54,7 +54,7 @@ _KeepTimestamps = Annotated[
 )
 async def replay(
     session: Invocation,
-    topic: TopicName,
+    topic: TopicArgument,
     destination: _Destination = None,
     start: options.Start = "beginning",
     until: options.Until = None,

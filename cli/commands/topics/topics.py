@@ -13,7 +13,7 @@ from cli.commands.topics.topic_views import topic_lines, topic_page, topic_table
 from cli.frame.completion import complete_topics
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from cli.frame.options import Execute, TopicName, assignments
+from cli.frame.options import Execute, TopicArgument, assignments
 from cli.terminal.documents import OutputFormat
 from cli.terminal.tables import Block, Table, count
 from kraft.clock import SystemClock
@@ -106,7 +106,7 @@ async def list_(
 @noun.command(
     "describe", task="describe topic {name!r}", plain_refusals=True, examples=["kraft topics describe orders"]
 )
-async def describe(session: Invocation, name: TopicName) -> None:
+async def describe(session: Invocation, name: TopicArgument) -> None:
     """Show a topic's configs, leaders, replicas, offsets and sizes.
 
     A pipe gets no offsets and sizes, unless --output is given.
@@ -182,7 +182,7 @@ async def create(
 )
 async def alter(
     session: Invocation,
-    name: TopicName,
+    name: TopicArgument,
     partitions: Annotated[
         int | None,
         typer.Option("--partitions", "-p", help="The new number of partitions, which can only grow"),
@@ -271,7 +271,7 @@ async def delete(
 )
 async def truncate(
     session: Invocation,
-    name: TopicName,
+    name: TopicArgument,
     partition: Annotated[
         list[int] | None, typer.Option("--partition", "-p", help="Only this partition; can be repeated")
     ] = None,

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from coordinator.group.parts import first_part
-from kraft.broker.network.turns import Client, Steps, in_chunks
+from kraft.broker.network.turns import RequestOrigin, Steps, in_chunks
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -24,7 +24,7 @@ OFFSETS_AT_ONCE: Final = 500
 async def answer_each(
     items: Sequence[T],
     answer: Callable[[T], Awaitable[R]],
-    client: Client | None = None,
+    client: RequestOrigin | None = None,
     id_of: Callable[[T], str] = str,
 ) -> list[R]:
     """Compute the result of each item, in order. The work is cancelled when the client disconnects."""
@@ -40,7 +40,7 @@ async def answer_each(
 
 
 async def answer_each_id(
-    ids: Sequence[str], answer: Callable[[str], Awaitable[R]], client: Client
+    ids: Sequence[str], answer: Callable[[str], Awaitable[R]], client: RequestOrigin
 ) -> list[R]:
     """Like `answer_each`, but answer a repeated id once: each result may take megabytes."""
     return await answer_each(list(dict.fromkeys(ids)), answer, client)

@@ -71,7 +71,7 @@ def clear_in_steps(items: list[Item]) -> Steps[None]:
         yield
 
 
-class Client(Protocol):
+class RequestOrigin(Protocol):
     """The connection of a request. Work for a closed connection is cancelled."""
 
     closed: bool
@@ -82,7 +82,7 @@ class _Long(msgspec.Struct, eq=False):
 
     steps: Steps[Any]
     result: asyncio.Future[Any]
-    client: Client | None
+    client: RequestOrigin | None
     used: float = 0.0
     """Seconds of the event loop."""
 
@@ -151,7 +151,7 @@ class Turns:
         """Long requests that wait for their next turn."""
         return len(self._young) + len(self._old)
 
-    def begin(self, steps: Steps[T], client: Client | None = None) -> T | asyncio.Future[T]:
+    def begin(self, steps: Steps[T], client: RequestOrigin | None = None) -> T | asyncio.Future[T]:
         """Run the first step. Returns the result if the work is done, else a future.
         Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
         future is cancelled.
@@ -169,7 +169,7 @@ class Turns:
             self._next_pass = loop.call_soon(self._pass)
         return result
 
-    async def finish(self, steps: Steps[T], client: Client | None = None) -> T:
+    async def finish(self, steps: Steps[T], client: RequestOrigin | None = None) -> T:
         """Do all of the work, for callers that are coroutines anyway. See `begin`."""
         begun = self.begin(steps, client)
         try:

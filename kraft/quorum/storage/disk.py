@@ -10,20 +10,20 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol
 
-Work = Callable[[], None]
+DiskJob = Callable[[], None]
 DiskWorkDone = Callable[[Exception | None], None]
 
 
 class DiskWorker(Protocol):
     """Runs blocking work in submission order."""
 
-    def run(self, work: Work, done: DiskWorkDone) -> None:
+    def run(self, work: DiskJob, done: DiskWorkDone) -> None:
         """Run `work` in the background, then `done` on the caller's loop.
 
         `done` receives None, or the exception from `work`: a StorageError or a bug.
         """
 
-    def compute(self, work: Work, done: DiskWorkDone) -> None:
+    def compute(self, work: DiskJob, done: DiskWorkDone) -> None:
         """Like `run`, for long CPU-bound work. Disk work continues meanwhile."""
 
     def close(self) -> None:
@@ -38,15 +38,15 @@ class ThreadDiskWorker:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
         self._computing = ThreadPoolExecutor(max_workers=1, thread_name_prefix=f"{name}-computing")
 
-    def run(self, work: Work, done: DiskWorkDone) -> None:
+    def run(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
         self._thread.submit(self._work, work, done)
 
-    def compute(self, work: Work, done: DiskWorkDone) -> None:
+    def compute(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
         self._computing.submit(self._work, work, done)
 
-    def _work(self, work: Work, done: DiskWorkDone) -> None:
+    def _work(self, work: DiskJob, done: DiskWorkDone) -> None:
         failure: Exception | None = None
         try:
             work()

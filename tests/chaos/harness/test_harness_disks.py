@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.demo.faults import Faults
+from chaos.demo.faults import DemoFaults
 from chaos.harness.nemeses.disks import flip_bit
 from chaos.harness.replicas import differing
 from chaos.harness.skewed_node import set_offset, skewed
@@ -70,7 +70,7 @@ async def test_a_full_disk_takes_nothing_more_in_a_log_although_closed_segments_
     cluster.processes[node.node_id] = process
     await process.start()
     try:
-        assert Faults(cluster, lambda _: None).fill_disk(node.node_id) == 100
+        assert DemoFaults(cluster, lambda _: None).fill_disk(node.node_id) == 100
         process.send_signal(signal.SIGUSR1)
         assert await process.wait() == errno.EFBIG
     finally:

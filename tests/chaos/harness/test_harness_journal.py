@@ -8,9 +8,9 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from chaos.harness.clients.journal import Journal, SentRun, events, parse_line, runs_of
+from chaos.harness.clients.journal import ClientJournal, SentRun, events, parse_line, runs_of
 from chaos.harness.clients.observations import Observations, Tail
-from chaos.harness.clients.tasks import Library, Pace, Role, Task, decode_task, encode_task
+from chaos.harness.clients.tasks import ClientRole, Library, Pace, Task, decode_task, encode_task
 from chaos.harness.verdict import percentiles
 from chaos.judge.history import (
     Assigned,
@@ -33,8 +33,8 @@ def counting() -> float:
 
 def test_everything_comes_back_as_events_in_the_order_of_time(tmp_path: Path) -> None:
     ticks = itertools.count(10)
-    one = Journal(tmp_path / "one.journal", lambda: float(next(ticks)))
-    two = Journal(tmp_path / "two#2.journal", lambda: float(next(ticks)))
+    one = ClientJournal(tmp_path / "one.journal", lambda: float(next(ticks)))
+    two = ClientJournal(tmp_path / "two#2.journal", lambda: float(next(ticks)))
     one.sent(SentRun("t", 1, 5, 100, 2))
     two.assigned([("t", 1), ("a-b.c", 0)])
     one.settled(100, Outcome.ACKNOWLEDGED, 7)
@@ -103,7 +103,7 @@ def test_settlements_that_are_put_together_say_the_same(
     tmp_path_factory: object, rows: list[tuple[int, Outcome, int]]
 ) -> None:
     path = tmp_path_factory.mktemp("journal") / "one.journal"  # type: ignore[attr-defined]
-    journal = Journal(path, counting)
+    journal = ClientJournal(path, counting)
     for record, outcome, offset in rows:
         journal.settled(record, outcome, offset)
     journal.close()
@@ -137,7 +137,15 @@ def test_percentiles_weigh_latencies_by_records() -> None:
 
 def test_a_pace_spreads_all_records_over_partitions_and_time() -> None:
     task = Task(
-        "p", Library.KRAFT, Role.PRODUCE, "h:1", "j", (("t", 3),), first_record=1000, records=1000, rate=500.0
+        "p",
+        Library.KRAFT,
+        ClientRole.PRODUCE,
+        "h:1",
+        "j",
+        (("t", 3),),
+        first_record=1000,
+        records=1000,
+        rate=500.0,
     )
     assert decode_task(encode_task(task)) == task
     pace = Pace(task, 0.0)
@@ -157,7 +165,7 @@ def test_a_pace_spreads_all_records_over_partitions_and_time() -> None:
 
 
 def test_a_pace_waits_while_too_much_is_under_way() -> None:
-    task = Task("p", Library.KRAFT, Role.PRODUCE, "h:1", "j", (("t", 1),), records=10**6, rate=1e9)
+    task = Task("p", Library.KRAFT, ClientRole.PRODUCE, "h:1", "j", (("t", 1),), records=10**6, rate=1e9)
     pace = Pace(task, 0.0)
     while pace.next_burst(1.0) is not None:
         assert pace.unsettled <= 20_000

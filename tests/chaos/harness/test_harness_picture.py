@@ -18,7 +18,7 @@ from chaos.harness.run import Run
 from chaos.harness.schedule import Injury, Schedule
 from chaos.harness.trial import judge, keep_evidence
 from chaos.harness.verdict import failovers, held, verdict_lines
-from chaos.harness.watcher import CONTROLLER, Election, Watcher
+from chaos.harness.watcher import CONTROLLER, ObservedElection, RunWatcher
 from chaos.judge.anomalies import check
 from chaos.judge.history import Event, Outcome, Polled, Read, ReadBack, Sent, Settled
 from chaos.judge.history_file import read_history
@@ -37,10 +37,13 @@ def scene() -> Scene:
         "P 100.9 1 1 -1 t,0,0,0,10",
     ):
         observations.take("producer-kraft", parse_line(line))
-    watcher = Watcher(Cluster("127.0.0.1:1"))
+    watcher = RunWatcher(Cluster("127.0.0.1:1"))
     watcher.controller = 101
     watcher.partitions = {("t", 0): Partition(0, 2, 5, (1, 2, 3), (2, 3), ())}
-    watcher.elections = [Election(101.0, CONTROLLER, 102, 101, 7), Election(110.0, "t-0", 1, 2, 5)]
+    watcher.elections = [
+        ObservedElection(101.0, CONTROLLER, 102, 101, 7),
+        ObservedElection(110.0, "t-0", 1, 2, 5),
+    ]
     schedule = Schedule(cast(Any, None), ["kill"], seed=1, every=5.0)
     schedule.injuries = [
         Injury("kill", 100.9, "node 102, the active controller", [102], 103.0, 104.5),
