@@ -31,6 +31,11 @@ class Overlay(MutableMapping[K, V]):
             self._hidden.add(key)
         self._written[key] = value
 
+    def update(self, items: Mapping[K, V], /) -> None:  # type: ignore[override]
+        """Write all items without a call for each key. Unlike `dict.update`, accepts only a mapping."""
+        self._hidden |= items.keys() & self._base.keys()
+        self._written.update(items)
+
     def __delitem__(self, key: K) -> None:
         if key in self._base and key not in self._hidden:
             self._hidden.add(key)

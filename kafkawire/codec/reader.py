@@ -5,12 +5,14 @@ Produce and Fetch requests are decoded without this cursor.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from struct import Struct
-from typing import Any
+from typing import Any, TypeVar
 
 from kafkawire.codec.primitives import invalid, read_unsigned, skip_tags
+
+_T = TypeVar("_T")
 
 _LONGEST_TEXT = 0x7FFF
 """Bytes; Kafka's bound on a string in both encodings."""
@@ -158,6 +160,29 @@ class Reader:
             assert content is not None
             found[tag] = Reader(content, compact=True)
         return found
+
+    def memoized(self, read: Callable[[Reader], _T]) -> Callable[[], _T]:
+        """Bind `read` to this cursor, for items that often repeat.
+
+        Keeps the latest item for each first byte. An item with the same bytes is skipped, and shares the
+        result. The result must therefore be immutable, and depend only on the bytes that `read` consumes.
+        """
+        data = self._data
+        latest: dict[int, tuple[bytes, _T]] = {}
+
+        def read_item() -> _T:
+            start = self.position
+            if known := latest.get(data[start]):
+                encoded, item = known
+                end = start + len(encoded)
+                if data[start:end].tobytes() == encoded:
+                    self.position = end
+                    return item
+            item = read(self)
+            latest[data[start]] = data[start : self.position].tobytes(), item
+            return item
+
+        return read_item
 
     def _varint(self) -> int:
         value = self._data[self.position]

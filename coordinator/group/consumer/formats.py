@@ -73,8 +73,11 @@ _PROGRESS_FRONT = Struct(">hiib")
 _FRONT = _INT16.pack(0)
 _NO_TAGS = b"\x00"
 _STATES = frozenset(map(int, MemberState))
+_NO_PROGRESS = Progress()
 
 T = TypeVar("T")
+_TopicEntry = tuple[tuple[int, ...], tuple[int, ...]]
+"""A member's partition numbers in one topic, and their assignment epochs if any are recorded."""
 
 
 # -- writing --------------------------------------------------------------------------------------
@@ -154,25 +157,31 @@ def _resolved(resolved: Resolved) -> bytes:
     return _FRONT + topics + _INT64_PAIR.pack(resolved.version, resolved.timestamp_ms) + _NO_TAGS
 
 
-def _partitions(assignment: PartitionSet, progress: Progress | None = None) -> bytes:
+def _partitions(assignment: PartitionSet, progress: Progress = _NO_PROGRESS) -> bytes:
+    """Encode partitions with their assignment epochs. Topics that differ only by id are encoded once."""
     topics = by_topic(assignment)
-    tagged = (
-        set() if progress is None else {topic_id for topic_id, _ in assignment.intersection(progress.since)}
-    )
+    since, usual = progress.since, max(progress.epoch, 0)
+    encoded: dict[_TopicEntry, bytes] = {}
     parts: list[bytes] = []
-    for topic_id, partitions in topics.items():
-        count = len(partitions)
-        parts += topic_id, unsigned(count + 1), struct.pack(f">{count}i", *partitions)
-        parts.append(
-            _assigned_in(topic_id, partitions, progress) if progress and topic_id in tagged else _NO_TAGS
-        )
+    for topic_id, numbers in topics.items():
+        epochs = [since.get((topic_id, number), usual) for number in numbers] if since else ()
+        entry = tuple(numbers), tuple(epochs)
+        if entry not in encoded:
+            encoded[entry] = _entry(entry, usual)
+        parts += topic_id, encoded[entry]
     return _array(parts, len(topics))
 
 
-def _assigned_in(topic_id: bytes, partitions: list[int], progress: Progress) -> bytes:
-    epochs = (progress.owned_since((topic_id, number)) for number in partitions)
-    body = _array(map(_INT32.pack, epochs), len(partitions))
-    return b"\x01\x00" + unsigned(len(body)) + body
+def _entry(entry: _TopicEntry, usual_epoch: int) -> bytes:
+    numbers, epochs = entry
+    if set(epochs) <= {usual_epoch}:
+        return _int32s(numbers) + _NO_TAGS
+    body = _int32s(epochs)
+    return _int32s(numbers) + b"\x01\x00" + unsigned(len(body)) + body
+
+
+def _int32s(values: tuple[int, ...]) -> bytes:
+    return unsigned(len(values) + 1) + struct.pack(f">{len(values)}i", *values)
 
 
 def _array(items: Iterable[bytes], count: int) -> bytes:
@@ -279,7 +288,9 @@ def _read_progress(reader: Reader) -> Progress:
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
     since: dict[TopicIdPartition, int] = {}
     assigned, revoking = _read_partitions(reader, since), _read_partitions(reader, since)
-    since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != max(epoch, 0)}
+    usual = max(epoch, 0)
+    if usual in since.values():
+        since = {each: assigned_in for each, assigned_in in since.items() if assigned_in != usual}
     return Progress(epoch, previous_epoch, known, assigned, revoking, since)
 
 
@@ -291,14 +302,26 @@ def _read_resolved(reader: Reader) -> Resolved:
 def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
     """Read partitions, and store their recorded assignment epochs in `since`."""
     found: list[TopicIdPartition] = []
+    read_entry = reader.memoized(_read_entry if since is not None else _read_target_entry)
     for _ in reader.items():
         topic_id = reader.uuid()
-        numbers = reader.int32s()
+        numbers, epochs = read_entry()
         for number in numbers:
             found.append((topic_id, number))  # noqa: PERF401 - faster for topics with few partitions
-        epochs = reader.tags().get(0)
-        if epochs is not None and since is not None:
-            read = epochs.int32s()
-            if len(read) == len(numbers):
-                since.update(zip(found[len(found) - len(read) :], read, strict=True))
+        if epochs and since is not None:
+            for index, epoch in enumerate(epochs, -len(epochs)):
+                since[found[index]] = epoch
     return frozenset(found)
+
+
+def _read_entry(reader: Reader) -> _TopicEntry:
+    numbers = reader.int32s()
+    tagged = reader.tags().get(0)
+    epochs = () if tagged is None else tagged.int32s()
+    return numbers, epochs if len(epochs) == len(numbers) else ()
+
+
+def _read_target_entry(reader: Reader) -> _TopicEntry:
+    numbers = reader.int32s()
+    reader.tags()
+    return numbers, ()

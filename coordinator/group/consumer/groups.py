@@ -305,7 +305,7 @@ class ConsumerGroups:
         for each in command.offsets:
             topic = self.topics.get(each.topic)
             partition = (b"" if topic is None else topic.topic_id, each.partition)
-            if partition not in progress.owned or command.generation < progress.owned_since(partition):
+            if not progress.owns(partition) or command.generation < progress.owned_since(partition):
                 return False
         return True
 

@@ -83,10 +83,14 @@ class Progress(msgspec.Struct, frozen=True):
         taken: PartitionSet = NOTHING,
     ) -> Progress:
         """The member's next state, with the partitions in `taken` newly assigned."""
-        usual = max(epoch, 0)
-        since = {each: self.owned_since(each) for each in (assigned | revoking) - taken}
-        since = {each: known for each, known in since.items() if known != usual}
+        usual, before = max(epoch, 0), max(self.epoch, 0)
+        kept = (assigned | revoking) - taken
+        since = {each: known for each in kept if (known := self.since.get(each, before)) != usual}
         return Progress(epoch, self.epoch, state, assigned, revoking, since)
+
+    def owns(self, partition: TopicIdPartition) -> bool:
+        """Whether the partition is in `owned`, without building that set."""
+        return partition in self.assigned or partition in self.revoking
 
     def owned_since(self, partition: TopicIdPartition) -> int:
         """The epoch in which the member was assigned a partition that it owns."""
@@ -95,7 +99,7 @@ class Progress(msgspec.Struct, frozen=True):
     @property
     def owned(self) -> PartitionSet:
         """The partitions that no other member may get."""
-        return self.assigned | self.revoking
+        return self.assigned | self.revoking if self.revoking else self.assigned
 
     def is_at(self, target_epoch: int) -> bool:
         """Whether the member has reached this target."""

@@ -128,6 +128,19 @@ def test_what_is_written_is_read(change: Any) -> None:
     assert decode(*encode(change)) == change
 
 
+@given(
+    st.dictionaries(
+        st.tuples(st.sampled_from([bytes([each]) * 16 for each in range(8)]), st.integers(0, 2)),
+        st.integers(5, 7),
+        min_size=6,
+    )
+)
+def test_topics_with_similar_entries_keep_their_own_partitions_and_epochs(epochs: dict[Any, int]) -> None:
+    since = {partition: epoch for partition, epoch in epochs.items() if epoch != 7}
+    change = ProgressChange("g", "m", Progress(7, 6, assigned=frozenset(epochs), since=since))
+    assert decode(*encode(change)) == change
+
+
 @given(CHANGES, st.data())
 def test_a_record_that_is_cut_off_is_corrupt(change: Any, data: st.DataObject) -> None:
     key, value = encode(change)

@@ -212,3 +212,34 @@ def test_a_member_that_leaves_after_any_step_gets_no_target(make_groups: Any) ->
         world.beat("a", -1)
         world.pass_time(1)
         assert not world.shard.consumer.groups["g"].targets
+
+
+def own_many_topics(world: Any) -> tuple[tuple[str, ...], int]:
+    """Let member a own many topics, and prepare the next epoch. Returns the topics and the member's epoch."""
+    topics = tuple(f"t{number}" for number in range(2000))
+    world.set_topics(**dict.fromkeys(topics, 1))
+    world.come("a", topics)
+    world.pass_time(0.5)
+    epoch = world.beat("a", 1).epoch
+    world.come("b", ("other",))
+    world.pass_time(0.5)
+    return topics, epoch
+
+
+def test_keeping_many_topics_in_a_new_epoch_takes_few_calls_for_each(groups: Any) -> None:
+    topics, epoch = own_many_topics(groups)
+    assert calls_of(lambda: groups.beat("a", epoch)) < 5 * len(topics)
+    progress = groups.replayed().consumer.groups["g"].progress["a"]
+    assert progress.epoch > epoch
+    assert list(progress.since.values()) == [epoch] * len(topics)
+
+
+def test_a_commit_of_an_earlier_epoch_does_not_copy_the_assignment(groups: Any) -> None:
+    topics, epoch = own_many_topics(groups)
+    current = groups.beat("a", epoch).epoch
+    groups.come("c", topics[:1])
+    groups.pass_time(0.5)
+    assert len(groups.beat("a", current).assignment) == len(topics) - 1  # one partition is being revoked
+    offsets = tuple(NewOffset(topic, 0, 1) for topic in topics)
+    commit = CommitOffsets("g", offsets, member_id="a", generation=epoch, tells_missing_group=True)
+    assert allocated_by(lambda: groups.shard.consumer.check_commit(commit)) < len(topics)
