@@ -14,6 +14,8 @@ from chaos.cluster.machines.nodes import KAFKA_PORT, host
 from chaos.cluster.machines.streams import Streams, StreamTransport
 from chaos.judge.history import (
     Assigned,
+    Ended,
+    Ending,
     Event,
     Outcome,
     Polled,
@@ -29,8 +31,10 @@ from kafkawire.errors import KafkaError
 from kraft.client.cluster import Cluster, ClusterOptions
 from kraft.client.connections import Connection
 from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, Fetched, TopicPartition
+from kraft.client.errors import AbortableTransactionError, FatalTransactionError
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.producer import IdempotentProducer
+from kraft.client.producing.transactions import TransactionalProducer
 
 FIRST_CLIENT = 1001
 KEYS = 4
@@ -144,6 +148,19 @@ class SimulatedClient:
     def note(self, event: Event) -> None:
         """Record an event."""
         self.surroundings.notebook.events.append(event)
+
+    async def end_transaction(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:
+        """Commit or abort transaction `number`, and record the outcome. Raises the producer's errors."""
+        self.note(Ending(self.name, self.now, number, commit))
+        outcome = Outcome.UNKNOWN
+        try:
+            await (producer.commit() if commit else producer.abort())
+            outcome = Outcome.ACKNOWLEDGED
+        except (AbortableTransactionError, FatalTransactionError):
+            outcome = Outcome.REFUSED if commit else Outcome.UNKNOWN
+            raise
+        finally:
+            self.note(Ended(self.name, self.now, number, commit, outcome))
 
     async def pause(self, mean: float) -> None:
         """Wait for a random time."""

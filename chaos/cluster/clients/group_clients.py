@@ -9,8 +9,6 @@ from chaos.cluster.clients.clients import FETCH_WAIT, ClientSurroundings, Simula
 from chaos.judge.history import (
     Assigned,
     Committed,
-    Ended,
-    Ending,
     OffsetFetched,
     Outcome,
     Polled,
@@ -208,16 +206,7 @@ class Copier(GroupClient):
 
     async def _end(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:
         """End the transaction. Raises if the member must start over, which includes an abort."""
-        self.note(Ending(self.name, self.now, number, commit))
-        outcome = Outcome.UNKNOWN
-        try:
-            await (producer.commit() if commit else producer.abort())
-            outcome = Outcome.ACKNOWLEDGED
-        except (AbortableTransactionError, FatalTransactionError):
-            outcome = Outcome.REFUSED if commit else Outcome.UNKNOWN
-            raise
-        finally:
-            self.note(Ended(self.name, self.now, number, commit, outcome))
+        await self.end_transaction(producer, number, commit=commit)
         if not commit:
             # The records must be read again from the group's committed offsets.
             raise KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted")

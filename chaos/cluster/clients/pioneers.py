@@ -10,12 +10,12 @@ from dataclasses import replace
 
 from chaos.cluster.clients.administrators import create_topic
 from chaos.cluster.clients.clients import ClientSurroundings, LastReader, SimulatedClient
-from chaos.judge.history import Ended, Ending, Outcome, Sent, Settled, encode_value
+from chaos.judge.history import Outcome, Sent, Settled, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
 from kraft.client.cluster import Cluster
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.errors import AbortableTransactionError, FatalTransactionError
+from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
 from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
 
@@ -73,25 +73,13 @@ class Pioneer(SimulatedClient):
                 self.note(Sent(self.name, self.now, record, topic, 0, 0, number))
                 self._unsettled.append(record)
                 await producer.send(topic, encode_value(record, self.name, b"0"), key=b"0", partition=0)
-            await self._end(producer, number, commit=True)
+            await self.end_transaction(producer, number, commit=True)
         except AbortableTransactionError:
-            await self._end(producer, number, commit=False)
+            await self.end_transaction(producer, number, commit=False)
         finally:
             for record in self._unsettled:
                 self.note(Settled(self.name, self.now, record, Outcome.UNKNOWN))
             self._unsettled.clear()
-
-    async def _end(self, producer: TransactionalProducer, number: int, *, commit: bool) -> None:
-        self.note(Ending(self.name, self.now, number, commit))
-        outcome = Outcome.UNKNOWN
-        try:
-            await (producer.commit() if commit else producer.abort())
-            outcome = Outcome.ACKNOWLEDGED
-        except (AbortableTransactionError, FatalTransactionError):
-            outcome = Outcome.REFUSED if commit else Outcome.UNKNOWN
-            raise
-        finally:
-            self.note(Ended(self.name, self.now, number, commit, outcome))
 
     def _acknowledged(self, batch: Acknowledged) -> None:
         for index in range(min(batch.count, len(self._unsettled))):
