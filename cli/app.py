@@ -1,6 +1,6 @@
 """The command line: `kraft-node` and `kraft` are this one Typer app.
 
-Commands import what they run only when they run it, so that `--help` and a node's start stay quick.
+Commands import their modules on use, so that `--help` and a node's start stay quick.
 """
 
 from __future__ import annotations

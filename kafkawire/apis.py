@@ -2,8 +2,8 @@
 
 Dispatch, the ApiVersions response, the codec and `docs/protocol.md` derive from it. The minimum versions
 are exactly those of Kafka 4.2, because clients hard-code some of them (kafka-go sends FindCoordinator 0,
-librdkafka OffsetForLeaderEpoch 2). The maximum versions are those of Kafka 4.2, but for what brokers ask each
-other (AddPartitionsToTxn from 4 on) and what is not served yet.
+librdkafka OffsetForLeaderEpoch 2). The maximum versions are those of Kafka 4.2. The exceptions are versions
+for use between brokers (AddPartitionsToTxn from 4 on) and unsupported features.
 """
 
 from __future__ import annotations

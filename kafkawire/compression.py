@@ -1,8 +1,7 @@
 """Kafka's compression types, each in the framing that Kafka's own clients write and read.
 
-Decompression is bounded: output beyond the limit is refused before it exists, give or take one buffer, so
-that a small batch cannot fill the memory. KIP-110 (zstd), KIP-57 (lz4 frames), snappy-java's
-`SnappyOutputStream` for snappy.
+Decompression stops at most one buffer beyond its limit, so that a small batch cannot fill the memory. KIP-110
+(zstd), KIP-57 (lz4 frames), snappy-java's `SnappyOutputStream` for snappy.
 
 Functions import cramjam on first use, which saves 1.4 MB in nodes that need no codec.
 """

@@ -1,8 +1,8 @@
 """The header in front of every request.
 
 It comes in version 1 (client id) and version 2 (client id, then tagged fields: flexible requests). The
-client id is a plain nullable string even in version 2, so that a broker can read the header of a version
-that it does not know (KIP-511).
+client id is a plain nullable string even in version 2, so that a broker can read the header of an unknown
+version (KIP-511).
 """
 
 from __future__ import annotations

@@ -8,8 +8,8 @@ reads, for people and for programs,
     2026-01-31 12:00:00.123 INFO    broker partition.led topic=orders partition=3 epoch=7
     {"at": "2026-01-31T12:00:00.123Z", "level": "info", "from": "broker", "event": "partition.led", …}
 
-The standard library's logging carries them, below the logger `kraft`, so that whoever embeds a node can send
-them elsewhere. What other libraries log goes the same way with the event name `log`.
+The standard library's logging carries the events below the logger `kraft`, so a program that embeds a node
+can redirect them. Log lines of other libraries get the event name `log`.
 """
 
 from __future__ import annotations

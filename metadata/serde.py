@@ -1,10 +1,9 @@
 """Frozen structs as CBOR: the records of the log, and the values that nodes send to each other.
 
-A struct becomes a map of field names, so that a newer node may add fields: unknown fields are ignored and
-missing ones take their default. A field that has its default is left out, which makes the default part of the
-format: it must not change. NamedTuples and tuples become arrays,
-UUIDs 16 bytes, enums their value. Decoding is driven by the declared types alone: nothing in the bytes can
-name a class.
+A struct becomes a map of field names, so that a newer node may add fields. Unknown fields are ignored, and
+missing fields take their default. A field that has its default is left out, which makes the default part of
+the format: it must not change. NamedTuples and tuples become arrays, UUIDs 16 bytes, enums their value.
+Decoding is driven by the declared types alone: nothing in the bytes can name a class.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The in-sync replica set as its leader sees it: committed, or with one change on its way to the controller.
 
-The high watermark is the minimum over the *maximal* ISR, committed members and proposed ones alike: the
-controller may already have committed a change whose answer has not arrived, and may elect any member of it
-(KIP-497; Kafka's `PartitionState.maximalIsr`).
+The high watermark is the minimum over the *maximal* ISR, which has the committed and the proposed members.
+The controller may commit a proposal, and elect any of its members, before the reply arrives (KIP-497; Kafka's
+`PartitionState.maximalIsr`).
 """
 
 from __future__ import annotations

@@ -67,8 +67,8 @@ class LocalReplica:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def check_epoch(self, claimed: int) -> None:
-        """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH unless the epoch is ours or -1 (KIP-320); call
-        this before checking the role, since a client with a newer epoch may be at the right broker."""
+        """Raise FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH unless the epoch is current or -1 (KIP-320). Call
+        this before checking the role: a client with a newer epoch may be at the right broker."""
         if claimed in (-1, self.role.epoch):
             return
         if claimed < self.role.epoch:

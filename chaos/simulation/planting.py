@@ -27,7 +27,7 @@ def fits(problem: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """A known mistake. Histories of `scenario` expose it often, whatever their seeds are."""
+    """A known mistake. Histories of `scenario` often expose the bug, with any seeds."""
 
     description: str
     replacements: tuple[Replacement, ...]

@@ -25,7 +25,7 @@ from kafkawire.records import ControlType
 NO_EPOCH: Final = -1
 NEVER: Final = -1
 MAX_EPOCH: Final = 2**15 - 1
-"""The largest epoch. No client gets it: it is reserved for fencing the epoch before it."""
+"""The largest epoch. This epoch fences the previous epoch, and is never given to a client."""
 
 
 TRANSACTION_V2: Final = 2

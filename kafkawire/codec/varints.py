@@ -1,8 +1,7 @@
 """Variable-length integers: base 128, least significant group first; signed ones in zigzag form.
 
-Source: `org.apache.kafka.common.utils.ByteUtils`. The readers raise IndexError at the end of the data
-(their callers turn it into an error of their own) and KafkaError(INVALID_RECORD) for a number that is
-longer than its type.
+Source: `org.apache.kafka.common.utils.ByteUtils`. The readers raise IndexError at the end of the data, which
+their callers translate. A number that is longer than its type raises KafkaError(INVALID_RECORD).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """ApiVersions as a client uses it: the first exchange on every connection, so that it is kept cheap.
 
 Source: `ApiVersionsRequest.json` and `ApiVersionsResponse.json` of Kafka 4.2. Version 3 is flexible, but its
-response has a plain header, and a broker that does not know the version answers in version 0 (KIP-511);
-features are in tagged fields (KIP-584).
+response has a plain header. A broker that does not know the version responds in version 0 (KIP-511). Features
+are in tagged fields (KIP-584).
 """
 
 from __future__ import annotations

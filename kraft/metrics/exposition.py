@@ -1,4 +1,4 @@
-"""Builds the text of a scrape in short slices of the event loop.
+"""Builds the text of a scrape in short steps of the event loop.
 
 prometheus-client writes each metric's header and the node's single samples. Series that grow with the cluster
 are written as rows: the library takes a second for 50,000 samples.
@@ -19,11 +19,11 @@ from kraft.metrics.naming import MetricSpec, NameFamily
 
 T = TypeVar("T")
 
-SLICE: Final = 0.001
+STEP: Final = 0.001
 """Seconds of work after which a scrape yields to the event loop."""
-LONGEST_SLICE: Final = 0.004
+LONGEST_STEP: Final = 0.004
 BUSY_SHARE: Final = 0.25
-"""On a busy node, a slice lasts this share of the time that the scrape has waited for its turn."""
+"""On a busy node, a step lasts this share of the time that the scrape has waited for its turn."""
 CHUNK: Final = 50
 """Items between two readings of the clock."""
 PIECE: Final = 64 * 1024
@@ -42,18 +42,18 @@ def label(name: str, value: str) -> str:
 
 
 class ScrapePace:
-    """Cuts work into slices. With the shortest slices, the scrape of a saturated node would time out."""
+    """Cuts work into steps. With the shortest steps, the scrape of a saturated node would time out."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
-        self._slice_ends = now() + SLICE
+        self._step_ends = now() + STEP
 
     async def pause(self) -> None:
-        """Yield to the event loop if the slice is used up."""
-        if (paused := self._now()) >= self._slice_ends:
+        """Yield to the event loop if the step is used up."""
+        if (paused := self._now()) >= self._step_ends:
             await asyncio.sleep(0)
             resumed = self._now()
-            self._slice_ends = resumed + min(LONGEST_SLICE, max(SLICE, BUSY_SHARE * (resumed - paused)))
+            self._step_ends = resumed + min(LONGEST_STEP, max(STEP, BUSY_SHARE * (resumed - paused)))
 
 
 class _Family(Collector):

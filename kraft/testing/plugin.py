@@ -1,7 +1,7 @@
 """The pytest plugin: the fixture and marker `kafka`, both also named `kraft_cluster`.
 
 Every pytest run in an environment with this package loads the plugin. So the plugin imports the kit only when
-a fixture is used, and leaves the name `kafka` to any project that has its own use for the name.
+a fixture is used. A project that uses the name `kafka` itself keeps that name.
 """
 
 from __future__ import annotations

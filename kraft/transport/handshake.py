@@ -12,22 +12,22 @@ length.
        C → S  POST /rpc/<method>  a bulk call, signed as below
 
 The transcript is everything that both lines of step 1 say, as each side knows it, so ids and role are what
-the other side claims *and* proves. Neither nonce is chosen by one side alone, so no proof can be used twice,
-and "client" and "server" keep one side's proof from being handed back to it. The client proves first: a
-server tells strangers its ids and nothing that depends on the secret. A challenge is used up by the first
-proof that names it, right or wrong.
+the other side claims *and* proves. Neither nonce is chosen by one side alone, so no proof can be used twice.
+The labels "client" and "server" prevent the reflection of a proof. The client proves first: a server tells
+strangers its ids and nothing that depends on the secret. A challenge is used up by the first proof that names
+it, right or wrong.
 
-An incarnation is drawn by each process when it starts. Two processes with the same ids and the same secret, a
-restored copy and its original, are told apart by it. C's incarnation stands behind its role: "broker/7f3a…".
-Where C sends none, S sends none either: releases before 0.2 do not know of it.
+Each process draws an incarnation when it starts. The incarnation distinguishes a restored copy from its
+original, which has the same ids and secret. C's incarnation stands behind its role: "broker/7f3a…". If C
+sends no incarnation, S omits its own, which an older C cannot read.
 
 Both sides then hold the session key H(secret; "session", transcript). A request of the session carries
 
     Authorization: Kraft <session id>.<counter>.<H(session key; "request", path, counter, body)>
 
-Each counter is accepted once (`ReplayWindow`; bulk calls on several connections may overtake each other a
-little), and the answer to a bulk call carries `X-Kraft-Proof: H(session key; "reply", counter, header)`; the
-payload that follows it is record batches with checksums of their own. A session ends with its link.
+Each counter is accepted once (`ReplayWindow`). Bulk calls on several connections may overtake each other a
+little. The reply to a bulk call carries `X-Kraft-Proof: H(session key; "reply", counter, header)`. The
+reply's payload is record batches, which have their own checksums. A session ends with its link.
 
 The handshake neither encrypts an established connection nor protects it against tampering. Both require TLS.
 """

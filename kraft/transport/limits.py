@@ -10,7 +10,7 @@ INT_MAX = (1 << 31) - 1
 """The largest request of a client, and the largest record batch, that a configuration can allow."""
 
 WITHOUT_PARTS = 4 + 80 * MIB
-"""The message limit of releases before 0.2, which support neither parts nor incarnations."""
+"""The message limit of a peer that supports neither parts nor incarnations."""
 
 
 class Limits(msgspec.Struct, frozen=True):

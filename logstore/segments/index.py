@@ -1,7 +1,7 @@
 """The two sparse indexes of a segment: by offset and by time. Both are disposable.
 
-An index is a cache of what the log says: it is checked when it is read and rebuilt from the segment when it
-does not agree with it. Entries are relative to the segment's base offset and stored big-endian:
+An index is a cache. Reads check the index against the segment, and a mismatch rebuilds the index. Entries are
+relative to the segment's base offset and stored big-endian:
 
     .index      relative last offset int32, position int32                  every `index.interval.bytes`
     .timeindex  timestamp int64, relative offset of its batch's end int32    where the largest timestamp grew

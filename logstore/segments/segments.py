@@ -52,8 +52,8 @@ class Segments:
     ) -> bool:
         """Whether a batch of `size` bytes that ends before `next_offset` wants a new segment.
 
-        Kafka's `LogSegment.shouldRoll`: by bytes, by the time between first batch and this one (by the clock
-        where batches have no timestamps), by full indexes, and where relative offsets would not fit.
+        Kafka's `LogSegment.shouldRoll`: by size, by age, by full indexes, or if relative offsets would
+        overflow. The age comes from the batches' timestamps, or from the clock if they have none.
         """
         segment = self.active
         if not segment.size:

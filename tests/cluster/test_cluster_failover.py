@@ -181,7 +181,7 @@ async def test_a_silent_controller_costs_no_broker_its_place(
 ) -> None:
     """The controller's links stay open, so brokers switch to its successor only after a timeout of seconds.
 
-    Their links show the successor that they are alive. Regression: it fenced them all.
+    Their links show that the brokers are alive, so the successor must not fence them.
     """
     topic = await world.create_topic(3)
     load = start_load(topic, 3)

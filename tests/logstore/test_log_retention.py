@@ -90,7 +90,7 @@ def test_unlimited_is_unlimited(open_log: OpenLog) -> None:
     assert log.apply_retention(NOW_MS + 10**12, 10) == 0
 
 
-# Row 16: absurd timestamps.
+# Absurd timestamps.
 
 
 def test_a_timestamp_from_the_future_keeps_its_segment_and_those_behind(open_log: OpenLog) -> None:

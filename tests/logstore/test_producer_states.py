@@ -154,7 +154,7 @@ def test_the_log_trusts_its_own_coordinator_with_sequences(open_log: OpenLog) ->
     assert log.append_as_leader(data, 1, NOW_MS, origin=Origin.COORDINATOR).first_offset == 1
 
 
-# Row 19: idempotence forgotten over a failover.
+# Idempotence forgotten over a failover.
 
 
 def restart_cleanly(log: Log, memory: MemoryStorage, open_log: OpenLog) -> Log:

@@ -95,8 +95,8 @@ def test_a_node_starts_without_the_code_for_scrapes_pushes_and_the_console() -> 
 
 
 async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
-    monkeypatch.setattr(exposition, "LONGEST_SLICE", 0)
-    monkeypatch.setattr(exposition, "SLICE", 0)
+    monkeypatch.setattr(exposition, "LONGEST_STEP", 0)
+    monkeypatch.setattr(exposition, "STEP", 0)
     out = Exposition("strimzi", max_bytes=1)
     rows = ((f'topic="{number}"', [number]) for number in range(10 * CHUNK))
     adding, passes = asyncio.create_task(out.add_rows([ClusterMetrics.PARTITIONS], rows)), 0
@@ -109,8 +109,8 @@ async def test_rows_yield_to_the_loop_and_end_at_the_limit(monkeypatch) -> None:
 
 
 @pytest.mark.parametrize(("others", "expected"), [(0, 0.001), (0.008, 0.002), (1, 0.004)])
-async def test_slices_grow_with_the_other_work_of_the_loop(others: float, expected: float) -> None:
-    now, slices = 0.0, []
+async def test_steps_grow_with_the_other_work_of_the_loop(others: float, expected: float) -> None:
+    now, steps = 0.0, []
 
     async def scrape() -> None:
         nonlocal now
@@ -123,8 +123,8 @@ async def test_slices_grow_with_the_other_work_of_the_loop(others: float, expect
     while not scraping.done():
         began = now = now + others
         await asyncio.sleep(0)
-        slices.append(now - began)
-    assert max(slices) == pytest.approx(expected, abs=0.0002)
+        steps.append(now - began)
+    assert max(steps) == pytest.approx(expected, abs=0.0002)
 
 
 async def test_a_scope_serves_its_cached_text() -> None:

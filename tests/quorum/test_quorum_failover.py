@@ -76,7 +76,7 @@ def test_a_node_that_was_cut_off_does_not_disturb_when_it_returns(make_cluster):
 
 
 def test_a_node_that_sees_only_some_peers_does_not_flap_the_quorum(make_cluster):
-    """Row 17 of the known failures: a partial partition. Node A cannot reach the leader; B reaches both."""
+    """A partial partition. Node A cannot reach the leader; B reaches both."""
     cluster = make_cluster(3)
     cluster.commit([b"a"])
     leader = cluster.leader()

@@ -32,7 +32,7 @@ def all_in_sync(bench: Any, leader: int) -> None:
 
 
 def test_a_follower_keeps_what_lies_above_its_high_watermark(make_bench: Callable[..., Any]) -> None:
-    """Row 1 (KIP-101): 2 has an acknowledged record above its own high watermark, restarts, and then leads.
+    """KIP-101: 2 has an acknowledged record above its own high watermark, restarts, and then leads.
     Had it truncated to its high watermark, the record would be gone."""
     bench = make_bench(2)
     bench.create((1, 2))
@@ -82,7 +82,7 @@ def test_records_of_one_epoch_of_which_the_leader_has_fewer_go(bench: Any) -> No
 
 
 def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Callable[..., Any]) -> None:
-    """Row 2 (KIP-279): two quick failovers.
+    """KIP-279: two quick failovers.
 
     The leader lacks the follower's epochs 3 and 1, and returns the largest earlier epoch. The follower lacks
     that epoch, falls back to the end of its own earlier epoch, and fetches again.

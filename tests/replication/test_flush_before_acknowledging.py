@@ -141,7 +141,7 @@ def test_a_truncated_log_holds_what_is_left(make_bench: Callable[..., Any]) -> N
 
 
 def test_acknowledged_records_survive_a_power_cut_of_everybody(durable: Any) -> None:
-    """Row 10: every replica loses power at once; what was acknowledged is there."""
+    """Every replica loses power at once; what was acknowledged is there."""
     waiter = durable.awaiting(1, durable.produce(1, b"acknowledged"))
     durable.sync(1)
     durable.fetch(2, 1)

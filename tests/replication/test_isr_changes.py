@@ -75,7 +75,7 @@ def test_a_follower_joins_only_once_it_has_reached_the_start_of_the_leaders_epoc
 
 
 def test_the_high_watermark_waits_for_a_proposed_member(bench: Any) -> None:
-    """Row 5 (KIP-497): from the proposal on the controller may elect the new member."""
+    """KIP-497: from the proposal on the controller may elect the new member."""
     bench.fetch(2, 1)
     out_of_sync(bench)
     bench.fetch(3, 1)
@@ -137,7 +137,7 @@ def test_a_replica_that_joins_short_of_the_end_has_time_to_reach_it(make_bench: 
 
 
 def test_the_high_watermark_waits_for_members_until_their_removal_is_committed(bench: Any) -> None:
-    """Row 5 (KIP-497): a member that fell behind counts until the controller has agreed."""
+    """KIP-497: a member that fell behind counts until the controller has agreed."""
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     waiter = bench.awaiting(1, bench.produce(1), timeout=60.0)
@@ -189,7 +189,7 @@ def test_a_lost_request_is_sent_again(bench: Any) -> None:
 
 
 def test_a_lost_answer_leaves_the_maximal_isr(bench: Any) -> None:
-    """Row 5 (KIP-497): the retry is rejected because the first request succeeded.
+    """KIP-497: the retry is rejected because the first request succeeded.
 
     The leader must not revert to an ISR that the controller has replaced.
     """
@@ -233,7 +233,7 @@ def test_only_a_refusal_that_is_certain_takes_a_proposal_back(bench: Any, error:
 
 
 def test_a_fenced_broker_is_not_proposed(bench: Any) -> None:
-    """Row 6 (KIP-841): the leader knows who is fenced."""
+    """KIP-841: the leader knows who is fenced."""
     bench.fence(3)
     bench.hear()
     bench.fetch(3, 1)
@@ -244,7 +244,7 @@ def test_a_fenced_broker_is_not_proposed(bench: Any) -> None:
 
 
 def test_a_leaving_broker_is_not_added_back(bench: Any) -> None:
-    """Row 6 (KIP-841): a broker in controlled shutdown is not proposed either."""
+    """KIP-841: a broker in controlled shutdown is not proposed either."""
     bench.create((3, 1, 2), name="u")
     bench.heartbeat(3, want_shutdown=True)
     bench.hear()
@@ -254,7 +254,7 @@ def test_a_leaving_broker_is_not_added_back(bench: Any) -> None:
 
 
 def test_an_ineligible_replica_is_refused_and_asked_for_again(bench: Any) -> None:
-    """Row 6 (KIP-841): the controller knows of the fencing before the leader does, and refuses."""
+    """KIP-841: the controller knows of the fencing before the leader does, and refuses."""
     out_of_sync(bench)
     bench.fetch(2, 1)
     bench.fetch(3, 1)
@@ -286,7 +286,7 @@ def test_a_refusal_lets_the_high_watermark_go_on(bench: Any) -> None:
 
 
 def test_a_broker_that_came_back_empty_does_not_join_by_a_change_in_flight(bench: Any) -> None:
-    """Row 7 (KIP-903): 3 caught up, lost its disk and came back while the request was under way."""
+    """KIP-903: 3 caught up, lost its disk and came back while the request was under way."""
     out_of_sync(bench)
     bench.produce(1)
     bench.fetch(2, 1, times=2)
@@ -299,7 +299,7 @@ def test_a_broker_that_came_back_empty_does_not_join_by_a_change_in_flight(bench
 
 
 def test_a_proposal_names_the_process_that_caught_up(bench: Any) -> None:
-    """Row 7 (KIP-903): 3 caught up, the request was lost, 3 came back empty and fetched again. The request
+    """KIP-903: 3 caught up, the request was lost, 3 came back empty and fetched again. The request
     that is sent anew must not name the new process, which has nothing."""
     out_of_sync(bench)
     caught_up = bench.brokers[3].epoch
@@ -326,7 +326,7 @@ def test_a_proposal_names_the_process_that_caught_up(bench: Any) -> None:
 
 
 def test_a_new_leader_takes_no_acknowledgement_of_a_process_that_was_replaced(bench: Any) -> None:
-    """Row 8: the broker's current in-sync incarnation may lack records that the old incarnation had."""
+    """The broker's current in-sync incarnation may lack records that the old incarnation had."""
     bench.produce(1)
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
@@ -353,7 +353,7 @@ def test_members_are_named_with_the_epochs_in_which_they_fetched(bench: Any) -> 
 
 
 def test_a_zombie_leader_changes_no_isr(bench: Any) -> None:
-    """Row 8: the leader epoch fences a deposed leader's proposals."""
+    """The leader epoch fences a deposed leader's proposals."""
     out_of_sync(bench)
     bench.fetch(3, 1)
     ((_, change),) = bench.proposals(1)
@@ -392,7 +392,7 @@ def test_metadata_that_overtakes_the_answer_wins(bench: Any) -> None:
 def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966): both changes arrive in one image.
+    """KIP-966: both changes arrive in one image.
 
     Under the old setting, the smaller ISR would commit records that the eligible replica lacks.
     """
@@ -408,7 +408,7 @@ def test_min_insync_replicas_is_raised_in_the_same_step_in_which_a_member_leaves
 
 
 def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable[..., Any]) -> None:
-    """Row 9 (KIP-966), simulation seed 3661. min.insync.replicas was raised, so the lagging replica stays
+    """KIP-966: min.insync.replicas was raised, so the lagging replica stays
     eligible. The leader sees the shrink first, and under the old setting would commit without that replica.
     """
     bench = make_bench(2)
@@ -428,7 +428,7 @@ def test_a_smaller_isr_counts_once_the_metadata_tells_of_it(make_bench: Callable
 def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_it(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966), simulation seed 13296. min.insync.replicas was raised, so the expanded ISR is still
+    """KIP-966: min.insync.replicas was raised, so the expanded ISR is still
     too small and former members stay eligible. The leader sees the expansion first, and under the old setting
     would commit without them.
     """
@@ -457,7 +457,7 @@ def test_an_isr_that_grows_to_what_was_enough_counts_once_the_metadata_tells_of_
 def test_the_controllers_file_and_the_brokers_may_differ_about_min_insync_replicas(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966): a leader that used its static config would commit alone.
+    """KIP-966: a leader that used its static config would commit alone.
 
     The eligible replica elected next would lack acknowledged records.
     """

@@ -47,7 +47,7 @@ def leaders(draw: Any) -> LeaderRole:
 
 @given(leaders(), times)
 def test_nothing_commits_that_a_member_of_the_maximal_isr_lacks(leader: LeaderRole, now: float) -> None:
-    """Row 5 (KIP-497)."""
+    """The maximal ISR of KIP-497."""
     committed = leader.committed_end(20, now, LAG)
     for broker in leader.isr.maximal - {1}:
         assert committed <= leader.followers[broker].end_offset

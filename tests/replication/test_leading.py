@@ -61,7 +61,7 @@ def test_min_insync_replicas_counts_no_more_replicas_than_there_are(make_bench: 
 
 
 def test_nothing_commits_under_min_insync_replicas(make_bench: Callable[..., Any]) -> None:
-    """Row 9 (KIP-966): a replica that left the ISR is eligible, so nothing may commit without it."""
+    """KIP-966: a replica that left the ISR is eligible, so nothing may commit without it."""
     bench = make_bench()
     bench.create((1, 2), min_insync_replicas=2)
     bench.fetch(2, 1)
@@ -79,7 +79,7 @@ def test_nothing_commits_under_min_insync_replicas(make_bench: Callable[..., Any
 def test_the_last_in_sync_replica_loses_its_tail_and_nothing_acknowledged_goes(
     make_bench: Callable[..., Any],
 ) -> None:
-    """Row 9 (KIP-966): 1 and 2 committed; 1 stays alone, takes more, and loses power. 2 is eligible."""
+    """KIP-966: 1 and 2 committed; 1 stays alone, takes more, and loses power. 2 is eligible."""
     bench = make_bench(2)
     bench.create((1, 2), min_insync_replicas=2)
     bench.fetch(2, 1)
@@ -123,7 +123,7 @@ def test_those_with_more_time_go_on_waiting(bench: Any) -> None:
 
 
 def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
-    """Row 19: a retry of an uncommitted batch is acknowledged with the original, at the same offset."""
+    """A retry of an uncommitted batch is acknowledged with the original, at the same offset."""
     producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
     bench.fetch(2, 1)
     bench.fetch(3, 1)
@@ -141,7 +141,7 @@ def test_a_repeated_batch_waits_for_the_first_one_to_commit(bench: Any) -> None:
 
 
 def test_a_new_leader_remembers_the_producers_of_the_old_one(bench: Any, refused: Refused) -> None:
-    """Row 19 (KIP-360): a follower builds the same producer state, so it recognises a retry."""
+    """KIP-360: a follower builds the same producer state, so it recognises a retry."""
     for sequence in range(3):
         bench.produce(1, b"%d" % sequence, producer_id=7, producer_epoch=0, base_sequence=sequence)
     bench.fetch(2, 1, times=4)
@@ -156,7 +156,7 @@ def test_a_new_leader_remembers_the_producers_of_the_old_one(bench: Any, refused
 
 
 def test_truncation_forgets_what_a_producer_did_in_the_part_that_goes(bench: Any) -> None:
-    """Row 19: after truncation a retry of a truncated batch is no duplicate; it is appended again."""
+    """After truncation a retry of a truncated batch is no duplicate; it is appended again."""
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     bench.produce(1, b"0", producer_id=7, producer_epoch=0, base_sequence=0)
@@ -244,7 +244,7 @@ def test_a_follower_judges_the_epoch_first(
 
 
 def test_a_new_leader_tells_no_end_before_it_has_caught_up(bench: Any, refused: Refused) -> None:
-    """Row 4 (KIP-207): an older leader may have shown more than the new one's high watermark."""
+    """KIP-207: an older leader may have shown more than the new one's high watermark."""
     bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
@@ -260,7 +260,7 @@ def test_a_new_leader_tells_no_end_before_it_has_caught_up(bench: Any, refused: 
 
 
 def test_a_fetch_from_another_epoch_moves_nothing(bench: Any, refused: Refused) -> None:
-    """Row 3 (KIP-320): neither an older nor a newer epoch, nor none at all, acknowledges anything."""
+    """KIP-320: neither an older nor a newer epoch, nor none at all, acknowledges anything."""
     bench.fence(3)
     bench.hear()
     bench.produce(1, b"a")
@@ -279,7 +279,7 @@ def test_a_fetch_from_another_epoch_moves_nothing(bench: Any, refused: Refused) 
 def test_a_deposed_leader_commits_nothing_by_fetches_meant_for_the_new_one(
     bench: Any, refused: Refused
 ) -> None:
-    """Row 3, row 8 (KIP-320): 1 does not know yet that 2 leads; the followers' fetches name the new epoch."""
+    """KIP-320: 1 does not know yet that 2 leads; the followers' fetches name the new epoch."""
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     waiter = bench.awaiting(1, bench.produce(1))
@@ -294,7 +294,7 @@ def test_a_deposed_leader_commits_nothing_by_fetches_meant_for_the_new_one(
 
 
 def test_an_older_incarnation_of_a_follower_is_refused(bench: Any, refused: Refused) -> None:
-    """Row 7 (KIP-903): a fetch that was sent before the follower restarted acknowledges nothing any more."""
+    """KIP-903: a fetch that was sent before the follower restarted acknowledges nothing any more."""
     bench.produce(1, b"a")
     late = bench.brokers[2].epoch
     bench.restart(2)

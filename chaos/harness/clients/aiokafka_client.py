@@ -127,7 +127,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
 
 
 async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """A member that commits what it has read twice a second."""
+    """A member that commits its position twice a second."""
     consumer = AIOKafkaConsumer(
         bootstrap_servers=task.bootstrap,
         client_id=task.name,

@@ -208,7 +208,7 @@ class _Member:
 
 
 def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """A member that commits what it has read twice a second."""
+    """A member that commits its position twice a second."""
     member = _Member(task, journal)
     last = time.monotonic()
     while True:

@@ -91,7 +91,7 @@ class _Member:
 
 
 async def consume_in_group(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """A member that commits what it has read twice a second."""
+    """A member that commits its position twice a second."""
     async with connect(task) as cluster:
         member = _Member(task, journal, cluster)
         last = time.monotonic()

@@ -31,7 +31,7 @@ def sync(log: Log) -> None:
     log.synced_to(end)
 
 
-# Row 15: disk full, EIO.
+# Disk full, EIO.
 
 
 def test_an_append_to_a_full_disk_leaves_no_trace(memory: MemoryStorage, open_log: OpenLog) -> None:
@@ -194,7 +194,7 @@ def test_nothing_acknowledged_is_lost_on_a_disk_that_fails_at_random(
         assert log.read(number, 1, up_to=len(acknowledged)).bytes() == data
 
 
-# Row 11: a failed sync.
+# A failed sync.
 
 
 def test_after_a_failed_sync_the_node_recovers_what_was_synced_before(

@@ -182,7 +182,7 @@ def test_an_older_epoch_behind_a_younger_one_is_no_continuation(
     assert (log.end_offset, log.latest_epoch) == (3, 5)
 
 
-# Row 13: corrupt indexes.
+# Corrupt indexes.
 
 
 def garbage(memory: MemoryStorage, path: str) -> None:

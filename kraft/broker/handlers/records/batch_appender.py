@@ -51,12 +51,11 @@ _COORDINATOR_AWAY: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     }
 )
-"""The transaction could not be verified now. Not every producer knows these: NOT_ENOUGH_REPLICAS makes each
-of them repeat the request."""
+"""Errors of a verification that may succeed later. Not every producer knows these codes: NOT_ENOUGH_REPLICAS
+makes each of them repeat the request."""
 
 Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
-"""Partitions that do not have every replica of a batch yet, the offsets at which the batches end, and the
-roles in which the partitions took them."""
+"""Batches that await replication: the partition, the batch's end offset, and the role that appended it."""
 
 
 class BatchAppender:
