@@ -64,7 +64,8 @@ def pytest_configure() -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if any(item.path.is_relative_to(folder) for folder in PROCESS_FOLDERS):
+    needs_programs = item.get_closest_marker("tools") or item.get_closest_marker("apache")
+    if needs_programs or any(item.path.is_relative_to(folder) for folder in PROCESS_FOLDERS):
         item.add_marker(pytest.mark.cluster)
 
 

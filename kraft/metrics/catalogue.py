@@ -1,4 +1,4 @@
-"""Every metric that a node serves. Each class is a section of `docs/admin/metrics.md`."""
+"""Every metric that a node serves. Each class is a section of `docs/metrics.md`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Renders `docs/admin/metrics.md` from the catalogue; a test compares the two."""
+"""Renders `docs/metrics.md` from the catalogue; a test compares the two."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _INTRODUCTION = """\
 
 <!-- Written by `python -m kraft.metrics.reference_page`; do not edit. -->
 
-All metrics of `/metrics`. [monitoring.md](monitoring.md) explains scraping, scopes and the metrics that
+All metrics of `/metrics`. [monitoring.md](admin/monitoring.md) explains scraping, scopes and the metrics that
 clients push. The last column gives the name with `metrics.names=confluent`, where that name differs.
 """
 _TABLE_HEAD = "| name | type | meaning | `confluent` |\n| --- | --- | --- | --- |\n"

@@ -24,8 +24,8 @@ CATALOGUE = [metric for section in SECTIONS for metric in metrics_of(section).va
 
 
 def test_the_page_lists_the_catalogue() -> None:
-    page = (HERE.parents[1] / "docs/admin/metrics.md").read_text(encoding="utf-8")
-    assert page == render(), "run python -m kraft.metrics.reference_page > docs/admin/metrics.md"
+    page = (HERE.parents[1] / "docs/metrics.md").read_text(encoding="utf-8")
+    assert page == render(), "run python -m kraft.metrics.reference_page > docs/metrics.md"
 
 
 def test_the_catalogue_has_the_names_that_dashboards_query() -> None:

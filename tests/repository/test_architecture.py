@@ -17,7 +17,7 @@ def test_the_picture_of_the_layers_is_that_of_the_contracts() -> None:
     (enforced,) = (each["layers"] for each in CONTRACTS if each["id"] == "layers")
     section = PAGE.partition("## Layers")[2].partition("\n## ")[0]
     drawn = [line.strip().split("  ")[0] for line in section.splitlines() if line.startswith("    ")]
-    assert drawn == [re.sub(r"[()]", "", layer) for layer in enforced]
+    assert drawn == enforced
 
 
 def test_the_page_stays_short() -> None:

@@ -9,7 +9,14 @@ import pytest
 from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parents[2]
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PROJECT = PYPROJECT["project"]
+TOOLS = [
+    Requirement(line)
+    for group in PYPROJECT["dependency-groups"].values()
+    for line in group
+    if isinstance(line, str)
+]
 RUNTIME = [
     Requirement(line)
     for group in (PROJECT["dependencies"], *PROJECT["optional-dependencies"].values())
@@ -26,7 +33,15 @@ def pins(lock: str) -> list[Requirement]:
 def test_a_lock_has_exact_versions_and_no_address(lock: str) -> None:
     assert "://" not in (ROOT / lock).read_text()
     assert all([each.operator for each in pin.specifier] == ["=="] for pin in pins(lock))
-    assert {each.name for each in RUNTIME} <= {pin.name for pin in pins(lock)}, "run `make lock`"
+
+
+@pytest.mark.parametrize("lock", ["requirements.lock", "requirements-lowest.lock"])
+def test_a_lock_has_an_allowed_version_of_each_library_and_tool(lock: str) -> None:
+    locked = [(pin.name, each.version) for pin in pins(lock) for each in pin.specifier]
+    for wanted in RUNTIME + TOOLS:
+        assert any(name == wanted.name and version in wanted.specifier for name, version in locked), (
+            f"{wanted}: run `make lock`"
+        )
 
 
 def test_the_lowest_lock_has_the_lower_bounds() -> None:

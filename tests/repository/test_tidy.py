@@ -18,7 +18,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["
 PACKAGES = tuple(PROJECT["hatch"]["build"]["targets"]["wheel"]["packages"])
 CORES = next(each["source_modules"] for each in PROJECT["importlinter"]["contracts"] if each["id"] == "pure")
 
-MAX_MODULES_IN_A_FOLDER = 15
+MAX_FILES_IN_A_FOLDER = 15
 MAX_MODULE_LINES = 400
 MAX_FUNCTION_LINES = 50
 MAX_CONSTRUCTOR_PARAMETERS = 7
@@ -72,12 +72,12 @@ def constructor_parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
 
 def measured_sizes() -> dict[str, tuple[int, int]]:
     """`{place: (size, limit)}` for everything in our packages that has a size."""
-    modules = Counter(
-        path.parent.relative_to(ROOT).as_posix()
-        for _, path in sources(*PACKAGES, "tests", "benchmarks", "interop")
-        if path.name != "__init__.py"
+    files = [path for _, path in sources(*PACKAGES, "tests", "benchmarks", "interop")]
+    files += [*ROOT.glob("docs/**/*.md"), *ROOT.glob("kraft/console/static/**/*.*")]
+    folders = Counter(
+        path.parent.relative_to(ROOT).as_posix() for path in files if path.name != "__init__.py"
     )
-    sizes = {folder: (count, MAX_MODULES_IN_A_FOLDER) for folder, count in modules.items()}
+    sizes = {folder: (count, MAX_FILES_IN_A_FOLDER) for folder, count in folders.items()}
     for name, path in sources(*PACKAGES):
         sizes[name] = (len(path.read_text(encoding="utf-8").splitlines()), MAX_MODULE_LINES)
         for function, node in functions(parsed(path)):
