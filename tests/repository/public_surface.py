@@ -15,18 +15,21 @@ import pkgutil
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
-from typing import Any, get_args
+from typing import Any, get_args, is_typeddict
 
 import msgspec
 import typer.main
 
 import kraft.client
+import kraft.sync
+import kraft.testing
 from chaos.__main__ import app as chaos_app
 from cli.app import app
 from kafkawire.apis import APIS
 from kafkawire.messages import request_class, response_class
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.records import RECORD_TYPES
+from tests.sdk.api.reference_page import CONSTRUCTED
 
 RELEASED = Path(__file__).with_name("public_surface.json")
 """The list of the last release."""
@@ -35,10 +38,14 @@ WIRE_MODULES = ("batch_builder", "batch_header", "batch_reader", "compression", 
 """The modules of `kafkawire` that are public: records, errors, compression and framing."""
 
 
+EXPORTS = {"kraft": kraft._EXPORTS, "kraft.sync": kraft.sync.__all__, "kraft.testing": kraft.testing._EXPORTS}
+"""The packages that list their public names."""
+
+
 def surface() -> dict[str, Any]:
     """Names and parameters of the SDK and the wire format, commands, keys, log events, stored fields."""
     return {
-        "python": dict(_python()),
+        "python": dict(_python()) | dict(_exported()),
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))
         | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
         "events": _events(),
@@ -79,9 +86,23 @@ def _python() -> Iterator[tuple[str, Any]]:
                 yield f"{name}.{attribute}", _describe(value) if at_home else None
 
 
+def _exported() -> Iterator[tuple[str, Any]]:
+    """The names of the SDK and the test kit, without the constructors that applications do not call."""
+    for package, names in EXPORTS.items():
+        for name in names:
+            value = getattr(importlib.import_module(package), name)
+            if is_typeddict(value):
+                described = dict.fromkeys(value.__annotations__)
+            elif inspect.isclass(value):
+                described = _describe(value) | ({} if name in CONSTRUCTED else {"()": None})
+            else:
+                described = _parameters(value) if inspect.isfunction(value) else None
+            yield f"{package}.{name}", described
+
+
 def _released_modules() -> set[str]:
     """Modules that the last release had; some of them have moved since, and keep their earlier names."""
-    return {name.rpartition(".")[0] for name in json.loads(RELEASED.read_text())["python"]}
+    return {name.rpartition(".")[0] for name in json.loads(RELEASED.read_text())["python"]} - set(EXPORTS)
 
 
 def _is_ours(value: object, module: ModuleType) -> bool:
