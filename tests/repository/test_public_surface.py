@@ -51,7 +51,8 @@ def _broken_calls(name: str, old: list[str] | None, new: Any) -> Iterator[str]:
 
 
 def test_nothing_is_taken_away() -> None:
-    assert list(taken_away(RELEASED, surface())) == []
+    missing = list(taken_away(RELEASED, surface()))
+    assert not missing, "released, and missing:\n" + "\n".join(missing)
 
 
 def test_what_would_be_missed_is_named() -> None:
