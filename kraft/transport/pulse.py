@@ -1,8 +1,11 @@
 """Detects dead links.
 
 Every received byte counts as a sign of life, even within a large message on a slow network. Each side sends a
-ping when it has sent nothing for a while. The kernel tracks the last send and receive times (TCP_INFO), so
-there is no cost per message.
+pong when it has sent nothing for a while: a pong needs no answer (RFC 6455, 5.5.3). A silent peer gets a ping
+instead, since nodes of the first release send nothing by themselves while they receive.
+
+The kernel tracks the last send and receive times (TCP_INFO), so there is no cost per message. Checks fall on
+multiples of their interval, so all links of a node share one wake-up.
 """
 
 from __future__ import annotations
@@ -11,9 +14,9 @@ import asyncio
 import contextlib
 import math
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from struct import Struct
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import aiohttp
 
@@ -36,10 +39,17 @@ class Socket(Protocol):
     def getsockopt(self, level: int, option: int, size: int, /) -> bytes: ...
 
 
+class ControlFrames(Protocol):
+    """The required part of a WebSocket."""
+
+    async def ping(self) -> None: ...
+    async def pong(self) -> None: ...
+
+
 def silence_of(link: Socket) -> Silence:
     """A TCP connection's idle times, from the kernel. Raises OSError if it is closed."""
     if not hasattr(socket, "TCP_INFO"):
-        # macOS: always ping. Calls, sessions and Raft notice a silent peer by their own timeouts.
+        # macOS: always send. Calls, sessions and Raft notice a silent peer by their own timeouts.
         return Silence(sent=math.inf, received=0.0)
     info = link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
     sent, received = _TCP_INFO.unpack(info)
@@ -49,33 +59,35 @@ def silence_of(link: Socket) -> Silence:
 class Pulse:
     """Checks a link periodically. Calls `dead` once, after `dead_after` seconds of silence.
 
-    `find` returns the link's socket, or None if it is closed. `ping` sends a ping.
+    `find` returns the link's socket, or None if it is closed.
     """
 
     def __init__(
         self,
         find: Callable[[], Socket | None],
-        ping: Callable[[], Coroutine[Any, Any, None]],
+        frames: ControlFrames,
         dead: Callable[[], None],
         dead_after: float,
     ) -> None:
         self._find = find
-        self._ping = ping
+        self._frames = frames
         self._dead = dead
         self._dead_after = dead_after
         self._interval = dead_after / LOOKS
         self._loop = asyncio.get_running_loop()
-        self._pinging: asyncio.Task[None] | None = None
-        self._look_later(self._interval)
+        self._sending: asyncio.Task[None] | None = None
+        self._look_within(self._interval)
 
     def stop(self) -> None:
         """Stop checking."""
         self._timer.cancel()
-        if self._pinging is not None:
-            self._pinging.cancel()
+        if self._sending is not None:
+            self._sending.cancel()
 
-    def _look_later(self, delay: float) -> None:
-        self._due = self._loop.time() + delay
+    def _look_within(self, seconds: float) -> None:
+        now = self._loop.time()
+        delay = min(seconds, self._interval - now % self._interval)
+        self._due = now + delay
         self._timer = self._loop.call_later(delay, self._look)
 
     def _look(self) -> None:
@@ -91,14 +103,16 @@ class Pulse:
         if silence.received >= self._dead_after and not was_busy:
             self._dead()
             return
-        if silence.sent >= self._interval / 2 and self._pinging is None:
-            self._pinging = self._loop.create_task(self._send_ping())
+        is_silent = silence.received >= self._dead_after / 2
+        if (is_silent or silence.sent >= self._interval / 2) and self._sending is None:
+            send = self._frames.ping if is_silent else self._frames.pong
+            self._sending = self._loop.create_task(self._send(send))
         left = self._dead_after - silence.received
-        self._look_later(min(self._interval, left) if left > 0 else self._interval)
+        self._look_within(left if left > 0 else self._interval)
 
-    async def _send_ping(self) -> None:
+    async def _send(self, send: Callable[[], Awaitable[None]]) -> None:
         try:
             with contextlib.suppress(ConnectionError, aiohttp.ClientError):  # noticed by the link's reader
-                await self._ping()
+                await send()
         finally:
-            self._pinging = None
+            self._sending = None

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import struct
 from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
 from kraft.transport import CallResult, Limits, PeerOptions
+from kraft.transport.pulse import Pulse
 
 PIECE = 16 * 1024
 PAUSE = 0.01
@@ -100,3 +102,30 @@ async def test_an_idle_link_stays(loopback: Any) -> None:
             await down.wait()
     assert peer.connected
     assert len(server.links) == 1
+
+
+class SilentSocket:
+    """A WebSocket with fixed milliseconds of silence, which collects its control frames."""
+
+    def __init__(self, sent: int, received: int) -> None:
+        self._info = struct.pack("<44xI4xI", sent, received)
+        self.frames: asyncio.Queue[str] = asyncio.Queue()
+
+    def getsockopt(self, *_: int) -> bytes:
+        return self._info
+
+    async def ping(self) -> None:
+        self.frames.put_nowait("ping")
+
+    async def pong(self) -> None:
+        self.frames.put_nowait("pong")
+
+
+@pytest.mark.parametrize(("sent", "received", "frame"), [(10, 10, "pong"), (10, 25, "ping"), (0, 25, "ping")])
+async def test_only_a_silent_peer_is_asked_for_an_answer(sent: int, received: int, frame: str) -> None:
+    link = SilentSocket(sent, received)
+    pulse = Pulse(lambda: link, link, lambda: link.frames.put_nowait("dead"), dead_after=0.04)
+    try:
+        assert await asyncio.wait_for(link.frames.get(), 30) == frame
+    finally:
+        pulse.stop()

@@ -71,7 +71,7 @@ class PeerConnection:
         reading = self._loop.create_task(self._read())
         pulse = Pulse(
             lambda: self._socket.get_extra_info("socket"),
-            self._socket.ping,
+            self._socket,
             self._fell_silent,
             self._limits.dead_after,
         )

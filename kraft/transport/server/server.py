@@ -231,7 +231,7 @@ class NodeServer:
         self._links[session.id] = link
         pulse = Pulse(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
-            socket.ping,
+            socket,
             abort,
             self._limits.dead_after,
         )
