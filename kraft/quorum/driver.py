@@ -18,6 +18,7 @@ from kraft.quorum.proposals import Proposal, ProposalDone, Proposals
 from kraft.quorum.raft import ambient, guard
 from kraft.quorum.raft.elections import PASSED, Elections
 from kraft.quorum.raft.guarded import GuardedTransport
+from kraft.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.quorum.raft.messages import MalformedMessageError, parse
 from kraft.quorum.raft.raft import Raft
 from kraft.quorum.raft.reception import Incoming, Reception
@@ -72,16 +73,10 @@ class QuorumDriver:
             self._raft = Raft(config, self._journal, self._transport, self._compaction.outgoing, self)
         finally:
             ambient.leave()
-        self._elections = Elections(config, self._raft, self._journal, self._transport, links, rng)
-        self._reception = Reception(
-            config,
-            self._raft,
-            self._journal,
-            self._transport,
-            self._elections,
-            self._compaction,
-            self.counters,
-        )
+        voter = (config, self._raft, self._journal, self._transport)
+        self._elections = Elections(*voter, links, rng)
+        self._reception = Reception(*voter, self._elections, self._compaction, self.counters)
+        self._heartbeats = QuorumHeartbeats(*voter, self._elections, self._reception, clock())
         self._proposals = Proposals(config.max_pending_proposals, config.max_pending_bytes)
         self._leadership = Leadership(self._raft.term, None)
         self._leading: int | None = None
@@ -90,7 +85,7 @@ class QuorumDriver:
         self._inside = False
         self._stopped = False
         self._flight_began = math.inf
-        self._now = self._last_tick = clock()
+        self._now = clock()
 
     # The MetadataLog interface.
 
@@ -190,7 +185,14 @@ class QuorumDriver:
 
     def receive(self, peer: int, message: RaftMessage) -> None:
         """Handle a message. An invalid message is dropped and counted, and its link is closed."""
-        self._handle(partial(self._received, peer, message))
+        now = self._clock()
+        is_busy = self._inside or self._proposals.has_queued or self._compaction.installs
+        if is_busy or self._stopped or not self._heartbeats.handle(peer, message, now):
+            self._handle(partial(self._received, peer, message))
+            return
+        self._compaction.outgoing.allow_round(now)
+        if not self._raft.is_leader:
+            self.on_reschedule()
 
     def link_opened(self, peer: int) -> None:
         """Messages can be exchanged with `peer`."""
@@ -293,7 +295,7 @@ class QuorumDriver:
         if stalled and self._raft.is_leader and self._peers:
             self._raft.step_down(now + self._config.election_timeout_max)
         if self._may_go_on():
-            self._excuse_own_absence(now)
+            self._heartbeats.excuse_own_absence(now)
             self._elections.before_tick(now, stalled)
             self._compaction.outgoing.allow_round(now)
             if self._raft.election_deadline == PASSED and not self._peers and not self._raft.is_leader:
@@ -304,13 +306,6 @@ class QuorumDriver:
         self._compact()
         self._flush(now)
         self._transport.release()
-
-    def _excuse_own_absence(self, now: float) -> None:
-        """After a pause of the leader, give follower responses time to arrive before counting them."""
-        absence = now - self._last_tick
-        self._last_tick = now
-        if self._raft.is_leader and absence > 2 * self._config.heartbeat_interval:
-            self._raft.excuse_followers(absence - self._config.heartbeat_interval)
 
     def _tick(self) -> None:
         raft = self._raft

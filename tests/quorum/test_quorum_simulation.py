@@ -69,3 +69,10 @@ def test_nothing_is_unpickled(monkeypatch: pytest.MonkeyPatch) -> None:
     results = [run_history(seed) for seed in range(40)]
     assert [result.problem for result in results] == [None] * 40
     assert sum(result.snapshots_installed for result in results) > 0
+
+
+def test_the_short_path_of_heartbeats_changes_no_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    seeds = range(25, 35)
+    results = [run_history(seed) for seed in seeds]
+    monkeypatch.setattr("kraft.quorum.raft.heartbeats.QuorumHeartbeats.handle", lambda *_: False)
+    assert [run_history(seed) for seed in seeds] == results

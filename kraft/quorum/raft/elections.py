@@ -53,6 +53,14 @@ class Elections:
         self._leader_heard_at = now
         self._pre_vote.abandon()
 
+    def renew_leader(self, peer: int, now: float) -> bool:
+        """Restart the election timeout. Returns False, without effect, unless `peer` leads and stays."""
+        if peer != self._raft.leader_id or self._raft.was_asked_to_stand:
+            return False
+        self.heard_from_leader(now)
+        self._raft.election_deadline = now + self._timeout()
+        return True
+
     def link_opened(self, now: float) -> None:
         """A peer became reachable: shorten the wait if no leader is known."""
         if not self._raft.is_leader and self._raft.leader_id is None:

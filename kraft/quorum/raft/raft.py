@@ -261,6 +261,22 @@ class Raft(SyncObj):  # type: ignore[misc]
         """For a leader: when `peer` answered last."""
         return float(self._SyncObj__lastResponseTime.get(self._by_id[peer], 0.0))
 
+    def renew_follower(self, peer: int, last_index: int, now: float) -> bool:
+        """For a leader: note the response of a peer that is known to have all entries up to `last_index`.
+
+        Returns False, without effect, for any other peer, or if `tick` has a deadline to handle.
+        """
+        node, times = self._by_id.get(peer), self._SyncObj__lastResponseTime
+        if (
+            self._SyncObj__raftMatchIndex.get(node) != last_index
+            or self._SyncObj__raftNextIndex[node] != last_index + 1
+            or self.heartbeat_due <= now
+            or min(times.values()) <= now - self._config.check_quorum_timeout
+        ):
+            return False
+        times[node] = now
+        return True
+
     def excuse_followers(self, seconds: float) -> None:
         """Extend the followers' response deadlines by the time that this node was paused."""
         times = self._SyncObj__lastResponseTime

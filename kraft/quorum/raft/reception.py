@@ -135,7 +135,7 @@ class Reception:
         acknowledged = next_index - 1
         self._acknowledged[peer] = max(self._acknowledged.get(peer, 0), acknowledged)
         if acknowledged >= self._raft.commit_index:
-            self._caught_up[peer] = now
+            self.note_caught_up(peer, now)
         counted = guard.counted_up_to(acknowledged, self._journal.synced_index)
         counting = message | {"next_node_idx": counted + 1}
         self._raft.hear_acknowledgement(self._transport, peer, counting, next_index)
@@ -151,6 +151,10 @@ class Reception:
         """Clear the acknowledgements when leadership begins or ends."""
         self._acknowledged.clear()
         self._caught_up.clear()
+
+    def note_caught_up(self, peer: int, now: float) -> None:
+        """Record that `peer` has all committed entries."""
+        self._caught_up[peer] = now
 
     def caught_up_at(self, peer: int) -> float | None:
         """The last time that `peer` was known to have all committed entries."""
