@@ -16,7 +16,7 @@ from kraft.config import ConfigError, NodeConfig, ProcessConfig, Setting, build_
 from kraft.config.machine import MachineDefaults, user_secret
 from kraft.config.sources import collect_settings
 from kraft.events import LogFormat
-from kraft.formatting import FormatError
+from kraft.formatting import FormatError, deriving_cluster_id
 from kraft.process.parent_exit import die_with_parent
 
 KEYS: Final = {
@@ -59,7 +59,8 @@ def run_node(options: RunOptions) -> int:
         config = gather_config(options, os.environ)
     except ConfigError as error:
         return report_mistakes(error)
-    main = import_node()
+    with deriving_cluster_id(config):
+        main = import_node()
     try:
         return main(config)
     except FormatError as error:

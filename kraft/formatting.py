@@ -15,7 +15,9 @@ import hashlib
 import os
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import lru_cache
 
 import msgspec
 
@@ -85,13 +87,27 @@ def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
     return DirectoryIds(cluster_id, ids)
 
 
+@contextmanager
+def deriving_cluster_id(config: NodeConfig) -> Iterator[None]:
+    """Within this context, a thread derives the id that `claim_directories` needs at a node's first start."""
+    is_formatted = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in directories_of(config))
+    with ThreadPoolExecutor(1) as thread:
+        if config.cluster.cluster_id is None and not is_formatted:
+            thread.submit(derived_cluster_id, config.cluster.secret)
+        yield
+
+
 def derived_cluster_id(secret: Secret) -> str:
     """Derive a cluster id from the secret, in Kafka's form (22 characters of URL-safe base64).
 
     The id is public, so a slow password hash protects the secret.
     """
-    digest = hashlib.scrypt(secret.reveal(), salt=b"kraft cluster.id", n=1 << 14, r=8, p=1, dklen=16)
-    return id_text(digest)
+    return id_text(_slow_hash(secret.reveal()))
+
+
+@lru_cache(1)
+def _slow_hash(secret: bytes) -> bytes:
+    return hashlib.scrypt(secret, salt=b"kraft cluster.id", n=1 << 14, r=8, p=1, dklen=16)
 
 
 def id_text(id_bytes: bytes) -> str:

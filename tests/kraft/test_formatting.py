@@ -10,8 +10,10 @@ import pytest
 from kraft.config import NodeConfig, Secret, Setting, build_config
 from kraft.formatting import (
     FormatError,
+    _slow_hash,
     claim_directories,
     derived_cluster_id,
+    deriving_cluster_id,
     directories_of,
     locked_directories,
 )
@@ -49,6 +51,17 @@ def test_nodes_with_one_secret_agree_on_the_cluster(storage: MemoryStorage) -> N
     two = claim_directories(storage, config(node_id="2", log_dirs="/data/c"))
     assert one.cluster_id == two.cluster_id == derived_cluster_id(Secret("a secret of the cluster"))
     assert one.cluster_id != derived_cluster_id(Secret("a secret of another one"))
+
+
+def test_only_a_first_start_derives_the_cluster_id_and_only_once(tmp_path: Path) -> None:
+    node = config(log_dirs=str(tmp_path))
+    for derivations in (1, 0):
+        _slow_hash.cache_clear()
+        with deriving_cluster_id(node):
+            pass
+        assert _slow_hash.cache_info().misses == derivations
+        claim_directories(LocalStorage(), node)
+        assert _slow_hash.cache_info().misses == derivations
 
 
 def test_a_formatted_directory_keeps_its_cluster_when_the_secret_changes(storage: MemoryStorage) -> None:
