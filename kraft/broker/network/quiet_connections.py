@@ -1,8 +1,8 @@
-"""Reads heartbeat-only connections together, fifty times a second.
+"""Reads heartbeat-only connections together, twenty to fifty times a second.
 
 A lone heartbeat wakes a sleeping loop with cold caches, and costs four times as much as in a burst. A
 thousand members send 333 heartbeats a second, and their latency does not matter. Such connections therefore
-move from the event loop to one `epoll` set, which is polled every INTERVAL. Any other request moves a
+move from the event loop to one `epoll` set, which is polled periodically. Any other request moves a
 connection back. With few quiet connections the polling does not pay off.
 """
 
@@ -15,6 +15,9 @@ from typing import Final, NamedTuple, Protocol
 
 INTERVAL: Final = 0.02
 """Seconds between polls, and thus the longest delay of a request on a quiet connection."""
+CALM_INTERVAL: Final = 0.05
+CALM_AFTER: Final = 50
+"""Polls after which CALM_INTERVAL replaces INTERVAL, until a connection sends another request or closes."""
 WORTH_WHILE: Final = 200
 """Number of quiet connections from which polling starts: about 70 heartbeats a second at Kafka's default
 interval of three seconds."""
@@ -51,6 +54,12 @@ class QuietConnections:
         """The descriptor of each quiet connection."""
         self._gathered: _Gathered | None = None
         self._next_look: Callable[[], None] | None = None
+        self._calm_polls = 0
+
+    @property
+    def interval(self) -> float:
+        """Seconds between polls."""
+        return INTERVAL if self._calm_polls < CALM_AFTER else CALM_INTERVAL
 
     @property
     def gathering(self) -> bool:
@@ -72,6 +81,7 @@ class QuietConnections:
         """Remove an active or closed connection, if it had joined."""
         descriptor = self._quiet.pop(connection, -1)
         if self._gathered is not None and descriptor >= 0:
+            self._calm_polls = 0
             self._give_back(self._gathered, connection, descriptor)
             if len(self._quiet) < self._worth_while // 2:
                 self._end(self._gathered)
@@ -116,6 +126,7 @@ class QuietConnections:
         if self._gathered is None:
             return
         poll, by_descriptor = self._gathered
+        self._calm_polls += 1
         found = poll.poll(0, _AT_ONCE)
         for descriptor, _ in found:
             # Handling one connection may close another, or end the polling.
@@ -123,7 +134,7 @@ class QuietConnections:
             if connection is not None:
                 connection.read_now()
         if self.gathering:
-            self._look_in(0 if len(found) == _AT_ONCE else INTERVAL)
+            self._look_in(0 if len(found) == _AT_ONCE else self.interval)
 
     def close(self) -> None:
         """Stop polling."""

@@ -12,11 +12,12 @@ from typing import TypeVar
 import pytest
 import uvloop
 
+from kraft.broker.network import quiet_connections
 from kraft.broker.network.connection import QUIET_AFTER, ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.quiet_connections import QuietConnections
+from kraft.broker.network.quiet_connections import CALM_INTERVAL, INTERVAL, QuietConnections
 from kraft.broker.network.response_slot import ResponseSlot
 
 WORTH_WHILE = 4
@@ -168,6 +169,20 @@ def test_one_that_asks_for_something_is_the_loops_again(run: Run) -> None:
             assert [each._transport.is_reading() for each in broker.listeners.connections].count(False) == 3
             assert await lively.ask(b"b") == b"b"
             assert await lively.ask(b"o") == b"o"
+
+    run(scenario())
+
+
+def test_polls_are_rarer_until_a_connection_leaves(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(quiet_connections, "CALM_AFTER", 1)
+
+    async def scenario() -> None:
+        async with Broker() as broker:
+            clients = await broker.quiet_clients()
+            assert await clients[0].ask(b"b") == b"b"
+            assert broker.quiet.interval == CALM_INTERVAL
+            broker.quiet.leave(next(iter(broker.listeners.connections)))
+            assert broker.quiet.interval == INTERVAL
 
     run(scenario())
 
