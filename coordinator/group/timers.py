@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
-from heapq import heapify, heappop, heappush
+from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
 from typing import Generic, TypeVar
 
 K = TypeVar("K", bound=Hashable)
 
 _SLACK = 64
+_CORRECTED_AHEAD = 64
 
 
 class Timers(Generic[K]):
@@ -68,3 +69,18 @@ class Timers(Generic[K]):
             else:
                 del self._deadlines[key]
                 yield key
+        self._correct_ahead()
+
+    def _correct_ahead(self) -> None:
+        """Correct the next postponed or dropped entries, each of which would cost a wake-up."""
+        for _ in range(min(len(self._heap), _CORRECTED_AHEAD)):
+            at, _, key = self._heap[0]
+            deadline = self._deadlines.get(key)
+            if deadline == at:
+                break
+            if deadline is None:
+                heappop(self._heap)
+            else:
+                self._count += 1
+                heapreplace(self._heap, (deadline, self._count, key))
+        self.earliest = self._heap[0][0] if self._heap else inf

@@ -44,3 +44,13 @@ def test_what_is_dropped_again_and_again_takes_no_room() -> None:
         timers.put(key, 1000.0 + key)
         timers.drop(key)
     assert len(timers._heap) < 200
+
+
+def test_postponed_deadlines_share_one_wake_up() -> None:
+    timers: Timers[int] = Timers()
+    for key in range(20):
+        timers.put(key, 10.0 + key)
+        timers.put(key, 50.0 + key)
+    timers.drop(7)
+    assert list(timers.due(10.0)) == []
+    assert timers.earliest == 50.0
