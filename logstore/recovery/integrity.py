@@ -88,6 +88,8 @@ class Integrity:
     @property
     def is_doubted(self) -> bool:
         """Whether `look` has suspect segments or leader epochs to check."""
+        if not self.doubts:  # the scrubber asks every log once a second
+            return self._epochs_refuted
         return self._epochs_refuted or any(
             doubt.segment.base_offset not in self.damaged for doubt in self.doubts.values()
         )
