@@ -16,3 +16,6 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     """With flush.messages=1 only synced records are acknowledged, so they survive a total power cut."""
     leader_throttle: ThrottleRule | None = None
     follower_throttle: ThrottleRule | None = None
+    join_wait: float | None = None
+    """The high watermark waits this long for a follower outside the ISR, from the time when the follower was
+    last caught up. None stands for `replica_lag_time_max`."""

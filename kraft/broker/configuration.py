@@ -18,7 +18,7 @@ from metadata.configs.keys import (
     value_of,
 )
 from metadata.image import ConfigsImage, MetadataImage
-from replication.fetches.throttles import ThrottleRule, throttle_rule
+from replication.fetches.throttles import THROTTLED_JOIN_WAIT, ThrottleRule, throttle_rule
 from replication.settings import ReplicationSettings
 
 _BROKER_ONLY = {
@@ -119,18 +119,16 @@ class BrokerConfiguration:
         log = self._log_config(values, layers)
         min_isr = values["min.insync.replicas"]
         assert isinstance(min_isr, int)
+        lag = self.seconds("replica.lag.time.max.ms")
+        leaders = values["leader.replication.throttled.replicas"]
+        followers = values["follower.replication.throttled.replicas"]
         replication = ReplicationSettings(
             min_insync_replicas=min_isr,
-            replica_lag_time_max=self.seconds("replica.lag.time.max.ms"),
+            replica_lag_time_max=lag,
             sync_before_acknowledging=log.flush_messages == 1,
-            leader_throttle=self._throttle(
-                image, "leader.replication.throttled.rate", values["leader.replication.throttled.replicas"]
-            ),
-            follower_throttle=self._throttle(
-                image,
-                "follower.replication.throttled.rate",
-                values["follower.replication.throttled.replicas"],
-            ),
+            leader_throttle=self._throttle(image, "leader.replication.throttled.rate", leaders),
+            follower_throttle=self._throttle(image, "follower.replication.throttled.rate", followers),
+            join_wait=min(lag, THROTTLED_JOIN_WAIT) if leaders or followers else None,
         )
         resolved = _Resolved(tuple(layers), log, replication)
         if len(self._topics) > 2 * len(image.topics) + _FEW:

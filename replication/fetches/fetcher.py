@@ -50,6 +50,9 @@ class LeaderFetcher:
         self._budget = budget
         self._is_in_sync = is_in_sync
         self._has_overdrawn = False
+        self._caught_up: set[TopicIdPartition] = set()
+        """Throttled replicas that reached the high watermark of their last reply. They never pause: the
+        leader waits for them before the metadata show them in the ISR."""
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._changed: dict[TopicIdPartition, None] = {}
@@ -86,6 +89,7 @@ class LeaderFetcher:
             return
         for waiting in (self._changed, self._to_compare, self._retry_at, self._retry_after, self._unsynced):
             waiting.pop(key, None)
+        self._caught_up.discard(key)
         if self._asked.pop(key, None) is not None:
             self._dropped[key] = None
 
@@ -96,6 +100,7 @@ class LeaderFetcher:
         self._session_id = NEW_SESSION
         self._session_epoch = 0
         self._asked.clear()
+        self._caught_up.clear()
         self._dropped.clear()
         self._to_compare.clear()
         wanted = [partition for key, partition in self.partitions.items() if key not in self._unsynced]
@@ -162,14 +167,19 @@ class LeaderFetcher:
     def _pause_if_throttled(self, partition: LocalReplica, now: float) -> bool:
         """Take a throttled partition out of the session while the budget is overdrawn."""
         rate = self._throttled_rate(partition)
-        if rate is None or not self._budget.is_overdrawn(rate, now):
+        if rate is None or partition.key in self._caught_up or not self._budget.is_overdrawn(rate, now):
             return False
         if self._asked.pop(partition.key, None) is not None:
             self._dropped[partition.key] = None
         self._retry_at[partition.key] = now + THROTTLE_PAUSE
         return True
 
-    def _charge(self, partition: LocalReplica, size: int, now: float) -> None:
+    def _charge(self, partition: LocalReplica, size: int, leader_high_watermark: int, now: float) -> None:
+        """Charge appended bytes to the budget, and note whether the replica has caught up."""
+        if partition.log.end_offset >= leader_high_watermark:
+            self._caught_up.add(partition.key)
+        else:
+            self._caught_up.discard(partition.key)
         if size and (rate := self._throttled_rate(partition)) is not None:
             self._budget.spend(size, rate, now)
             self._has_overdrawn = self._budget.is_overdrawn(rate, now)
@@ -264,7 +274,7 @@ class LeaderFetcher:
             self._retry_later(partition.key, now)
             return
         if partition.settings.follower_throttle is not None:
-            self._charge(partition, len(records), now)
+            self._charge(partition, len(records), fetched.high_watermark, now)
         if len(records) and partition.log.end_offset == end:
             # All batches are from a later leader epoch; wait for the metadata.
             self._asked.pop(partition.key)

@@ -15,6 +15,9 @@ THROTTLE_PAUSE: Final = 0.25
 """Seconds after which a paused replica is considered again. The rate may have changed meanwhile."""
 BURST: Final = 1.0
 """Seconds of unused rate that a budget saves, which make up for pauses and fetch waits."""
+THROTTLED_JOIN_WAIT: Final = 1.0
+"""The `join_wait` of a topic with throttled replicas. Kafka waits for `replica.lag.time.max.ms`, so a
+throttled broker that restarts within that time holds up producers for the rest of that time."""
 _UNLIMITED: Final = 2**63 - 1
 
 

@@ -133,6 +133,7 @@ class Settings:
             sync_before_acknowledging=values.get("flush.messages") == "1",
             leader_throttle=resolved.leader_throttle,
             follower_throttle=resolved.follower_throttle,
+            join_wait=resolved.join_wait,
         )
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kafkawire.errors import ErrorCode
 from replication.fetches.throttles import BURST, ByteBudget, ThrottleRule, throttle_rule
-from tests.replication.conftest import Bench
+from tests.replication.conftest import LAG, Bench
 
 RATE = 10_000
 FETCH = 2500
@@ -98,3 +99,58 @@ def test_a_budget_saves_little_and_forgets_the_debt_of_another_rate() -> None:
     budget.spend(int(RATE * BURST) + 1, RATE, 1000)
     assert budget.is_overdrawn(RATE, 1000)
     assert not budget.is_overdrawn(RATE + 1, 1000)
+
+
+@SIDES
+def test_a_replica_that_has_caught_up_joins_the_isr_before_the_debt_is_paid(side: str) -> None:
+    bench = behind(side, [(1, 3)], 200)
+    bench.fetch(3, 1, times=2)
+    bench.alter(1)
+    assert len(bench.state().isr) == 2
+
+
+@SIDES
+def test_a_replica_that_falls_behind_again_is_throttled_again(side: str) -> None:
+    bench = behind(side, [(1, 3)], 1)
+    bench.now += 2 * LAG
+    bench.fetch(3, 1)
+    for _ in range(200):
+        bench.produce(1, bytes(1000))
+    assert copied(bench, 5, (1, 3)) == pytest.approx(5 * RATE, abs=2 * FETCH)
+
+
+@SIDES
+def test_producers_do_not_wait_for_a_replica_that_has_not_heard_of_its_return_to_the_isr(side: str) -> None:
+    bench = behind(side, [(1, 3), (1, 3)], 0)
+    bench.produce(1, b"v", index=1)
+    bench.fetch(3, 1)
+    for _ in range(3):
+        bench.produce(1, bytes(10 * RATE), index=1)
+    bench.fetch(3, 1, times=2, max_bytes=FETCH)
+    bench.alter(1)
+    assert len(bench.state().isr) == 2
+    for _ in range(3):
+        appended = bench.produce(1, b"v")
+        bench.fetch(3, 1, times=2)
+        assert bench.awaiting(1, appended) is None
+
+
+@SIDES
+def test_producers_wait_only_briefly_for_a_throttled_replica_that_was_in_sync_a_moment_ago(side: str) -> None:
+    bench = behind(side, [(1, 3)], 200)
+    bench.fetch(3, 1, max_bytes=10 * RATE)
+    waiter = bench.awaiting(1, bench.produce(1))
+    copied(bench, 2, (1, 3))
+    bench.brokers[1].replicas.tick(bench.now)
+    assert waiter is None or waiter.told == [ErrorCode.NONE]
+
+
+@SIDES
+def test_a_throttled_replica_joins_the_isr_under_constant_load(side: str) -> None:
+    bench = behind(side, [(1, 3)], 30)
+    for _ in range(200):
+        bench.produce(1, bytes(RATE // 50))
+        bench.fetch(3, 1, max_bytes=FETCH)
+        bench.now += 0.05
+    bench.alter(1)
+    assert len(bench.state().isr) == 2
