@@ -133,3 +133,10 @@ def test_what_does_not_decompress_is_refused(open_log: OpenLog, do_all: DoAll) -
         do_all(long.value.steps())
     assert raised.value.code is ErrorCode.CORRUPT_MESSAGE
     assert (log.end_offset, log.size) == (0, 0)
+
+
+def test_a_small_batch_that_unpacks_to_much_is_left_to_steps() -> None:
+    packed = build_batch([(NOW_MS, b"k", bytes(1 << 20))], compression=Compression.ZSTD)
+    for configs in ({"compression_type": "gzip"}, {"cleanup_policy": "compact"}):
+        with pytest.raises(LongPreparation):
+            prepare_at_once(packed, read_header(packed), LogConfig(**configs), NOW_MS)

@@ -1,0 +1,238 @@
+"""Past bugs that tests find. The `mutants.py` files of `chaos/` have the bugs that simulations find."""
+
+from __future__ import annotations
+
+from tests.planted.planting import PlantedEdit
+
+BUGS = {
+    # A request or a flipped bit ends a node.
+    "configs-repeated-in-reply": PlantedEdit(
+        "metadata.controller.topics.topics:_ShownConfigs.of",
+        "if overrides else ()",
+        "if overrides else self.defaults",
+        "metadata/controller/test_controller_topics.py",
+        "test_thousands_of_new_topics_fit_into_one_reply",
+    ),
+    "payload-limit-too-low": PlantedEdit(
+        "kraft.transport.messages:check_payload_size",
+        "size > limits.max_payload",
+        "size > 64 << 20",
+        "transport/test_limits_fit.py",
+        "test_the_largest_record_that_a_client_can_send_is_replicated[link]",
+    ),
+    "bulk-payload-limit-too-low": PlantedEdit(
+        "kraft.transport.messages:check_payload_size",
+        "size > limits.max_payload",
+        "size > 64 << 20",
+        "transport/test_limits_fit.py",
+        "test_the_largest_record_that_a_client_can_send_is_replicated[sendfile]",
+    ),
+    "decoder-error-escapes": PlantedEdit(
+        "kraft.transport.messages:decode_value",
+        "except Exception",
+        "except cbor2.CBORDecodeError",
+        "transport/test_transport_trust.py",
+        "test_a_tagged_value_that_fails_in_a_way_of_its_own_is_refused",
+    ),
+    "rot-stops-the-start": PlantedEdit(
+        "logstore.producers.replay:_remember_earlier",
+        "KafkaError",
+        "()",
+        "logstore/recovery/test_rotten_transactions.py",
+        "test_a_corrupt_batch_that_producer_state_is_read_from_does_not_stop_the_start[True]",
+    ),
+    "deletion-needs-rename": PlantedEdit(
+        "kraft.broker.disks.log_directories:LogDirectories.delete",
+        "except CrossDeviceError",
+        "except ()",
+        "broker/disks/test_stray_logs.py",
+        "test_a_deleted_topic_is_gone_wherever_it_lies[lower layer]",
+    ),
+    "long-name-repeated": PlantedEdit(
+        "metadata.controller.topics.topic_names:check_name",
+        "name[:SHOWN]",
+        "name",
+        "metadata/controller/test_controller_topics.py",
+        "test_an_error_does_not_repeat_a_long_name",
+    ),
+    # The cluster stands still.
+    "record-for-each-partition": PlantedEdit(
+        "metadata.controller.topics.additions:Additions.records",
+        "partitions_record(self._partitions)",
+        "*(partitions_record([AddedPartitions(topic, index, [each])]) "
+        "for topic, first, added in self._partitions for index, each in enumerate(added, first))",
+        "metadata/controller/test_long_decisions.py",
+        "test_the_largest_topic_is_created_at_once_by_little",
+    ),
+    "fencing-in-one-step": PlantedEdit(
+        "metadata.controller.partitions.bulk_changes:change_in_steps",
+        "changes.is_enough",
+        "False",
+        "metadata/controller/test_long_decisions.py",
+        "test_a_broker_with_thousands_of_partitions_is_fenced_in_steps",
+    ),
+    "syncs-add-up-to-a-stall": PlantedEdit(
+        "kraft.broker.disks.stalls:DiskWork.look",
+        "self._done != self.seen",
+        "False",
+        "broker/disks/test_durability.py",
+        "test_many_syncs_that_take_long_together_are_no_stall",
+    ),
+    "logs-opened-at-once": PlantedEdit(
+        "replication.replicas:Replicas.open_logs",
+        "OPENED_TOGETHER",
+        "None",
+        "broker/peers/test_replica_changes.py",
+        "test_heartbeats_have_their_turn_while_logs_are_opened",
+    ),
+    "bytes-are-no-sign-of-life": PlantedEdit(
+        "kraft.transport.pulse:Pulse._look",
+        "silence.received >= self._dead_after and not was_busy",
+        "True",
+        "transport/test_transport_pulse.py",
+        "test_a_link_lives_while_the_bytes_of_a_large_answer_move[whole]",
+    ),
+    "look-up-for-each-dial": PlantedEdit(
+        "kraft.transport.client.names:_look_up",
+        "question in _LOOK_UPS",
+        "False",
+        "transport/test_transport_names.py",
+        "test_a_peer_whose_name_takes_longer_than_a_dial_is_reached",
+    ),
+    "retention-breaks-cleaning": PlantedEdit(
+        "logstore.compaction.compaction:_Cleaning._while_there",
+        "not self._content.segments.has_deleted(segment)",
+        "True",
+        "logstore/compaction/test_compaction.py",
+        "test_a_cleaning_goes_on_with_what_retention_leaves[2-100]",
+    ),
+    "all-protocols-count": PlantedEdit(
+        "coordinator.group.classic.group:ClassicGroup.least_size_with",
+        "min(possible, default=0)",
+        "sum(possible)",
+        "coordinator/group/test_classic_groups.py",
+        "test_a_group_has_room_for_what_it_writes",
+    ),
+    # One client harms the others.
+    "unpacking-on-the-loop": PlantedEdit(
+        "logstore.preparation:prepare_at_once",
+        "now_ms, AT_ONCE",
+        "now_ms, MOST",
+        "logstore/test_recompression.py",
+        "test_a_small_batch_that_unpacks_to_much_is_left_to_steps",
+    ),
+    "clients-take-all-files": PlantedEdit(
+        "kraft.process.open_files:_limit_for_clients",
+        "most - most // KEPT_SHARE",
+        "most",
+        "broker/network/test_connection_limits.py",
+        "test_clients_leave_files_to_logs",
+    ),
+    "long-request-in-one-turn": PlantedEdit(
+        "kraft.broker.network.turns:Turns._advance",
+        "now() < until",
+        "True",
+        "broker/network/test_turns.py",
+        "test_all_long_requests_together_take_one_slice_of_a_pass",
+    ),
+    "configs-resolved-for-each-topic": PlantedEdit(
+        "kraft.broker.handlers.configs.describe_configs:DescribeConfigsHandler._answer",
+        "if not plain",
+        "if True",
+        "broker/handlers/test_requests_in_steps.py",
+        "test_topics_without_overrides_share_the_work_of_describing_their_configs",
+    ),
+    "append-rereads-all-partitions": PlantedEdit(
+        "kraft.broker.handlers.records.fetch:_Attempt.notify",
+        "self._changed[partition] = None",
+        "self._changed = dict.fromkeys(self._watched)",
+        "node/test_abandoned_fetch.py",
+        "test_an_append_makes_a_waiting_fetch_read_one_partition",
+    ),
+    "unsent-records-in-memory": PlantedEdit(
+        "kraft.broker.network.outgoing:Outgoing.write",
+        "extend(segments)",
+        "extend(each if isinstance(each, bytes) else each.bytes() for each in segments)",
+        "broker/network/test_unread_answers.py",
+        "test_small_pieces_stay_in_their_files",
+    ),
+    "work-for-closed-clients": PlantedEdit(
+        "kraft.broker.network.turns:_Long.is_wanted",
+        "not self.client.closed",
+        "True",
+        "broker/network/test_turns.py",
+        "test_work_for_a_client_that_left_is_given_up",
+    ),
+    "unbounded-request-memory": PlantedEdit(
+        "kraft.broker.network.request_memory:RequestMemory._has_room",
+        "self.total",
+        "0",
+        "broker/network/test_request_memory.py",
+        "test_requests_that_do_not_end_are_bounded",
+    ),
+    # Restored copies.
+    "other-epochs-are-damage": PlantedEdit(
+        "logstore.recovery.integrity:Integrity.fits",
+        "self._settle(header, segment, position)",
+        "False",
+        "logstore/recovery/test_rot_at_start.py",
+        "test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches[True-config0]",
+    ),
+    "copy-of-a-broker-is-answered": PlantedEdit(
+        "kraft.broker.peers.neighbours:Neighbours.registered_only",
+        "known is not None",
+        "False",
+        "broker/peers/test_neighbours.py",
+        "test_only_the_registered_process_of_a_broker_is_answered",
+    ),
+    # Segments, transactions and KIP-848 groups.
+    "deleted-files-stay": PlantedEdit(
+        "kraft.broker.disks.durability:Durability.run",
+        "self._settings.removal",
+        "300",
+        "broker/disks/test_durability.py",
+        "test_deleted_segments_do_not_wait_for_the_next_look_at_retention",
+    ),
+    "unbounded-jitter": PlantedEdit(
+        "logstore.segments.segments:Segments.must_roll",
+        "min(config.segment_jitter_ms, limit)",
+        "config.segment_jitter_ms",
+        "logstore/test_log_append.py",
+        "test_jitter_larger_than_the_time_of_a_segment_leaves_more_than_one_batch_in_most",
+    ),
+    "second-batch-overtakes": PlantedEdit(
+        "logstore.producers.verification:Verifications.overtakes",
+        "first.sequence < sequence",
+        "False",
+        "broker/coordination/test_transaction_verification.py",
+        "test_the_second_batch_of_a_transaction_that_arrives_first_is_refused",
+    ),
+    "short-patterns-only": PlantedEdit(
+        "coordinator.patterns:compiling",
+        "LONGEST_PATTERN",
+        "4096",
+        "coordinator/group/test_consumer_groups.py",
+        "test_a_consumer_subscribes_with_very_many_expressions",
+    ),
+    "instance-id-cannot-leave": PlantedEdit(
+        "coordinator.group.consumer.classic_members:_leaving",
+        "who.instance_id is not None",
+        "False",
+        "coordinator/group/test_consumer_groups.py",
+        "test_an_administrator_takes_out_members",
+    ),
+    "returned-partition-idles": PlantedEdit(
+        "coordinator.group.consumer.reconciliation:_advance",
+        "each in progress.revoking or is_free(each)",
+        "is_free(each) and each not in progress.revoking",
+        "coordinator/group/test_consumer_groups.py",
+        "test_a_partition_comes_back_while_it_is_being_given_up",
+    ),
+    "last-epoch-cannot-commit": PlantedEdit(
+        "coordinator.group.consumer.groups:ConsumerGroups.check_commit",
+        "self._owned_then(progress, command)",
+        "False",
+        "coordinator/group/test_consumer_groups.py",
+        "test_a_member_commits_under_its_last_epoch_what_was_its_own_then",
+    ),
+}
