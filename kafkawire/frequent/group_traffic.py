@@ -161,11 +161,13 @@ def _offset_commit(version: int, reader: Reader) -> OffsetCommitRequest:
             name = reader.string()
         partitions = _partitions(version, reader, left)
         left -= len(partitions)
-        topics.append(CommittedTopic(name, topic_id, partitions))
+        topics.append(tuple.__new__(CommittedTopic, (name, topic_id, partitions)))
         if version >= 8:
             reader.skip_tags()
     reader.skip_tags()
-    return OffsetCommitRequest(group_id, generation, member_id, instance_id, retention_ms, topics)
+    return tuple.__new__(
+        OffsetCommitRequest, (group_id, generation, member_id, instance_id, retention_ms, topics)
+    )
 
 
 def _partitions(version: int, reader: Reader, most: int) -> list[CommittedPartition]:
@@ -176,7 +178,7 @@ def _partitions(version: int, reader: Reader, most: int) -> list[CommittedPartit
             index, offset, epoch = reader.fields(_INDEX_OFFSET_EPOCH)
         else:
             index, offset = reader.fields(_INDEX_OFFSET)
-        partitions.append(CommittedPartition(index, offset, epoch, reader.nullable_string()))
+        partitions.append(tuple.__new__(CommittedPartition, (index, offset, epoch, reader.nullable_string())))
         if version >= 8:
             reader.skip_tags()
     return partitions

@@ -60,7 +60,7 @@ class OffsetCommitHandler:
 
     def _commit_at_once(self, request: Request) -> bool:
         """Returns False, and commits nothing, unless the request is one decision on known partitions."""
-        version = request.version
+        version = request.header.api_version
         asked = decode_offset_commit_request(version, request.body)
         # Include topics whose logs are not open here yet: other brokers may already serve them.
         known, by_id = self._context.replicas.topics, names_topics_by_id(version)
@@ -70,7 +70,8 @@ class OffsetCommitHandler:
             for partition, offset, leader_epoch, metadata in partitions:
                 if found is None or not 0 <= partition < len(found.partitions):
                     return False
-                offsets.append(NewOffset(found.name, partition, offset, leader_epoch, metadata or ""))
+                fields = (found.name, partition, offset, leader_epoch, metadata or "")
+                offsets.append(tuple.__new__(NewOffset, fields))  # half the cost of the constructor
         if not 0 < len(offsets) <= OFFSETS_AT_ONCE:
             return False
         command = CommitOffsets(
@@ -90,7 +91,9 @@ class OffsetCommitHandler:
         return True
 
     def _submit(self, command: CommitOffsets) -> asyncio.Future[tuple[ErrorCode, ...]]:
-        return self._context.groups.submit(command.group_id, lambda shard, *now: shard.commit(command, *now))
+        return self._context.groups.submit(
+            command.group_id, lambda shard, now, now_ms: shard.commit(command, now, now_ms)
+        )
 
     async def _commit_later(self, request: Request, reply: ResponseSlot) -> None:
         """Commit very many offsets, or offsets of partitions that this broker does not know yet.
