@@ -17,6 +17,7 @@ from kraft.operations.errors import FAILURES
 from kraft.operations.requests import ask_all
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import fetch_topics
+from kraft.process.name_lookups import run_with_lookups
 
 _TIMEOUT: Final = 2.0
 _PLAIN_WORD: Final = re.compile(r"[\w.][\w.@+/:,-]*")
@@ -71,6 +72,6 @@ def live_names(ctx: typer.Context, names: Callable[[Target], Awaitable[Iterable[
             return await names(target)
 
     try:
-        return sorted(set(filter(_PLAIN_WORD.fullmatch, asyncio.run(fetch()))))
+        return sorted(set(filter(_PLAIN_WORD.fullmatch, run_with_lookups(fetch()))))
     except FAILURES:
         return []

@@ -13,6 +13,7 @@ from cli.terminal.streams import current_terminal
 from kraft.complaints import FAILURE, MISUSE, complaint
 from kraft.operations.errors import FAILURES, FailureKind, explain_failure
 from kraft.operations.safe_text import shortened
+from kraft.process.name_lookups import run_with_lookups
 
 DEGRADED: Final = 3
 UNAVAILABLE: Final = 4
@@ -37,7 +38,7 @@ def execute(
     """Run `work` and return the exit status. `task` completes "cannot …" in an error."""
     terminal, task = session.terminal, shortened(task, _LONGEST_TASK)
     try:
-        return asyncio.run(_interruptible(session, work)) or 0
+        return run_with_lookups(_interruptible(session, work)) or 0
     except (KeyboardInterrupt, asyncio.CancelledError):
         is_open_ended = changes and session.is_connected
         outlook = "A request that was under way may still take effect." if is_open_ended else ""

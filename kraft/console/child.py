@@ -16,6 +16,7 @@ from kraft.console.gateway.handover import ChildSettings
 from kraft.console.state import ConsoleOptions
 from kraft.events import configure_logging
 from kraft.operations.target import Target
+from kraft.process.name_lookups import run_with_lookups
 from kraft.process.parent_exit import die_with_parent
 
 NICENESS: Final = 5
@@ -44,7 +45,7 @@ def main() -> None:
     gc.set_threshold(NEW_CONTAINERS)
     configure_logging(settings.log_format, node_id=settings.node_id)
     with socket.socket(fileno=sys.stdin.fileno()) as control:
-        asyncio.run(_serve(settings, control))
+        run_with_lookups(_serve(settings, control))
 
 
 if __name__ == "__main__":

@@ -126,3 +126,18 @@ def test_ctrl_c_at_the_question_keeps_the_topic(cli: CommandRunner, bootstrap: s
         keys.write(b"prod\n")
         assert process.wait(PATIENCE) == 7
     cli("topics describe", name)
+
+
+SILENT_NAMESERVER = """
+import socket, threading, kraft.__main__ as program
+socket.getaddrinfo = lambda *_: threading.Event().wait()
+program.main()
+"""
+
+
+@pytest.mark.cluster
+def test_a_command_does_not_wait_for_an_abandoned_name_lookup(offline_cli: CommandRunner) -> None:
+    command = [sys.executable, "-c", SILENT_NAMESERVER, "cluster", "-b", "gone.invalid:1", "--timeout", "0.1"]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE)
+    assert "no broker answers at gone.invalid:1: timed out" in ended.stderr
+    assert ended.returncode == 1

@@ -1,0 +1,83 @@
+"""Resolves host names in threads that block neither other work nor process exit.
+
+A lookup may outlast a connection attempt: glibc waits five seconds for a silent first nameserver. So the
+lookup continues, and the next attempt reuses it. Each question has one lookup at a time, in its own thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import threading
+import time
+from collections.abc import Coroutine
+from concurrent.futures import Future
+from typing import Final, Literal, NamedTuple, TypeVar
+
+T = TypeVar("T")
+
+FRESH: Final = 2.0
+"""Seconds to cache a result; longer than the reconnect backoff."""
+
+_IPv6Address = tuple[str, int, int, int] | tuple[int, bytes]
+_Addresses = list[
+    tuple[Literal[socket.AddressFamily.AF_INET], socket.SocketKind, int, str, tuple[str, int]]
+    | tuple[Literal[socket.AddressFamily.AF_INET6], socket.SocketKind, int, str, _IPv6Address]
+]
+_Question = tuple[bytes | str | None, bytes | str | int | None, int, int, int, int]
+"""The arguments of `socket.getaddrinfo`."""
+
+
+class _LookUp(NamedTuple):
+    addresses: Future[_Addresses]
+    ended_at: list[float]
+    """The monotonic time, once there is a result."""
+
+
+_LOOK_UPS: Final[dict[_Question, _LookUp]] = {}
+
+
+def _look_up(question: _Question) -> _LookUp:
+    """Reuse a running or recent lookup, or start a new lookup. Any thread may call this function."""
+    now = time.monotonic()
+    for other, known in _LOOK_UPS.copy().items():
+        if known.ended_at and now - known.ended_at[0] > FRESH:
+            _LOOK_UPS.pop(other, None)
+    if earlier := _LOOK_UPS.get(question):
+        return earlier
+    begun = _LookUp(Future(), [])
+    begun.addresses.set_running_or_notify_cancel()  # keeps waiters from cancelling the lookup
+
+    def work() -> None:
+        try:
+            begun.addresses.set_result(socket.getaddrinfo(*question))
+        except Exception as error:  # noqa: BLE001 - the root of the thread; the waiters get the error
+            begun.addresses.set_exception(error)
+        begun.ended_at.append(time.monotonic())
+
+    threading.Thread(target=work, name=f"look up {question[0]!r}", daemon=True).start()
+    _LOOK_UPS[question] = begun
+    return begun
+
+
+async def getaddrinfo(
+    host: bytes | str | None,
+    port: bytes | str | int | None,
+    *,
+    family: int = 0,
+    type: int = 0,  # noqa: A002 - the name in asyncio
+    proto: int = 0,
+    flags: int = 0,
+) -> _Addresses:
+    """Resolve a name as the event loop's `getaddrinfo` does; raises OSError."""
+    return list(await asyncio.wrap_future(_look_up((host, port, family, type, proto, flags)).addresses))
+
+
+class _LookUpLoop(asyncio.SelectorEventLoop):
+    getaddrinfo = staticmethod(getaddrinfo)
+
+
+def run_with_lookups(work: Coroutine[object, object, T]) -> T:
+    """Run `work` on a new event loop. Under `asyncio.run`, abandoned lookups would hold the default pool."""
+    with asyncio.Runner(loop_factory=_LookUpLoop) as runner:
+        return runner.run(work)
