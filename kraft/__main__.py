@@ -13,7 +13,7 @@ import os
 import sys
 from pathlib import Path
 
-from kraft.process.signals import exit_on_stop_signals
+from kraft.process.signals import exit_on_sigterm_as_pid_1, exit_on_stop_signals
 
 COLLECT_AFTER = 100_000
 """New containers between a short-lived command's garbage collections. Large responses have no cycles."""
@@ -30,6 +30,8 @@ def main() -> None:
     """The console scripts `kraft-node` and `kraft`, and `python -m kraft`."""
     if sys.argv[1:2] in (["run"], ["dev"]):
         exit_on_stop_signals()
+    else:
+        exit_on_sigterm_as_pid_1()
     find_server()
     if sys.argv[1:2] == ["run"]:
         from cli.plain_arguments import read_arguments

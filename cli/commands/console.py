@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import signal
+import threading
 from contextlib import suppress
 from ipaddress import ip_network
 from typing import Annotated, Final
@@ -13,6 +15,7 @@ from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
 from kraft.client.connections import failure_reason
 from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.process.signals import stop_signals
 
 DEFAULT_PORT: Final = 8080
 
@@ -71,17 +74,26 @@ async def console(
             serving(create_console(session.target, options), listen, port)
         )
     except OSError as error:
-        reason = f"cannot listen on {listen}:{port}: {failure_reason(error)}"
+        why = failure_reason(error).rpartition(": ")[2]  # asyncio repeats the address
+        reason = f"cannot listen on {listen}:{port}: {why}"
         raise OperationError(FailureKind.CONFLICT, reason, "Choose another --port or --listen.") from None
     if allow_network and listen == "127.0.0.1":
         session.warn("other machines cannot reach 127.0.0.1. Add --listen 0.0.0.0")
     mode = "writable" if allow_writes else "read-only"
+    _interrupt_on_stop_signals(session)
     session.show(
         {"url": url, "writable": allow_writes},
         lambda: [f"console of {context.name}: {url}   ({mode}; Ctrl-C stops)"],
         [url],
     )
     await _until_interrupted(session, allow_writes)
+
+
+def _interrupt_on_stop_signals(session: Invocation) -> None:
+    """Treat SIGTERM and SIGHUP like Ctrl-C, unless the command runs inside another program."""
+    if threading.current_thread() is threading.main_thread():
+        for number in set(stop_signals()) - {signal.SIGINT}:
+            asyncio.get_running_loop().add_signal_handler(number, session.terminal.interrupt)
 
 
 async def _until_interrupted(session: Invocation, writable: bool) -> None:

@@ -1,4 +1,4 @@
-"""The signals that stop a node or a development cluster."""
+"""The signals that stop a node, a development cluster or a command."""
 
 from __future__ import annotations
 
@@ -20,3 +20,9 @@ def exit_on_stop_signals() -> None:
     for number in stop_signals():
         # Python would swallow a SystemExit that interrupts a finalizer, and imports run many finalizers.
         signal.signal(number, lambda *_: os._exit(0))
+
+
+def exit_on_sigterm_as_pid_1() -> None:
+    """Let SIGTERM end a container's first process, with the status that a shell gives any other process."""
+    if os.getpid() == 1:
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))

@@ -1,10 +1,11 @@
-"""Signals that reach a node before its event loop runs."""
+"""Signals that reach a node or a command before its event loop runs."""
 
 from __future__ import annotations
 
 import os
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -32,3 +33,13 @@ def test_a_signal_while_the_configuration_is_read(
             node.send_signal(sent)
         _, errors = node.communicate(timeout=30)
     assert (node.returncode, bool(errors)) == ((0, False) if stops else (2, True)), errors
+
+
+def test_sigterm_ends_a_command_that_is_pid_1(tmp_path: Path) -> None:
+    pipe = tmp_path / "server.properties"
+    os.mkfifo(pipe)
+    program = "import os, kraft.__main__ as program; os.getpid = lambda: 1; program.main()"
+    command = ["env", "--ignore-signal=TERM", sys.executable, "-c", program, "configs", "check", pipe]
+    with subprocess.Popen(command) as process, pipe.open("w"):
+        process.terminate()
+    assert process.returncode == 128 + signal.SIGTERM

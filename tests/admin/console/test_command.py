@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import io
+import signal
 import socket
+import subprocess
+
+import pytest
 
 from cli.embedded import run
 from cli.terminal.streams import Terminal
 from kraft.local_cluster import HOST
 from tests.admin.console.calling import client_of
-from tests.admin.support import CommandRunner, eventually, only_kraft
+from tests.admin.support import PATIENCE, CommandRunner, eventually, only_kraft
+from tests.cli.dev_process import KRAFT
 
 
 async def test_the_command_serves_a_context_until_ctrl_c(cli: CommandRunner, bootstrap: str) -> None:
@@ -32,7 +37,20 @@ async def test_the_command_serves_a_context_until_ctrl_c(cli: CommandRunner, boo
 @only_kraft
 def test_a_port_in_use_and_a_wrong_network_give_one_line(cli: CommandRunner) -> None:
     with socket.create_server((HOST, 0)) as taken:
-        (line,) = cli("console --port", taken.getsockname()[1], status=1).stderr.splitlines()
-    assert "Choose another --port" in line
+        port = taken.getsockname()[1]
+        (line,) = cli("console --port", port, status=1).stderr.splitlines()
+    assert f"cannot listen on {HOST}:{port}: address already in use. Choose another --port" in line
     (line,) = cli("console --allow-network office", status=2).stderr.splitlines()
     assert "10.0.0.0/8" in line
+
+
+@only_kraft
+@pytest.mark.long
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize("sent", [signal.SIGTERM, signal.SIGHUP])
+def test_a_stop_signal_is_a_regular_end(bootstrap: str, sent: signal.Signals) -> None:
+    command = ["env", "--default-signal=HUP", *KRAFT, "console", "--port", "0", "-b", bootstrap]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert process.stdout.readline().startswith(b"console of ")
+        process.send_signal(sent)
+        assert process.wait(PATIENCE) == 0
