@@ -40,6 +40,7 @@ _ADVICE: Final[dict[int, str]] = {
     ErrorCode.INVALID_REQUEST: "Correct the value. A read-only key needs the broker's file and a restart."
 }
 _CLEANUP_KEYS: Final = frozenset({"cleanup.policy", "retention.ms", "retention.bytes"})
+_MAX_MISTAKES: Final = 10
 _SET, _DELETE = 0, 1
 
 
@@ -86,20 +87,14 @@ async def plan_config_change(
             raise invalid(f"{key_only(key)!r} is not a key", "Give the key without a value.")
     if scope is ConfigScope.TOPIC and not force:
         await _refuse_internal_cleanup(target, names, values)
-    values = {key: value and parse_config_value(key, value) for key, value in values.items()}
     resources = (await describe_configs(target, scope, names)).resources
     brokers = (
         (await describe_configs(target, ConfigScope.BROKER)).resources if scope is ConfigScope.CLUSTER else ()
     )
     known = {each.key: each for resource in (*brokers, *resources) for each in resource.configs}
-    if not force:
-        require_keys(
-            scope,
-            values,
-            known,
-            "" if scope is ConfigScope.TOPIC else " Pass --force for the key of a plugin.",
-        )
-    await alter_configs(target, scope, {each.name: values for each in resources}, validate_only=True)
+    values = await _validated(
+        target, scope, [each.name for each in resources], values, values if force else known
+    )
     secret = {key: known[key].sensitive if key in known else key not in RATE_KEYS for key in values}
     changes = (
         ConfigChange(each.name, key, each.values().get(key) or None, value, secret[key])
@@ -107,6 +102,37 @@ async def plan_config_change(
         for key, value in values.items()
     )
     return ConfigPlan(scope, tuple(changes))
+
+
+async def _validated(
+    target: Target,
+    scope: ConfigScope,
+    names: Sequence[str],
+    values: Mapping[str, str | None],
+    known: Collection[str],
+) -> dict[str, str | None]:
+    """The values without their units. Raises one OperationError for all wrong keys and values."""
+    advice = "" if scope is ConfigScope.TOPIC else " Pass --force for the key of a plugin."
+    parsed: dict[str, str | None] = {}
+    mistakes: list[OperationError] = []
+    for key, value in values.items():
+        try:
+            require_keys(scope, [key], known, advice)
+            parsed[key] = value and parse_config_value(key, value)
+        except OperationError as error:
+            mistakes.append(error)
+            if len(mistakes) == _MAX_MISTAKES:
+                break
+    try:
+        if parsed:
+            await alter_configs(target, scope, dict.fromkeys(names, parsed), validate_only=True)
+    except OperationError as error:
+        mistakes.append(error)
+    if mistakes:
+        first, *others = mistakes
+        first.next_step += "".join(f" Also: {each}" for each in others)
+        raise first
+    return parsed
 
 
 async def _refuse_internal_cleanup(target: Target, names: Sequence[str], keys: Collection[str]) -> None:

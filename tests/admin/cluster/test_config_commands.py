@@ -104,3 +104,13 @@ def test_a_value_may_have_assignments_of_its_own():
         "ssl.principal.mapping.rules": "RULE:^CN=(.*),OU=shop$/$1/",
     }
     assert assignments(map("=".join, values.items()), "argument") == values
+
+
+@pytest.mark.parametrize(("command", "flag"), [("configs set --topic", ""), ("topics alter", "--config=")])
+def test_all_mistakes_in_a_topics_configs_are_named_at_once(cli, name, command, flag):
+    cli("topics create", name)
+    values = ("retention.m=1", "segment.byte=1", "segment.ms=6m", "cleanup.policy=x", "flush.ms=1")
+    (line,) = cli(command, name, *(flag + each for each in values), status=2).stderr.splitlines()
+    for expected in ("'retention.ms'?", "'segment.bytes'?", "minutes or months", "cleanup.policy"):
+        assert expected in line
+    assert cli.json("topics describe", name)["configs"] == {}
