@@ -83,7 +83,7 @@ def _node_id(reader: SettingsReader) -> int:
     node_id = reader.take("node.id", parse_node_id)
     broker_id = reader.take("broker.id", lambda text: None if text == "-1" else parse_node_id(text))
     if node_id is None and broker_id is None and reader.valid("node.id", "broker.id"):
-        reader.refuse("node.id", "not set. Set it in the file, with --node-id or with KRAFT_NODE_ID")
+        reader.refuse("node.id", "not set. Set it in the file, with --set node.id=1 or with KRAFT_NODE_ID")
     if node_id is not None and broker_id not in {None, node_id}:
         reader.refuse("broker.id", f"differs from node.id={node_id}. Remove broker.id")
     return (broker_id or 0) if node_id is None else node_id

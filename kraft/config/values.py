@@ -119,7 +119,7 @@ def parse_address(value: str) -> Address:
     if not colon or not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise ValueError(f"{value} has no valid port. Write host:port, with a port up to 65535")
     if host.startswith("[") and host.endswith("]"):
-        host = host[1:-1]
+        host = "::" if re.fullmatch(r"\[0*(:0*){2,7}]", host) else host[1:-1]  # the wildcard in any spelling
     elif ":" in host or "/" in host or (host and not _is_name(host)):
         raise ValueError(f"{value} has no valid host. Write host:port, with an IPv6 address in brackets")
     return Address(host, int(port))

@@ -134,7 +134,7 @@ UNSUPPORTED_KEYS: Final[dict[str, tuple[KafkaKey, ...]]] = {
     ),
     "Config providers cannot be loaded. Pass the values in environment variables, or use "
     "cluster.secret.file.": (KafkaKey("config.providers", ConfigType.LIST, (), dynamic=True),),
-    "Java metrics reporters cannot be loaded. Remove the key, and read /status on node.listener.": (
+    "Java metrics reporters cannot be loaded. Remove the key, and scrape /metrics on node.listener.": (
         KafkaKey("kafka.metrics.reporters", ConfigType.LIST, ()),
         KafkaKey(
             "metric.reporters",

@@ -60,7 +60,7 @@ def test_a_mistake_names_where_it_was_made(tmp_path: Path) -> None:
             2,
         ),
         (["run", "--node-id", "1", "--set", "a.b"], "--set a.b: not of the form key=value", 2),
-        (["run"], "node.id: not set. Set it in the file, with --node-id or with KRAFT_NODE_ID.", 2),
+        (["run"], "node.id: not set. Set it in the file, with --set node.id=1 or with KRAFT_NODE_ID.", 2),
         (
             ["topics", "list", "--bootstrap-server", "nowhere"],
             "--bootstrap-server: 'nowhere' is not host:port. Write it like localhost:9092.",

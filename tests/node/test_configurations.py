@@ -30,10 +30,11 @@ from kraft.transport.binding import bind_addresses
 from tests.node.test_internal_topics import ask, topic_of
 
 EXAMPLES = Path(__file__).parent / "configurations"
+DUAL_STACK = ("dual-stack", "dual-stack-long")
 
 
 def example(name: str) -> str:
-    return (EXAMPLES / f"{name}.properties").read_text("latin-1")
+    return (EXAMPLES / f"{name}.properties").read_bytes().decode("latin-1")
 
 
 def has_ipv6() -> bool:
@@ -93,15 +94,27 @@ async def nodes(tmp_path: Path) -> AsyncIterator[ConfiguredNodes]:
         yield ConfiguredNodes(tmp_path, stack)
 
 
-@pytest.mark.parametrize("name", ["single-voter", "kafka-defaults", "latin-1", "dual-stack"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "single-voter",
+        "single-voter-wildcard",
+        "kafka-defaults",
+        "jvm-tuning",
+        "latin-1",
+        "windows",
+        *DUAL_STACK,
+    ],
+)
 async def test_a_file_starts_a_node(nodes: ConfiguredNodes, name: str) -> None:
     await nodes.start(example(name))
     assert await nodes.brokers() == {1: ("localhost", 9092)}
 
 
 @needs_ipv6
-async def test_the_ipv6_wildcard_serves_ipv6(nodes: ConfiguredNodes) -> None:
-    await nodes.start(example("dual-stack"))
+@pytest.mark.parametrize("name", DUAL_STACK)
+async def test_the_ipv6_wildcard_serves_ipv6(nodes: ConfiguredNodes, name: str) -> None:
+    await nodes.start(example(name))
     assert await nodes.brokers(host="[::1]") == {1: ("localhost", 9092)}
 
 
@@ -114,8 +127,9 @@ async def test_an_ipv4_and_an_ipv6_listener_share_a_port(nodes: ConfiguredNodes)
     assert await nodes.brokers(host="[::1]") == {1: ("::1", 9092)}
 
 
-async def test_each_listener_responds_with_its_own_address(nodes: ConfiguredNodes) -> None:
-    await nodes.start(example("operator-listeners"))
+@pytest.mark.parametrize("name", ["operator-listeners", "dotted-listeners"])
+async def test_each_listener_responds_with_its_own_address(nodes: ConfiguredNodes, name: str) -> None:
+    await nodes.start(example(name))
     assert await nodes.brokers(9092) == {1: ("localhost", 9092)}
     assert await nodes.brokers(9094) == {1: ("127.0.0.1", 9094)}
 
@@ -138,12 +152,13 @@ async def test_a_lone_container_does_not_dial_its_own_name_and_warns_of_a_wrong_
     assert f"advertise FROM_HOST://127.0.0.1:{nodes.ports[9092]}" in warning["reason"]
 
 
-async def test_a_broker_finds_its_controller_at_a_bootstrap_server(nodes: ConfiguredNodes) -> None:
+@pytest.mark.parametrize("name", ["bootstrap-servers", "bootstrap-servers-one-down"])
+async def test_a_broker_finds_its_controller_at_a_bootstrap_server(nodes: ConfiguredNodes, name: str) -> None:
     controller = (
         "node.id=7\nprocess.roles=controller\ncontroller.quorum.bootstrap.servers=localhost:9093\n"
         "listeners=CONTROLLER://localhost:9093\ncontroller.listener.names=CONTROLLER"
     )
-    await asyncio.gather(nodes.start(example("bootstrap-servers")), nodes.start(controller))
+    await asyncio.gather(nodes.start(example(name)), nodes.start(controller))
     assert await nodes.brokers() == {2: ("localhost", 9092)}
 
 
@@ -212,10 +227,23 @@ def test_check_lists_all_mistakes_without_loading_typer_or_asyncio() -> None:
     assert not re.search(r"\| +(typer|asyncio)\n", done.stderr)
 
 
-def test_two_listeners_on_one_port_are_one_line(capsys: pytest.CaptureFixture[str]) -> None:
-    assert check(ConfigsOptions(str(EXAMPLES / "two-listeners-one-port.properties"), {})) == 2
+def test_each_mistake_has_its_line_and_its_remedy(capsys: pytest.CaptureFixture[str]) -> None:
+    assert check(ConfigsOptions(str(EXAMPLES / "four-mistakes.properties"), {})) == 2
+    remedies = {5: "console.enable?", 6: "strimzi, confluent", 7: "Use log.dirs", 8: "scrape /metrics"}
+    for line, (number, remedy) in zip(capsys.readouterr().err.splitlines(), remedies.items(), strict=True):
+        assert f".properties:{number}: " in line
+        assert remedy in line
+
+
+@pytest.mark.parametrize(
+    ("name", "second"), [("two-listeners-one-port", "SECOND"), ("controller-on-client-port", "CONTROLLER")]
+)
+def test_two_listeners_on_one_port_are_one_line(
+    capsys: pytest.CaptureFixture[str], name: str, second: str
+) -> None:
+    assert check(ConfigsOptions(str(EXAMPLES / f"{name}.properties"), {})) == 2
     (line,) = capsys.readouterr().err.splitlines()
-    assert ":3: listeners: PLAINTEXT and SECOND both use port 9092." in line
+    assert f":3: listeners: PLAINTEXT and {second} both use port 9092." in line
 
 
 def test_check_lists_all_mistakes_of_a_topic(capsys: pytest.CaptureFixture[str]) -> None:
