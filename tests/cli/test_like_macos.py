@@ -6,6 +6,8 @@ import os
 import resource
 import select
 import socket
+import subprocess
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -38,6 +40,22 @@ async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None
     assert process.returncode == 0
     for log in tmp_path.glob("*.log"):
         assert "Traceback" not in log.read_text()
+
+
+@pytest.mark.cluster
+@pytest.mark.long
+def test_commands_console_and_metrics_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (_, said):
+        for line in ("topics create t", "produce t", "consume t --exit"):
+            command = [*LIKE_MACOS, *line.split(), "-b", bootstrap_in(said)]
+            output = subprocess.check_output(command, input=b"value\n")
+        assert output == b"value\n"
+        (url,) = (line.split()[1] for line in said if line.startswith("console: "))
+        for path, expected in (("api/topics", b'"t"'), ("metrics", b"process_cpu_seconds_total")):
+            with direct.open(url + path, timeout=60) as response:
+                assert expected in response.read()
 
 
 @pytest.mark.cluster
