@@ -90,7 +90,8 @@ def _of_controllers(survey: Survey) -> Iterator[Symptom]:
         yield Symptom(
             Health.UNAVAILABLE,
             "topics cannot be changed, and failed leaders are not replaced. "
-            "Start a majority of the controllers, or check the network between them and the brokers.",
+            "Start a majority of the controllers, or check the network between them and the brokers. "
+            "If a majority is up, an election may be under way.",
         )
         return
     down = [voter for voter in quorum.voters if is_down(quorum, voter)]
