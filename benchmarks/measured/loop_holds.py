@@ -31,6 +31,7 @@ from metadata.records import ConfigResourceType
 BOUND_MS = 20
 TOPICS = 3000
 MEMBERS = 1000
+CLIENTS = 20
 PATIENCE = 120
 AFTERMATH = 0.1
 """Seconds after a response in which a node's work still counts for the request."""
@@ -192,14 +193,51 @@ async def _until_leaderless(broker: MeteredBroker, topic: str, index: int) -> No
         await asyncio.sleep(0.1)
 
 
+async def _send_together(cluster: LocalCluster, name: str, frame: bytes) -> list[Figure]:
+    async with contextlib.AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(_connected(cluster)) for _ in range(CLIENTS)]
+        async with clients[0].load(f"{CLIENTS} {name} at once"):
+            await asyncio.gather(*(each.exchange(frame) for each in clients))
+        return clients[0].figures
+
+
+async def _fetch_after_restart(cluster: LocalCluster) -> list[Figure]:
+    """Fetch small batches, which a restarted broker verifies as it reads them."""
+    partitions = 10
+    batch = build_batch([(int(time.time() * 1000), None, bytes(1000))])
+    append = long_request(ApiKey.PRODUCE, "topic_data.partition_data", partitions, 12, acks=1, records=batch)
+    async with _connected(cluster) as broker, asyncio.timeout(PATIENCE):
+        await broker.create(["t0"], partitions, 1)
+        for _ in range(1000):
+            await broker.exchange(append)
+    await cluster.processes[1].terminate()
+    await cluster.processes[1].start()
+    limits = {"min_bytes": 1, "max_bytes": 50 << 20, "partition_max_bytes": 1 << 20}
+    read = long_request(ApiKey.FETCH, "topics.partitions", partitions, 12, fetch_offset=0, **limits)
+    async with _connected(cluster) as broker, asyncio.timeout(PATIENCE):
+        while len(await broker.exchange(read)) < partitions * len(batch):  # noqa: ASYNC110 - polls a process
+            await asyncio.sleep(0.05)
+    return await _send_together(cluster, "fetches of unverified logs", read)
+
+
+@contextlib.asynccontextmanager
+async def _connected(cluster: LocalCluster) -> AsyncIterator[MeteredBroker]:
+    reader, writer = await asyncio.open_connection(HOST, cluster.plan.nodes[1].kafka_port)
+    with contextlib.closing(writer):
+        yield MeteredBroker(cluster, reader, writer)
+
+
+@contextlib.asynccontextmanager
+async def _metered_cluster(bench: Bench) -> AsyncIterator[LocalCluster]:
+    with bench.directory() as directory:
+        async with LocalCluster(plan_cluster(1, 2, directory), SETTINGS, lambda _: PROGRAM) as cluster:
+            await cluster.start()
+            yield cluster
+
+
 async def measure(bench: Bench) -> list[Figure]:
     """One figure for each load."""
-    with bench.directory() as directory:
-        plan = plan_cluster(1, 2, directory)
-        async with LocalCluster(plan, SETTINGS, lambda _: PROGRAM) as cluster:
-            await cluster.start()
-            reader, writer = await asyncio.open_connection(HOST, plan.nodes[1].kafka_port)
-            with contextlib.closing(writer):
-                broker = MeteredBroker(cluster, reader, writer)
-                await _send_loads(broker, cluster)
-                return broker.figures
+    async with _metered_cluster(bench) as cluster, _connected(cluster) as broker:
+        await _send_loads(broker, cluster)
+    async with _metered_cluster(bench) as cluster:
+        return broker.figures + await _fetch_after_restart(cluster)

@@ -25,7 +25,9 @@ Steps = Generator[None, None, T]
 AT_ONCE: Final = 0.002
 """Seconds that a request may take before it has to wait for its turn."""
 AT_ONCE_OF_MANY: Final = 0.0001
-"""Replaces AT_ONCE when other requests in the same pass of the loop have proved long."""
+"""Replaces AT_ONCE when other requests in the same pass of the loop have taken SLICE seconds."""
+NEGLIGIBLE: Final = 0.0002
+"""Seconds of work that are not counted, which spares ordinary requests a further pass of the loop."""
 SLICE: Final = 0.005
 """Seconds of the event loop that long requests take in each of its passes."""
 CHUNK: Final = 128
@@ -143,8 +145,8 @@ class Turns:
         self._young = _Queue(YOUNG_AT_ONCE)
         self._old = _Queue(OLD_AT_ONCE)
         self._young_last = False
-        self._begun_long = 0
-        """Long requests that have come in this pass of the loop."""
+        self._spent = 0.0
+        """Seconds that new requests have taken in this pass of the loop."""
         self._next_pass: asyncio.Handle | None = None
 
     def __len__(self) -> int:
@@ -156,17 +158,19 @@ class Turns:
         Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
         future is cancelled.
         """
+        began = self._now()
         try:
-            self._advance(steps, AT_ONCE if self._begun_long * AT_ONCE < SLICE else AT_ONCE_OF_MANY)
+            self._advance(steps, began + (AT_ONCE if self._spent < SLICE else AT_ONCE_OF_MANY))
         except StopIteration as end:
             value: T = end.value
             return value
-        self._begun_long += 1
-        loop = asyncio.get_running_loop()
-        result: asyncio.Future[T] = loop.create_future()
+        finally:
+            if (took := self._now() - began) > NEGLIGIBLE:
+                self._spent += took
+                self._schedule()
+        result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._young.add(_Long(steps, result, client))
-        if self._next_pass is None:
-            self._next_pass = loop.call_soon(self._pass)
+        self._schedule()
         return result
 
     async def finish(self, steps: Steps[T], client: RequestOrigin | None = None) -> T:
@@ -185,31 +189,35 @@ class Turns:
         """List a lazy iterable in steps. The work continues if the client disconnects."""
         return await self.finish(collect(items))
 
-    def _advance(self, steps: Steps[Any], seconds: float) -> None:
-        """Take steps for `seconds`. Raises StopIteration with the result at the end."""
+    def _advance(self, steps: Steps[Any], until: float) -> None:
+        """Take steps until the given time. Raises StopIteration with the result at the end."""
         now = self._now
-        until = now() + seconds
         next(steps)
         while now() < until:
             next(steps)
 
-    def _pass(self) -> None:
-        """Give one request its turn, alternating between the young and the old queue."""
-        self._next_pass = None
-        self._begun_long = 0
-        for queue in (self._old, self._young) if self._young_last else (self._young, self._old):
-            work = queue.next()
-            if work is not None:
-                self._young_last = queue is self._young
-                self._take_turn(work, queue)
-                break
-        if len(self) and self._next_pass is None:
+    def _schedule(self) -> None:
+        if self._next_pass is None:
             self._next_pass = asyncio.get_running_loop().call_soon(self._pass)
 
-    def _take_turn(self, work: _Long, queue: _Queue) -> None:
+    def _pass(self) -> None:
+        """Give requests their turns for one slice, alternating between the young and the old queue."""
+        self._next_pass = None
+        self._spent = 0.0
+        until = self._now() + SLICE
+        queues = (self._old, self._young) if self._young_last else (self._young, self._old)
+        self._young_last = not self._young_last
+        for queue in queues:
+            while (work := queue.next()) is not None:
+                self._take_turn(work, queue, until)
+                if self._now() >= until:
+                    self._schedule()
+                    return
+
+    def _take_turn(self, work: _Long, queue: _Queue, until: float) -> None:
         began = self._now()
         try:
-            self._advance(work.steps, SLICE)
+            self._advance(work.steps, until)
         except StopIteration as end:
             work.result.set_result(end.value)
         except Exception as error:  # noqa: BLE001 - whoever waits for the result judges it

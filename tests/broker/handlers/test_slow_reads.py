@@ -1,4 +1,4 @@
-"""A fetch of few partitions goes in steps when its reads are slow, as they are after a restart."""
+"""Fetches of few partitions go in steps when their reads are slow, as they are after a restart."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from kraft.local_cluster import plan_cluster
 from tests.broker.handlers.test_requests_in_steps import BATCHES, ask, batch
 from tests.own_nodes import OwnNodes, ShiftedClock
 
-COUNT = 24
 READ_TAKES = 0.002
 
 
@@ -43,27 +42,32 @@ def slow_reads(clock: ShiftedClock) -> Iterator[list[int]]:
 
 
 @pytest.mark.parametrize("batches", [1, 2], ids=["at once", "after a wait"])
-async def test_slow_reads_are_spread_over_passes_of_the_loop(tmp_path: Path, batches: int) -> None:
+@pytest.mark.parametrize(("consumers", "count"), [(1, 24), (20, 1), (20, 6)])
+async def test_slow_reads_are_spread_over_passes_of_the_loop(
+    tmp_path: Path, batches: int, consumers: int, count: int
+) -> None:
     records = batch(1, 1)
     size = batches * len(records)
-    produce = long_request(ApiKey.PRODUCE, BATCHES, COUNT, 12, acks=1, records=records, transactional_id=None)
-    limits = {"min_bytes": COUNT * size, "max_bytes": 1 << 20, "partition_max_bytes": 1 << 20}
+    produce = long_request(ApiKey.PRODUCE, BATCHES, count, 12, acks=1, records=records, transactional_id=None)
+    limits = {"min_bytes": count * size, "max_bytes": 1 << 20, "partition_max_bytes": 1 << 20}
     fetch = long_request(
-        ApiKey.FETCH, "topics.partitions", COUNT, 12, fetch_offset=0, max_wait_ms=60_000, **limits
+        ApiKey.FETCH, "topics.partitions", count, 12, fetch_offset=0, max_wait_ms=60_000, **limits
     )
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(20):
-        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"num.partitions": str(COUNT)})
+        nodes = OwnNodes(plan_cluster(1, 1, tmp_path), stack, tmp_path, {"num.partitions": str(count)})
         await nodes.start(nodes.plan.nodes)
         (node,) = nodes.plan.nodes
         await ask(node.kafka_port, long_request(ApiKey.METADATA, "topics", 1, 1))
         await ask(node.kafka_port, produce)
         with slow_reads(nodes.disks[node.node_id].clock) as counts:
-            response = asyncio.create_task(ask(node.kafka_port, fetch))
+            fetches = asyncio.gather(*(ask(node.kafka_port, fetch) for _ in range(consumers)))
             if batches == 2:
-                while not any(counts):  # noqa: ASYNC110 - it is the loop that has to go round
+                while sum(counts) < consumers:  # noqa: ASYNC110 - it is the loop that has to go round
                     await asyncio.sleep(0)
                 await ask(node.kafka_port, produce)
-            (topic,) = (await response).responses
-    assert [len(each.records) for each in topic.partitions] == [size] * COUNT
+            responses = await fetches
+    for response in responses:
+        (topic,) = response.responses
+        assert [len(each.records) for each in topic.partitions] == [size] * count
     assert max(counts) * READ_TAKES < 0.02
-    assert sum(counts) <= batches * COUNT
+    assert sum(counts) <= batches * count * consumers

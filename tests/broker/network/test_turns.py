@@ -54,6 +54,23 @@ async def test_all_long_requests_together_take_one_slice_of_a_pass(work: Work) -
     assert await asyncio.gather(*begun) == [str(each) for each in range(20)]  # type: ignore[arg-type]
 
 
+async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> None:
+    def short() -> Steps[None]:
+        for _ in range(15):
+            work.time += AT_ONCE / 16
+            yield
+
+    for _ in range(100):
+        work.turns.begin(short())
+    assert work.time < 0.02
+    passes = 0
+    while len(work.turns):
+        await asyncio.sleep(0)
+        passes += 1
+    assert passes <= work.time / SLICE, "a pass finishes as many requests as fit into its slice"
+    assert work.turns.begin(short()) is None
+
+
 async def test_a_long_request_does_not_keep_a_less_long_one_waiting(work: Work) -> None:
     endless = work.turns.begin(work.steps("endless", 1_000_000))
     await work.turns.finish(work.steps("long", 50))

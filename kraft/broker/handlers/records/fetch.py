@@ -33,12 +33,13 @@ from kraft.broker.handlers.records.fetch_sessions import (
 )
 from kraft.broker.handlers.records.fetched import PARTITIONS_A_STEP, FetchResults
 from kraft.broker.handlers.records.leader_hints import endpoints_of_hints, hints_in_steps
+from kraft.broker.handlers.records.read_turns import ReadTurns
 from kraft.broker.handlers.request_timeouts import LONGEST
 from kraft.broker.network.connection import ClientConnection
-from kraft.broker.network.dispatch import Request, continue_in_turns
+from kraft.broker.network.dispatch import Request, close_after, continue_in_turns
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.response_slot import ResponseSlot
-from kraft.broker.network.turns import SLICE, Steps, clear_in_steps, in_chunks
+from kraft.broker.network.turns import Steps, clear_in_steps, in_chunks
 from replication.partition import LocalReplica
 
 MANY = 100
@@ -70,6 +71,7 @@ class FetchHandler:
         self._count = context.traffic.fetched
         self.turns = context.turns
         self.now = context.clock.monotonic
+        self.read_turns = ReadTurns(self.now)
         self.waiting_partitions = 0
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
@@ -82,9 +84,8 @@ class FetchHandler:
         fetch = decode_fetch_request(request.version, request.body)
         if fetch.replica_id >= 0:
             raise KafkaError(ErrorCode.INVALID_REQUEST, _FROM_REPLICA)
-        began = self.now()
         try:
-            session = self._sessions.open(fetch, began)
+            session = self._sessions.open(fetch, self.now())
         except KafkaError as error:
             return self.encode(request.connection, _place(request), [], error.code, 0)
         if fetch.topic_ids and fetch.partitions:
@@ -95,7 +96,7 @@ class FetchHandler:
                 request.connection.defer(hold=True)
             )
             return None
-        if not fetched.read(self.now, began + SLICE):
+        if not self.read_turns.read_now(partial(fetched.read, self.now)):
             _Attempt(self, request, fetch, session, fetched).continue_in_steps()
             return None
         if fetched.is_enough or fetch.max_wait_ms <= 0:
@@ -235,9 +236,13 @@ class _Attempt:
         self._read(self._watch_in_steps())
 
     def continue_in_steps(self) -> None:
-        """Read the remaining partitions of a slow request in turns with other long requests."""
+        """Read the remaining partitions in turns with other fetches."""
         self.wait()
-        self._read(self.fetched.read_in_steps())
+        self._read_later()
+
+    def _read_later(self) -> None:
+        self._is_reading = True
+        self._handler.read_turns.read_later(self._read_and_answer)
 
     def _watch_in_steps(self) -> Steps[None]:
         for index, part in enumerate(self.fetched.wanted):
@@ -299,21 +304,34 @@ class _Attempt:
         self._scheduled = False
         if self._reply is None or self._is_reading:
             return
-        changed, self._changed = self._changed, {}
-        if len(changed) > MANY:
+        if len(self._changed) > MANY:
+            changed, self._changed = self._changed, {}
             self._read(self._read_changed(changed))
-            return
-        now, rest = self._handler.now, iter(changed)
-        until = now() + SLICE if len(changed) > 1 else None
-        for partition in rest:
+        elif not self._handler.read_turns.read_now(self._read_and_answer):
+            self._read_later()
+
+    def _read_and_answer(self, until: float) -> bool:
+        """See `TimedRead`."""
+        if self._reply is None:
+            return True
+        try:
+            if not (self.fetched.read(self._handler.now, until) and self._read_changed_until(until)):
+                return False
+            self._is_reading = False
+            if self._is_over or self.fetched.is_enough:
+                self._answer()
+        except Exception as error:  # noqa: BLE001 - the root of a deferred request
+            close_after(self._connection, error)
+        return True
+
+    def _read_changed_until(self, until: float) -> bool:
+        changed = self._changed
+        for partition in list(changed):
+            del changed[partition]
             self.fetched.read_again(self._watched[partition])
-            if until is not None and now() > until:
-                if self._is_over or self.fetched.is_enough:
-                    break  # the next fetch finds the other changes
-                self._read(self._read_changed(rest))
-                return
-        if self._is_over or self.fetched.is_enough:
-            self._answer()
+            if changed and self._handler.now() > until:
+                return self._is_over or self.fetched.is_enough  # the next fetch finds the other changes
+        return True
 
     def _finish(self) -> None:
         self._is_over = True

@@ -69,12 +69,12 @@ class FetchResults:
         return self._found_in_all >= self._enough or self.failed or not self.wanted
 
     def read(self, now: Callable[[], float], until: float) -> bool:
-        """Read every partition within the request's and the broker's bounds.
+        """Read every partition that has no result yet, within the request's and the broker's bounds.
 
-        Returns False if the time `until` has passed first; `read_in_steps` then reads the rest.
+        Returns False if the time `until` has passed first.
         """
         found = 0
-        for part in self.wanted:
+        for part in self.wanted[len(self.results) :]:
             if found and now() > until:  # only records make a read slow
                 return False
             result, found = self._look(part)
@@ -83,8 +83,8 @@ class FetchResults:
         return True
 
     def read_in_steps(self) -> Steps[None]:
-        """Read every partition that has no result yet, in steps."""
-        for number, part in enumerate(self.wanted[len(self.results) :]):
+        """Read every partition, in steps."""
+        for number, part in enumerate(self.wanted):
             result, found = self._look(part)
             self.results.append(result)
             self._found.append(found)
