@@ -31,6 +31,8 @@ class FollowerProgress(msgspec.Struct):
     fetched_at: float = 0.0
     leader_end_when_fetched: int = -1
     log_start: int = -1
+    keeps_pace: bool = False
+    """The last fetch was caught up, and copying has not paused since."""
 
     def fetched(self, offset: int, broker_epoch: int, leader_end: int, now: float) -> None:
         """Record a fetch at `offset`.
@@ -38,9 +40,10 @@ class FollowerProgress(msgspec.Struct):
         A follower is caught up when it reaches the leader's log end, either the current end or the end at its
         previous fetch (Kafka's `Replica.updateFetchStateOrThrow`).
         """
+        self.keeps_pace = offset >= leader_end or 0 <= self.leader_end_when_fetched <= offset
         if offset >= leader_end:
             self.caught_up_at = now
-        elif self.leader_end_when_fetched >= 0 and offset >= self.leader_end_when_fetched:
+        elif self.keeps_pace:
             self.caught_up_at = max(self.caught_up_at, self.fetched_at)
         self.end_offset = offset
         self.broker_epoch = broker_epoch
@@ -136,7 +139,7 @@ class LeaderRole:
             if follower.end_offset >= end_before:
                 follower.caught_up_at = now
 
-    def committed_end(self, local_end: int, now: float, lag: float) -> int:
+    def committed_end(self, local_end: int, now: float, lag: float, join_wait: float | None = None) -> int:
         """The next high watermark: the smallest log end of all electable and joining replicas.
 
         Returns -1 while an in-sync follower has not fetched in this epoch.
@@ -146,7 +149,8 @@ class LeaderRole:
         for broker, follower in self.followers.items():
             if follower.end_offset >= end:
                 continue
-            if broker in maximal or self._is_about_to_join(broker, follower, local_end, now, lag):
+            wait = lag if join_wait is None or follower.keeps_pace else join_wait
+            if broker in maximal or self._is_about_to_join(broker, follower, local_end, now, wait):
                 end = follower.end_offset
         return end
 

@@ -353,8 +353,8 @@ class LocalReplica:
         # KIP-966: under min.insync.replicas nothing commits, so an eligible leader replica misses nothing.
         if self._is_under_min_isr(leader):
             return
-        join_wait = self.settings.join_wait or self.settings.replica_lag_time_max
-        end = leader.committed_end(self.held_end(), now, join_wait)
+        settings = self.settings
+        end = leader.committed_end(self.held_end(), now, settings.replica_lag_time_max, settings.join_wait)
         if end <= self.high_watermark:
             return
         self.high_watermark = end

@@ -18,4 +18,4 @@ class ReplicationSettings(msgspec.Struct, frozen=True):
     follower_throttle: ThrottleRule | None = None
     join_wait: float | None = None
     """The high watermark waits this long for a follower outside the ISR, from the time when the follower was
-    last caught up. None stands for `replica_lag_time_max`."""
+    last caught up. With None, or while the follower keeps pace, `replica_lag_time_max` applies."""

@@ -99,8 +99,8 @@ def _without_epochs(
     return tuple((broker, -1) for broker in sorted(pending.proposed))
 
 
-def _leader_end(self: LeaderRole, local_end: int, now: float, lag: float) -> int:
-    del self, now, lag
+def _leader_end(self: LeaderRole, local_end: int, now: float, lag: float, join_wait: float | None) -> int:
+    del self, now, lag, join_wait
     return local_end
 
 

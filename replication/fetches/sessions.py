@@ -79,6 +79,7 @@ class ReplicaSession:
         """Forget everything; the partitions no longer notify this session."""
         for fetching in self._fetching.values():
             fetching.partition.watchers.pop(self, None)
+            self._note_pause(fetching.partition)
         self._fetching.clear()
         self._news.clear()
         self._backlog.clear()
@@ -174,7 +175,14 @@ class ReplicaSession:
         fetching = self._fetching.pop(key, None)
         if fetching is not None:
             fetching.partition.watchers.pop(self, None)
+            self._note_pause(fetching.partition)
         self._dequeue(key)
+
+    def _note_pause(self, partition: LocalReplica) -> None:
+        """Record that the follower has stopped copying, which limits the producers' wait to `join_wait`."""
+        role = partition.role
+        if isinstance(role, LeaderRole) and self.replica_id in role.followers:
+            role.followers[self.replica_id].keeps_pace = False
 
     def _dequeue(self, key: TopicIdPartition) -> None:
         self._news.pop(key, None)
@@ -253,6 +261,7 @@ class ReplicaSession:
         if not self._paused:
             self._resume_at = self._received_at + THROTTLE_PAUSE
         self._paused[fetching.asked.key] = None
+        self._note_pause(fetching.partition)
         self._dequeue(fetching.asked.key)
         return True
 

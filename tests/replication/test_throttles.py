@@ -154,3 +154,37 @@ def test_a_throttled_replica_joins_the_isr_under_constant_load(side: str) -> Non
         bench.now += 0.05
     bench.alter(1)
     assert len(bench.state().isr) == 2
+
+
+@SIDES
+@pytest.mark.parametrize("round_trip", [0.6, 2.0])
+def test_a_throttled_replica_with_slow_fetches_joins_under_constant_load(
+    side: str, round_trip: float
+) -> None:
+    bench = behind(side, [(1, 3)], 20)
+    bench.now += 2 * LAG
+    for _ in range(20):
+        bench.fetch(3, 1)
+        bench.now += round_trip
+        bench.produce(1)
+    bench.alter(1)
+    assert len(bench.state().isr) == 2
+
+
+@pytest.mark.parametrize(("side", "reconnects"), [("leader", False), ("follower", False), ("follower", True)])
+def test_producers_stop_waiting_for_a_replica_that_kept_pace_until_its_pause(
+    side: str, reconnects: bool
+) -> None:
+    bench = behind(side, [(1, 3)], 1 if side == "follower" else 200)
+    bench.now += 2 * LAG
+    bench.fetch(3, 1)
+    bench.now += 0.5
+    for _ in range(3):
+        bench.produce(1, bytes(10 * RATE))
+    bench.fetch(3, 1, max_bytes=FETCH)
+    waiter = bench.awaiting(1, bench.produce(1))
+    if reconnects:
+        bench.lose_connection(3, 1)
+    copied(bench, 2, (1, 3))
+    bench.brokers[1].replicas.tick(bench.now)
+    assert waiter.told == [ErrorCode.NONE]
