@@ -26,7 +26,7 @@ _INT32 = Struct(">i")
 _ACKS_TIMEOUT = Struct(">hi")
 _INDEX_LENGTH = Struct(">ii")
 _SINGLE_HEAD = Struct(">BhiBB")
-_SINGLE_PARTITION = Struct(">xiBB")
+_SINGLE_PARTITION = Struct(">BiBB")
 
 
 class ProducePartition(NamedTuple):
@@ -57,10 +57,10 @@ def decode_produce_request(version: int, body: memoryview) -> ProduceRequest:
     Raises KafkaError: INVALID_REQUEST for invalid lengths or counts, UNSUPPORTED_VERSION. Trailing bytes are
     ignored.
     """
+    if (single := decode_single_batch(version, body)) is not None:
+        return single
     partitions: list[ProducePartition] = []
     try:
-        if version in _FLEXIBLE_VERSIONS and (single := _decode_single(version, body)) is not None:
-            return single
         request, position = _read_head(version, body, partitions)
         position = _TOPICS[version].read(body, position, partitions)
         if version >= _FLEXIBLE and body[position]:
@@ -94,27 +94,34 @@ def expects_no_response(frame: memoryview) -> bool:
     return request.acks == 0 and request.transactional_id is None
 
 
-def _decode_single(version: int, body: memoryview) -> ProduceRequest | None:
-    """Decode the commonest request faster: one batch below 16 KiB, no transaction, no tags. Else None."""
-    in_transaction, acks, timeout_ms, topics, name_length = _SINGLE_HEAD.unpack_from(body)
-    if in_transaction or topics != 2:
-        return None
-    topic: TopicRef
-    if version >= _TOPIC_IDS:
-        topic, start = body[8:24].tobytes(), 24
-    elif 0 < name_length <= 0x7F:
-        start = 8 + name_length
-        topic = body[9:start].tobytes().decode()
-    else:
-        return None
-    if body[start] != 2:
-        return None
-    index, low, high = _SINGLE_PARTITION.unpack_from(body, start)
-    start += 7
-    if low <= 0x7F:
-        start, high = start - 1, 0
-    end = start + (low & 0x7F | high << 7) - 1
-    if high > 0x7F or end < start or body[end] or body[end + 1] or body[end + 2]:
+def decode_single_batch(version: int, body: memoryview) -> ProduceRequest | None:
+    """Decode the commonest request in constant time: one batch, no transaction, no tags.
+
+    Returns None for any other request, also for a malformed request.
+    """
+    try:
+        in_transaction, acks, timeout_ms, topics, name_length = _SINGLE_HEAD.unpack_from(body)
+        if in_transaction or topics != 2 or version not in _FLEXIBLE_VERSIONS:
+            return None
+        topic: TopicRef
+        if version >= _TOPIC_IDS:
+            topic, start = body[8:24].tobytes(), 24
+        elif 0 < name_length <= 0x7F:
+            start = 8 + name_length
+            topic = body[9:start].tobytes().decode()
+        else:
+            return None
+        partitions, index, length, second = _SINGLE_PARTITION.unpack_from(body, start)
+        if length <= 0x7F:
+            start += 6
+        elif second <= 0x7F:
+            length, start = length & 0x7F | second << 7, start + 7
+        else:
+            length, start = read_unsigned(body, start + 5)
+        end = start + length - 1
+        if partitions != 2 or not length or body[end] or body[end + 1] or body[end + 2]:
+            return None
+    except (KafkaError, *MALFORMED):
         return None
     partition = tuple.__new__(ProducePartition, (topic, index, body[start:end]))
     return tuple.__new__(ProduceRequest, (None, acks, timeout_ms, [partition]))

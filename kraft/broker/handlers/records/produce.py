@@ -21,6 +21,7 @@ from typing import Final
 
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode
+from kafkawire.frequent.produce_request import decode_single_batch
 from kafkawire.messages import LONG_REQUEST
 from kafkawire.produce import (
     ProducePartition,
@@ -71,6 +72,8 @@ class ProduceHandler:
         header, body = request.header, request.body
         if len(body) < LONG_REQUEST:
             produce = decode_produce_request(header.api_version, body)
+        elif (single := decode_single_batch(header.api_version, body)) is not None:
+            produce = single
         else:
             decoded = self.turns.begin(decode_produce_request_in_steps(header.api_version, body))
             if isinstance(decoded, asyncio.Future):
