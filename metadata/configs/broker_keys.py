@@ -220,7 +220,7 @@ LOG_MANAGER: Final = (
         "log.validate.all.records",
         ConfigType.BOOLEAN,
         False,
-        "Ours. Decode and check every produced record, as Kafka does, at about 2 µs a record. Otherwise "
+        "Ours. Decode and check every produced record, as Kafka does, at a much higher CPU cost. Otherwise "
         "the first batches of each connection and codec, doubtful batches and a sample are decoded.",
         update=Update.CLUSTER_WIDE,
     ),

@@ -93,8 +93,8 @@ BUGS = {
         "test_a_link_lives_while_the_bytes_of_a_large_answer_move[whole]",
     ),
     "look-up-for-each-dial": PlantedEdit(
-        "kraft.transport.client.names:_look_up",
-        "question in _LOOK_UPS",
+        "kraft.process.name_lookups:_look_up",
+        "_LOOK_UPS.get(question)",
         "False",
         "transport/test_transport_names.py",
         "test_a_peer_whose_name_takes_longer_than_a_dial_is_reached",

@@ -5,7 +5,8 @@ returns the response. Short work finishes within the call. All longer work share
 of the event loop, so other clients wait for one slice at most.
 
 Partial responses take memory, so only a few requests run concurrently. Young requests, which have used little
-time, have their own queue and do not wait behind old requests.
+time, have their own queue and do not wait behind old requests. A third queue holds the requests that arrived
+in a crowded pass, until they have had their first AT_ONCE seconds.
 """
 
 from __future__ import annotations
@@ -144,23 +145,24 @@ class Turns:
         self._now = now
         self._young = _Queue(YOUNG_AT_ONCE)
         self._old = _Queue(OLD_AT_ONCE)
-        self._young_last = False
+        self._postponed = _Queue(1)
+        self._queues = deque((self._young, self._old, self._postponed))
         self._spent = 0.0
         """Seconds that new requests have taken in this pass of the loop."""
         self._next_pass: asyncio.Handle | None = None
 
     def __len__(self) -> int:
         """Long requests that wait for their next turn."""
-        return len(self._young) + len(self._old)
+        return sum(map(len, self._queues))
 
     def begin(self, steps: Steps[T], client: RequestOrigin | None = None) -> T | asyncio.Future[T]:
         """Run the first step. Returns the result if the work is done, else a future.
         Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
         future is cancelled.
         """
-        began = self._now()
+        began, is_crowded = self._now(), self._spent >= SLICE
         try:
-            self._advance(steps, began + (AT_ONCE if self._spent < SLICE else AT_ONCE_OF_MANY))
+            self._advance(steps, began + (AT_ONCE_OF_MANY if is_crowded else AT_ONCE))
         except StopIteration as end:
             value: T = end.value
             return value
@@ -169,7 +171,7 @@ class Turns:
                 self._spent += took
                 self._schedule()
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._young.add(_Long(steps, result, client))
+        (self._postponed if is_crowded else self._young).add(_Long(steps, result, client))
         self._schedule()
         return result
 
@@ -201,23 +203,29 @@ class Turns:
             self._next_pass = asyncio.get_running_loop().call_soon(self._pass)
 
     def _pass(self) -> None:
-        """Give requests their turns for one slice, alternating between the young and the old queue."""
+        """Give requests their turns for one slice. Each pass begins with the next queue."""
         self._next_pass = None
         self._spent = 0.0
         until = self._now() + SLICE
-        queues = (self._old, self._young) if self._young_last else (self._young, self._old)
-        self._young_last = not self._young_last
-        for queue in queues:
-            while (work := queue.next()) is not None:
-                self._take_turn(work, queue, until)
-                if self._now() >= until:
-                    self._schedule()
-                    return
+        for _ in range(len(self._queues)):
+            self._queues.rotate(-1)
+            if not self._serve(self._queues[-1], until):
+                break
+        if len(self):
+            self._schedule()
+
+    def _serve(self, queue: _Queue, until: float) -> bool:
+        """Give turns to the requests of one queue. Returns whether time is left."""
+        while (work := queue.next()) is not None:
+            self._take_turn(work, queue, until)
+            if self._now() >= until:
+                return False
+        return True
 
     def _take_turn(self, work: _Long, queue: _Queue, until: float) -> None:
         began = self._now()
         try:
-            self._advance(work.steps, until)
+            self._advance(work.steps, began + AT_ONCE if queue is self._postponed else until)
         except StopIteration as end:
             work.result.set_result(end.value)
         except Exception as error:  # noqa: BLE001 - whoever waits for the result judges it
@@ -225,10 +233,11 @@ class Turns:
             del work.result  # avoids a cycle, as in `finish`
         else:
             work.used += self._now() - began
-            if queue is self._old or work.used < YOUNG_FOR:
+            following = self._young if work.used < YOUNG_FOR else self._old
+            if following is queue:
                 queue.add_again(work)
                 return
-            self._old.add(work)
+            following.add(work)
         queue.fill()
 
     def close(self) -> None:
@@ -236,5 +245,5 @@ class Turns:
         if self._next_pass is not None:
             self._next_pass.cancel()
             self._next_pass = None
-        self._young.close()
-        self._old.close()
+        for queue in self._queues:
+            queue.close()

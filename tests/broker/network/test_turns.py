@@ -71,6 +71,17 @@ async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> 
     assert work.turns.begin(short()) is None
 
 
+async def test_postponed_short_requests_do_not_wait_behind_long_requests(work: Work) -> None:
+    for _ in range(40):
+        work.turns.begin(work.steps("endless", 1_000_000))
+    while work.time < 0.3:  # noqa: ASYNC110 - the passes of the loop advance this clock
+        await asyncio.sleep(0)
+    before = work.time
+    await asyncio.gather(*(work.turns.finish(work.steps("short", 1)) for _ in range(20)))
+    assert work.time - before < 0.07
+    work.turns.close()
+
+
 async def test_a_long_request_does_not_keep_a_less_long_one_waiting(work: Work) -> None:
     endless = work.turns.begin(work.steps("endless", 1_000_000))
     await work.turns.finish(work.steps("long", 50))
