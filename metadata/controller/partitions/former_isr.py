@@ -2,8 +2,8 @@
 
 A replica that left the ISR later has more records, so the last to leave becomes leader. The partition waits
 while that broker is down. A broker that returns without one of its log directories (a replaced disk) has lost
-its copy. The previous replica in the ranking is then next. A replica may lead with an empty log only if all
-copies are lost.
+its copy. The previous replica in the ranking is then next. Replicas that were never in the ISR come last, in
+the order of the assignment. A replica with a replaced disk leads only if all copies are lost.
 
 Logs in the remaining directories of a broker are not lost; see `surviving_logs`. Nor are the logs of an
 unregistered broker, which may rejoin.
@@ -72,12 +72,10 @@ def last_copy(
     """The replica with the most complete log if it may lead now; None while the partition has to wait."""
     if not members:  # earlier releases did not record former members
         members = [FormerMember(member, ()) for member in partition.last_known_elr if member in replicas]
-    for member in members:
-        if not brokers.have_lost(member):
-            return member.broker_id if brokers.may_lead(member.broker_id) else None
-    if members and {member.broker_id for member in members} >= set(replicas):
-        return next(filter(brokers.may_lead, replicas), None)
-    return None
+    if not members:
+        return None
+    candidates = with_copies(members, replicas, brokers)[:1] or replicas
+    return next(filter(brokers.may_lead, candidates), None)
 
 
 def with_copies(members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers) -> list[int]:

@@ -93,6 +93,29 @@ def test_when_all_disks_were_replaced_the_partition_begins_anew(cluster):
     assert cluster.partition().leader != NO_LEADER
 
 
+@pytest.mark.parametrize("absent", [(2,), (2, 1)])
+def test_a_replica_that_was_down_at_the_creation_leads_when_all_other_copies_are_lost(cluster, absent):
+    cluster.fence(*absent)
+    cluster.create("t", (3, *absent), min_insync_replicas="2")
+    cluster.fence(3)
+    come_back(cluster, *absent)
+    assert cluster.partition().leader == NO_LEADER, "3 may come back with all of its log"
+    cluster.replace_disk(3)
+    come_back(cluster, 3)
+    assert (cluster.partition().leader, cluster.partition().recovering) == (2, True)
+
+
+def test_a_partial_copy_of_a_reassignment_wins_over_an_empty_disk(cluster):
+    cluster.create("t", (1,))
+    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (1, 2)),)))
+    cluster.fence(1, 2)
+    cluster.replace_disk(1)
+    come_back(cluster, 1)
+    assert cluster.partition().leader == NO_LEADER
+    come_back(cluster, 2)
+    assert cluster.partition().leader == 2
+
+
 def test_the_only_replica_begins_anew_on_its_new_disk(cluster):
     cluster.create("t", (3,))
     cluster.fence(3)
