@@ -2,8 +2,8 @@
 
 A replica that left the ISR later has more records, so the last to leave becomes leader. The partition waits
 while that broker is down. A broker that returns without one of its log directories (a replaced disk) has lost
-its copy. The previous replica in the ranking is then next. Replicas that were never in the ISR come last, in
-the order of the assignment. A replica with a replaced disk leads only if all copies are lost.
+its copy. The previous replica in the ranking is then next. Replicas that were never in the ISR come last,
+unless a reassignment is adding them. If all copies are lost, any replica leads with an empty log.
 
 Logs in the remaining directories of a broker are not lost; see `surviving_logs`. Nor are the logs of an
 unregistered broker, which may rejoin.
@@ -74,7 +74,10 @@ def last_copy(
         members = [FormerMember(member, ()) for member in partition.last_known_elr if member in replicas]
     if not members:
         return None
-    candidates = with_copies(members, replicas, brokers)[:1] or replicas
+    copies = with_copies(members, replicas, brokers)
+    # Electing a new replica would complete its reassignment, and remove a disk that is only not mounted.
+    ranked = {member.broker_id for member in members} | set(partition.replicas).difference(partition.adding)
+    candidates = [each for each in copies if each in ranked][:1] if copies else replicas
     return next(filter(brokers.may_lead, candidates), None)
 
 

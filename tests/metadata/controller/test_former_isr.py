@@ -105,12 +105,27 @@ def test_a_replica_that_was_down_at_the_creation_leads_when_all_other_copies_are
     assert (cluster.partition().leader, cluster.partition().recovering) == (2, True)
 
 
-def test_a_partial_copy_of_a_reassignment_wins_over_an_empty_disk(cluster):
+def test_a_reassignment_does_not_remove_a_disk_that_was_not_mounted(cluster):
     cluster.create("t", (1,))
-    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (1, 2)),)))
-    cluster.fence(1, 2)
+    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (2,)),)))
+    disk = cluster.disks[1]
+    cluster.fence(1)
     cluster.replace_disk(1)
     come_back(cluster, 1)
+    assert cluster.partition().leader == NO_LEADER
+    cluster.disks[1] = disk
+    cluster.fence(1)
+    come_back(cluster, 1)
+    assert cluster.partition().leader == 1
+
+
+def test_a_replica_that_is_being_added_does_not_win_over_an_original_replica(cluster):
+    cluster.fence(2)
+    cluster.create("t", (1, 2))
+    cluster.fence(1)
+    cluster.replace_disk(1)
+    come_back(cluster, 1)
+    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (3, 2)),)))
     assert cluster.partition().leader == NO_LEADER
     come_back(cluster, 2)
     assert cluster.partition().leader == 2
