@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import UserDict
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -20,10 +19,6 @@ from cli.frame.help import HelpedGroup, HelpSections, summary_of
 _LEADING_FLAGS: Final = frozenset(
     {"-b", "--bootstrap-server", "--context", "--command-config", "-X", "--timeout"}
 )
-_DETACHED_SECRET: Final = re.compile(
-    r"\0(?:-X|--set)[\0=]?([\w.]*(?:password|secret|jaas.config|user.info|key|key.pem))=\0[^-]"
-)
-"""Matches `-X sasl.password= WORD`, in words that are joined by NUL."""
 _SPACING_ADVICE: Final = "Write no space after =, and quote a value with spaces."
 
 
@@ -61,12 +56,10 @@ class RootGroup(HelpedGroup):
         return super().parse_args(ctx, rest)
 
     def _refuse_stray_secret(self, ctx: Context, flags: list[str], rest: list[str]) -> None:
-        """Keep a secret from becoming a command's name or an argument, which errors would quote."""
+        """Keep a secret from becoming a command's name, which errors would quote."""
         known = {*self.commands, *(flag for each in self.get_params(ctx) for flag in each.opts)}
         if flags[-2:-1] == ["-X"] and rest[0] not in known:
             ctx.fail(f"The word after -X KEY=VALUE is not a command. {_SPACING_ADVICE}")
-        if found := _DETACHED_SECRET.search("\0".join(rest)):
-            ctx.fail(f"An argument follows {found[1]}=. {_SPACING_ADVICE} Put an empty value last.")
 
     def verb_sections(self) -> HelpSections:
         """The nouns by subject, without importing any noun."""

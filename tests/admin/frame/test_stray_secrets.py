@@ -1,4 +1,4 @@
-"""A secret that a space separates from its key is neither printed nor taken for an argument."""
+"""A secret that a space separates from its key is neither printed nor taken for a command."""
 
 from __future__ import annotations
 
@@ -30,11 +30,6 @@ def kraft(tmp_path, monkeypatch):
         "-X sasl.password= --hunter2 context list",
         "-X sasl.password hunter2 context list",
         "-X sasl.password=my hunter2 context list",
-        "context add -b localhost:1 -X sasl.password= hunter2",
-        "context add -b localhost:1 -Xsasl.password= hunter2",
-        "context add -b localhost:1 -X basic.auth.user.info= ann:hunter2",
-        "configs check --set cluster.secret= hunter2",
-        "configs check --set=cluster.secret= hunter2",
     ],
 )
 def test_a_stray_secret_is_refused_and_not_shown(kraft, line):
@@ -49,6 +44,7 @@ def test_a_stray_secret_is_refused_and_not_shown(kraft, line):
     [
         "-X sasl.password= context add local -b localhost:1",
         "-X sasl.password= --help",
+        "context add -b localhost:1 -X sasl.password= local",
         "context add local -X sasl.password= -b localhost:1",
         "context add local -b localhost:1 -X sasl.password=",
         "context add -b localhost:1 -X ssl.endpoint.identification.algorithm= local",
