@@ -3,7 +3,7 @@
 A replica that left the ISR later has more records, so the last to leave becomes leader. The partition waits
 while that broker is down. A broker that returns without one of its log directories (a replaced disk) has lost
 its copy. The previous replica in the ranking is then next. Replicas that were never in the ISR come last,
-unless a reassignment is adding them. If all copies are lost, any replica leads with an empty log.
+except during a reassignment. If all copies are lost, any replica leads with an empty log.
 
 Logs in the remaining directories of a broker are not lost; see `surviving_logs`. Nor are the logs of an
 unregistered broker, which may rejoin.
@@ -75,10 +75,10 @@ def last_copy(
     if not members:
         return None
     copies = with_copies(members, replicas, brokers)
-    # Electing a new replica would complete its reassignment, and remove a disk that is only not mounted.
-    ranked = {member.broker_id for member in members} | set(partition.replicas).difference(partition.adding)
-    candidates = [each for each in copies if each in ranked][:1] if copies else replicas
-    return next(filter(brokers.may_lead, candidates), None)
+    is_reassigned = partition.adding or partition.removing or tuple(replicas) != partition.replicas
+    if copies and is_reassigned and all(map(brokers.have_lost, members)):
+        return None  # an election could complete the reassignment, and remove a disk that is only not mounted
+    return next(filter(brokers.may_lead, copies[:1] or replicas), None)
 
 
 def with_copies(members: Sequence[FormerMember], replicas: Sequence[int], brokers: Brokers) -> list[int]:

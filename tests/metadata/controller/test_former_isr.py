@@ -105,9 +105,15 @@ def test_a_replica_that_was_down_at_the_creation_leads_when_all_other_copies_are
     assert (cluster.partition().leader, cluster.partition().recovering) == (2, True)
 
 
-def test_a_reassignment_does_not_remove_a_disk_that_was_not_mounted(cluster):
-    cluster.create("t", (1,))
-    cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (2,)),)))
+@pytest.mark.parametrize(
+    ("replicas", "targets"), [((1,), [2]), ((1,), [2, 3]), ((1,), [2, 3, 2]), ((1, 2), [2])]
+)
+def test_a_reassignment_does_not_remove_a_disk_that_was_not_mounted(cluster, replicas, targets):
+    cluster.fence(2)
+    cluster.create("t", replicas)
+    come_back(cluster, 2)
+    for target in targets:
+        cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (target,)),)))
     disk = cluster.disks[1]
     cluster.fence(1)
     cluster.replace_disk(1)
@@ -119,7 +125,7 @@ def test_a_reassignment_does_not_remove_a_disk_that_was_not_mounted(cluster):
     assert cluster.partition().leader == 1
 
 
-def test_a_replica_that_is_being_added_does_not_win_over_an_original_replica(cluster):
+def test_during_a_reassignment_a_replica_that_was_never_in_sync_needs_an_unclean_election(cluster):
     cluster.fence(2)
     cluster.create("t", (1, 2))
     cluster.fence(1)
@@ -128,7 +134,9 @@ def test_a_replica_that_is_being_added_does_not_win_over_an_original_replica(clu
     cluster.ask(AlterPartitionReassignments((Reassignment("t", 0, (3, 2)),)))
     assert cluster.partition().leader == NO_LEADER
     come_back(cluster, 2)
-    assert cluster.partition().leader == 2
+    assert cluster.partition().leader == NO_LEADER
+    cluster.ask(ElectLeaders(ElectionType.UNCLEAN, (RequestedPartition("t", 0),)))
+    assert cluster.partition().leader in (2, 3)
 
 
 def test_the_only_replica_begins_anew_on_its_new_disk(cluster):
