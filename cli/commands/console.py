@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import threading
 from contextlib import suppress
@@ -74,7 +75,8 @@ async def console(
             serving(create_console(session.target, options), listen, port)
         )
     except OSError as error:
-        why = failure_reason(error).rpartition(": ")[2]  # asyncio repeats the address
+        # asyncio's own text repeats the address. Failed name lookups have negative numbers.
+        why = os.strerror(error.errno).lower() if error.errno and error.errno > 0 else failure_reason(error)
         reason = f"cannot listen on {listen}:{port}: {why}"
         raise OperationError(FailureKind.CONFLICT, reason, "Choose another --port or --listen.") from None
     if allow_network and listen == "127.0.0.1":
