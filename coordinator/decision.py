@@ -71,7 +71,7 @@ class Ticket:
     __slots__ = ()
 
 
-class Answer(msgspec.Struct, frozen=True):
+class DeferredReply(msgspec.Struct, frozen=True):
     """The reply to the command that got `ticket`. A KafkaError is raised in the waiting request."""
 
     ticket: Ticket
@@ -87,7 +87,7 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
 
     records: tuple[LogRecord, ...]
     reply: R_co | Ticket
-    answers: tuple[Answer, ...] = ()
+    answers: tuple[DeferredReply, ...] = ()
     producer: TransactionOwner | None = None
 
 

@@ -15,7 +15,7 @@ from struct import Struct
 import msgspec
 
 from kafkawire.codec.primitives import plain_nullable, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.errors import KafkaError
 
 _INT16 = Struct(">h")
@@ -50,7 +50,7 @@ class EmbeddedAssignment(msgspec.Struct, frozen=True):
 
 def read_subscription(metadata: bytes) -> Subscription:
     """Raises MalformedProtocolError."""
-    reader = Reader(memoryview(metadata), compact=False)
+    reader = FieldReader(memoryview(metadata), compact=False)
     try:
         version = reader.int16()
         if version < 0:
@@ -84,7 +84,7 @@ def read_assignment(assignment: bytes) -> EmbeddedAssignment:
     """Decode an assignment; empty data means not assigned yet. Raises MalformedProtocolError."""
     if not assignment:
         return EmbeddedAssignment(())
-    reader = Reader(memoryview(assignment), compact=False)
+    reader = FieldReader(memoryview(assignment), compact=False)
     try:
         version = reader.int16()
         if version < 0:
@@ -106,5 +106,5 @@ def _write_owned(owned: Owned) -> bytes:
     return b"".join(parts)
 
 
-def _read_owned(reader: Reader) -> Owned:
+def _read_owned(reader: FieldReader) -> Owned:
     return tuple((reader.string(), tuple(reader.int32() for _ in reader.items())) for _ in reader.items())

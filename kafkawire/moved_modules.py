@@ -1,4 +1,4 @@
-"""Keeps renamed modules importable under their released names."""
+"""Keeps renamed modules and classes importable under their released names."""
 
 from __future__ import annotations
 
@@ -19,6 +19,27 @@ def keep_importable(moved: Mapping[str, str]) -> None:
     """Keep each module in `moved` importable under its old name.
     Both names give the same module object."""
     sys.meta_path.append(_MovedModules(moved))
+
+
+def keep_names(package: str, renamed: Mapping[str, str]) -> None:
+    """Add the old names in `renamed` to each module below `package` that has the new names.
+
+    Applications also import a class from modules that merely use the class.
+    """
+
+    class Package(ModuleType):
+        def __setattr__(self, name: str, value: object) -> None:
+            # Python assigns each module to its package when the module has been loaded.
+            if isinstance(value, ModuleType) and value.__name__ == f"{self.__name__}.{name}":
+                names = vars(value)
+                for old, new in renamed.items():
+                    if new in names:
+                        names.setdefault(old, names[new])
+                if "__path__" in names:
+                    value.__class__ = Package
+            super().__setattr__(name, value)
+
+    sys.modules[package].__class__ = Package
 
 
 class _MovedModules(MetaPathFinder):

@@ -43,7 +43,7 @@ from kafkawire.batches.header import (
     stamp_log_append_time,
     stamp_max_timestamp,
 )
-from kafkawire.batches.reader import Record, records, records_section
+from kafkawire.batches.reader import DecodedRecord, Record, records, records_section
 from kafkawire.batches.rewriter import (
     RawRecord,
     empty_batch,
@@ -65,6 +65,7 @@ __all__ = [
     "BatchHeader",
     "ControlRecord",
     "ControlType",
+    "DecodedRecord",
     "Headers",
     "NewRecord",
     "RawRecord",

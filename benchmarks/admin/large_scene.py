@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_client import OffsetCommitResponse
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.local_cluster import LocalCluster
 
@@ -38,7 +38,7 @@ async def large_cluster(bench: Bench) -> AsyncIterator[LocalCluster]:
 async def fill(bench: Bench, cluster: LocalCluster) -> None:
     """Create the topics, groups and records."""
     bench.say(f"{len(TOPICS)} topics of {PARTITIONS} partitions, {len(GROUPS)} groups")
-    async with Cluster(cluster.plan.bootstrap) as connections:
+    async with ClusterClient(cluster.plan.bootstrap) as connections:
         for first in range(0, len(TOPICS), TOPICS_AT_ONCE):
             await _create(connections, TOPICS[first : first + TOPICS_AT_ONCE])
         for number, group in enumerate(GROUPS):
@@ -49,7 +49,7 @@ async def fill(bench: Bench, cluster: LocalCluster) -> None:
             await client.topic(name).send_many(values)
 
 
-async def _create(connections: Cluster, names: list[str]) -> None:
+async def _create(connections: ClusterClient, names: list[str]) -> None:
     topic = CreateTopicsRequest.CreatableTopic
     topics = [topic(name=name, num_partitions=PARTITIONS, replication_factor=1) for name in names]
     request = CreateTopicsRequest(topics=topics, timeout_ms=int(PATIENCE * 1000))
@@ -58,7 +58,7 @@ async def _create(connections: Cluster, names: list[str]) -> None:
             raise KafkaError(ErrorCode(result.error_code), result.name)
 
 
-async def _commit_zero(connections: Cluster, group: str, topics: list[str]) -> None:
+async def _commit_zero(connections: ClusterClient, group: str, topics: list[str]) -> None:
     offsets = [CommittedPartition(index, 0, -1, "") for index in range(PARTITIONS)]
     request = OffsetCommitRequest(
         group, -1, "", None, -1, [CommittedTopic(name, None, offsets) for name in topics]

@@ -24,7 +24,7 @@ from chaos.cluster.simulation import LOOK_EVERY, ClusterHistory
 from chaos.simulation.scenario import Scenario
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.peers.isolation import isolation_timeout
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.sdk.typed_topic import TypedTopic
 from kraft.testing.virtual.simulation import Simulation, SimulationOptions
@@ -202,7 +202,10 @@ class ApplicationHistory(ClusterHistory):
         ]
         values: dict[TopicPartition, list[V]] = {each: [] for each in partitions}
         options = ConsumerOptions(committed_only=True)
-        async with Cluster(f"any-broker:{KAFKA_PORT}") as cluster, Consumer(cluster, options) as consumer:
+        async with (
+            ClusterClient(f"any-broker:{KAFKA_PORT}") as cluster,
+            Consumer(cluster, options) as consumer,
+        ):
             ends = await consumer.offsets(partitions, LATEST)
             consumer.assign(await consumer.offsets(partitions, EARLIEST))
             while any(consumer.positions[each] < ends[each] for each in partitions):

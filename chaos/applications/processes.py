@@ -11,7 +11,7 @@ from typing import Any
 from chaos.applications.report import FaultTimeline, summary_of
 from chaos.applications.traffic import Traffic
 from chaos.cluster.machines.loops import ProcessLoop
-from chaos.cluster.machines.streams import Address, StreamEnd, Streams, StreamTransport
+from chaos.cluster.machines.streams import SocketAddress, StreamEnd, Streams, StreamTransport
 from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.errors import KafkaError
 from kraft.client.connections import Connection
@@ -29,7 +29,7 @@ class Environment:
     streams: Streams
     traffic: Traffic
     timeline: FaultTimeline
-    brokers: tuple[Address, ...]
+    brokers: tuple[SocketAddress, ...]
     chance: Callable[[str], random.Random]
     fail: Callable[[str, BaseException], None]
     """Fails the history with an exception of the named process."""
@@ -38,7 +38,7 @@ class Environment:
 class _WatchedTransport(StreamTransport):
     """Shows each request to `Traffic`."""
 
-    def __init__(self, end: StreamEnd, protocol: Connection, peer: Address, traffic: Traffic) -> None:
+    def __init__(self, end: StreamEnd, protocol: Connection, peer: SocketAddress, traffic: Traffic) -> None:
         self._traffic = traffic
         self._unsent = b""
         super().__init__(end, protocol, peer)

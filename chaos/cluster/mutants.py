@@ -17,7 +17,7 @@ from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.formats import NO_TOPIC_ID, CommittedOffset, encode_offset
 from coordinator.transaction.marker_queue import LeaderOf, MarkerQueue, OwedMarkers
 from coordinator.transaction.shard import TransactionShard
-from coordinator.transaction.states import Transaction
+from coordinator.transaction.states import TransactionMetadata
 from kafkawire.aliases import PartitionName
 from kafkawire.batches.header import BatchHeader
 from kafkawire.errors import ErrorCode, KafkaError
@@ -91,7 +91,7 @@ def _commit_in_any_generation(
     return self.members.get(who.member_id)
 
 
-def _whoever_it_was(self: TransactionShard, transactional_id: str, producer: object) -> Transaction:
+def _whoever_it_was(self: TransactionShard, transactional_id: str, producer: object) -> TransactionMetadata:
     del producer
     return self._transactions[transactional_id]
 

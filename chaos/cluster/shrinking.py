@@ -8,10 +8,10 @@ from dataclasses import replace
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import ClusterResult
 
-Run = Callable[[Plan], ClusterResult]
+PlanRunner = Callable[[Plan], ClusterResult]
 
 
-def shrink(plan: Plan, run: Run, tell: Callable[[Plan], None]) -> tuple[Plan, ClusterResult]:
+def shrink(plan: Plan, run: PlanRunner, tell: Callable[[Plan], None]) -> tuple[Plan, ClusterResult]:
     """Return the smallest failing plan found and its result. Calls `tell` at every step.
 
     Raises ValueError if the plan does not fail.

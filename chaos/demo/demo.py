@@ -29,7 +29,7 @@ from chaos.judge.producer_history import ProducerHistory
 from chaos.waits import WaitMeter
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
@@ -108,7 +108,7 @@ async def run_demo(
     plan = plan_cluster(options.controllers, options.brokers, directory)
     async with (
         LocalCluster(plan) as nodes,
-        Cluster(plan.bootstrap) as watcher,
+        ClusterClient(plan.bootstrap) as watcher,
         _watched(run, watcher, console),
     ):
         await nodes.start()
@@ -122,13 +122,13 @@ async def run_demo(
         await watcher.partition_count(TOPIC)
         faults = DemoFaults(nodes, lambda fault: run.tell(f"node {fault.node_id} {fault.what}"))
         try:
-            async with Cluster(plan.bootstrap) as client, asyncio.TaskGroup() as group:
+            async with ClusterClient(plan.bootstrap) as client, asyncio.TaskGroup() as group:
                 group.create_task(_hurt(run, faults, watcher))
                 group.create_task(_stream(run, client, lines, options.partitions))
         except BaseExceptionGroup as failures:
             raise failures.exceptions[0] from None
         run.tell("everything is acknowledged; reading it back")
-        async with Cluster(plan.bootstrap) as client:
+        async with ClusterClient(plan.bootstrap) as client:
             await _read_back(run, client, options.partitions)
         await nodes.stop()
     judgement = run.history.judgement()
@@ -143,7 +143,7 @@ def exit_status(judgement: Judgement) -> int:
     return 0 if judgement.held and totals.acknowledged == totals.sent == totals.read else 1
 
 
-async def _stream(run: DemoRun, client: Cluster, lines: list[Line], partitions: int) -> None:
+async def _stream(run: DemoRun, client: ClusterClient, lines: list[Line], partitions: int) -> None:
     options = ProducerOptions(buffer_size=4 * 1024 * 1024)
     places: dict[bytes, int] = {}
     gates = {
@@ -163,7 +163,7 @@ async def _stream(run: DemoRun, client: Cluster, lines: list[Line], partitions: 
             run.progress.sent += 1
 
 
-async def _hurt(run: DemoRun, faults: DemoFaults, watcher: Cluster) -> None:
+async def _hurt(run: DemoRun, faults: DemoFaults, watcher: ClusterClient) -> None:
     """Kill the leader of partition 0 halfway through, later the active controller; restart both."""
     await run.half.wait()
     await watcher.refresh([TOPIC])
@@ -187,7 +187,7 @@ async def _hurt(run: DemoRun, faults: DemoFaults, watcher: Cluster) -> None:
     await faults.restart(controller)
 
 
-async def _until_led_by_another(watcher: Cluster, node_id: int) -> int:
+async def _until_led_by_another(watcher: ClusterClient, node_id: int) -> int:
     backoff = Backoff()
     while True:
         with contextlib.suppress(*CONNECTION_FAILURES):
@@ -205,7 +205,7 @@ async def _until_another_is_active(admin: Admin, node_id: int) -> int:
     return quorum.leader_id
 
 
-async def _read_back(run: DemoRun, client: Cluster, partitions: int) -> None:
+async def _read_back(run: DemoRun, client: ClusterClient, partitions: int) -> None:
     """Read every partition from its start to the end that it has now."""
     names = [TopicPartition(TOPIC, index) for index in range(partitions)]
     async with Consumer(client) as consumer, asyncio.timeout(READ_TIMEOUT):
@@ -225,7 +225,7 @@ async def _read_back(run: DemoRun, client: Cluster, partitions: int) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _watched(run: DemoRun, watcher: Cluster, console: Console) -> AsyncIterator[None]:
+async def _watched(run: DemoRun, watcher: ClusterClient, console: Console) -> AsyncIterator[None]:
     """Show progress while the body runs: a live picture on a terminal, a line a second elsewhere."""
     watching = asyncio.create_task(_watch(run, watcher))
     showing = asyncio.create_task(_show(run, console))
@@ -259,7 +259,7 @@ async def _show(run: DemoRun, console: Console) -> None:
                 console.print(progress_line(progress), highlight=False)
 
 
-async def _watch(run: DemoRun, watcher: Cluster) -> None:
+async def _watch(run: DemoRun, watcher: ClusterClient) -> None:
     """Poll leaders and high watermarks a few times a second, tolerating failed requests."""
     async with Consumer(watcher) as consumer:
         while True:

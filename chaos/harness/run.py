@@ -31,7 +31,7 @@ from chaos.harness.stage import NodeEndedError, Stage, clock_file
 from chaos.harness.watcher import RunWatcher
 from chaos.launch import module_command
 from kafkawire.errors import KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.local_cluster import ClusterPlan, LocalCluster, NodePlan, kraft_program, plan_cluster
 from kraft.processes import StartError
@@ -96,8 +96,8 @@ class Run:
             self._disks(plan) as disks,
             LocalCluster(plan, self._settings(), self._program(plan)) as nodes,
             Network(plan, self.directory / "proxy.log") as network,
-            Cluster(plan.bootstrap) as client,
-            Cluster(plan.bootstrap) as eye,
+            ClusterClient(plan.bootstrap) as client,
+            ClusterClient(plan.bootstrap) as eye,
             Crew(self.directory / "clients", observations) as crew,
         ):
             people = cast(self.options, plan.bootstrap, self.directory / "clients")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, Partition
+from kraft.client.cluster import ClusterClient, Partition
 from kraft.client.connections import CONNECTION_FAILURES
 
 INTERVAL = 0.25
@@ -32,7 +32,7 @@ class ObservedElection:
 class RunWatcher:
     """Run `watch` in a task; the attributes hold its observations."""
 
-    cluster: Cluster
+    cluster: ClusterClient
     partitions: dict[tuple[str, int], Partition] = field(default_factory=dict)
     controller: int = -1
     elections: list[ObservedElection] = field(default_factory=list)

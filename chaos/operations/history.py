@@ -21,11 +21,11 @@ from chaos.replication.invariants import ViolationError
 from chaos.simulation.scenario import RANDOM, Scenario
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from metadata.image import MetadataImage
 
-Copies = Mapping[int, Mapping[str, bytes]]
+FilesByBroker = Mapping[int, Mapping[str, bytes]]
 """The files of machines, by the machines' ids."""
 OLD_CONTROLLERS = "old controllers"
 STRANGE_CONTROLLERS = "strange controllers"
@@ -56,8 +56,8 @@ class OperationsHistory(ClusterHistory):
         self._rng = plan.chance("operations")
         self.metadata = self._new_truth()
         self._writers = 0
-        self._before_topics: Copies = {}
-        self._before_producers: Copies = {}
+        self._before_topics: FilesByBroker = {}
+        self._before_producers: FilesByBroker = {}
         self._operations: Mapping[str, Callable[[], None]] = {
             OLD_CONTROLLERS: self._put_old_controllers_back,
             STRANGE_CONTROLLERS: self._start_with_strange_controllers,
@@ -214,10 +214,10 @@ class OperationsHistory(ClusterHistory):
         for machine in running:
             machine.crash(power_lost=False)
 
-    def _copy_controllers(self) -> Copies:
+    def _copy_controllers(self) -> FilesByBroker:
         return {machine.node_id: machine.storage.contents() for machine in self._controllers()}
 
-    def _put_back(self, copies: Copies) -> None:
+    def _put_back(self, copies: FilesByBroker) -> None:
         for machine in self._controllers():
             machine.storage.put_back(copies[machine.node_id])
         self.metadata = self._new_truth()
@@ -253,7 +253,7 @@ class SteadyWriter(Writer):
 
     longest_wait = 0.0
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         """See `SimulatedClient`."""
         async with IdempotentProducer(
             cluster, on_acknowledged=self._acknowledged, clock_ms=self.now_ms
@@ -276,7 +276,7 @@ class Operator(SimulatedClient):
         super().__init__(surroundings, number)
         self._action = action
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         """See `SimulatedClient`."""
         await self._action(Admin(cluster, START_BOUND))
 

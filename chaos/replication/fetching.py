@@ -19,7 +19,7 @@ TIMEOUT = 0.5
 RETRY = 0.05
 
 Collected = tuple[ReplicaFetchReply, Sequence[LogSlice]]
-Answer = Callable[[Collected | KafkaError], None]
+OnReply = Callable[[Collected | KafkaError], None]
 
 
 class _Loop:
@@ -149,7 +149,7 @@ class ModelFetchServer:
         self._sessions = ReplicaSessions(process.cluster.rng.getrandbits(30))
         self._waits: dict[int, _Wait] = {}
 
-    def fetch(self, request: ReplicaFetch, answer: Answer) -> None:
+    def fetch(self, request: ReplicaFetch, answer: OnReply) -> None:
         """Respond at once if there is data, otherwise when data arrives or the wait expires."""
         process = self.process
         try:
@@ -185,13 +185,13 @@ class _Wait:
         sessions: ReplicaSessions,
         session: ReplicaSession,
         request: ReplicaFetch,
-        answer: Answer,
+        answer: OnReply,
     ) -> None:
         self._process = process
         self._sessions = sessions
         self._session = session
         self._max_bytes = request.max_bytes
-        self._answer: Answer | None = answer
+        self._answer: OnReply | None = answer
         self._scheduled = False
         session.wake = self._wake
         process.later(request.wait_ms / 1000, self.finish)

@@ -33,7 +33,7 @@ class NetworkNode(Protocol):
     def received(self, peer: int, payload: Any) -> None: ...
 
 
-Direction = tuple[int, int]
+NodePair = tuple[int, int]
 """Sender, receiver."""
 
 
@@ -58,8 +58,8 @@ class SimulatedNetwork:
         self._rng = rng
         self.conditions = conditions
         self._endpoints: dict[int, NetworkNode] = {}
-        self._links: dict[Direction, _Link] = {}
-        self._cut: set[Direction] = set()
+        self._links: dict[NodePair, _Link] = {}
+        self._cut: set[NodePair] = set()
         self.on_send: Callable[[int, int, Any], None] = lambda *_: None
 
     def join(self, node: int, endpoint: NetworkNode) -> None:
@@ -126,10 +126,10 @@ class SimulatedNetwork:
     def _later(self, delay: tuple[float, float], callback: Callable[..., object], *args: Any) -> None:
         self._scheduler.call_at(self._scheduler.time() + self._rng.uniform(*delay), callback, *args)
 
-    def _dial_later(self, direction: Direction) -> None:
+    def _dial_later(self, direction: NodePair) -> None:
         self._later(self.conditions.reconnect, self._dial, direction)
 
-    def _dial(self, direction: Direction) -> None:
+    def _dial(self, direction: NodePair) -> None:
         sender, receiver = direction
         if direction in self._links or sender not in self._endpoints or receiver not in self._endpoints:
             return
@@ -139,12 +139,12 @@ class SimulatedNetwork:
         link = self._links[direction] = _Link()
         self._later(self.conditions.latency, self._opened, direction, link)
 
-    def _opened(self, direction: Direction, link: _Link) -> None:
+    def _opened(self, direction: NodePair, link: _Link) -> None:
         if not link.closed:
             link.usable = True
             self._endpoints[direction[0]].connected(direction[1])
 
-    def _close(self, direction: Direction) -> None:
+    def _close(self, direction: NodePair) -> None:
         link = self._links.pop(direction, None)
         if link is None:
             return
@@ -158,16 +158,16 @@ class SimulatedNetwork:
         if self._endpoints.get(sender) is endpoint:
             endpoint.disconnected(receiver)
 
-    def _give_up(self, direction: Direction, link: _Link) -> None:
+    def _give_up(self, direction: NodePair, link: _Link) -> None:
         if direction in self._cut and self._links.get(direction) is link:
             self._close(direction)
 
-    def _dispatch(self, link: _Link, direction: Direction, payload: Any) -> None:
+    def _dispatch(self, link: _Link, direction: NodePair, payload: Any) -> None:
         arrival = self._scheduler.time() + self._rng.uniform(*self.conditions.latency)
         link.last_arrival = max(arrival, link.last_arrival)
         self._scheduler.call_at(link.last_arrival, self._arrive, link, direction, payload)
 
-    def _arrive(self, link: _Link, direction: Direction, payload: Any) -> None:
+    def _arrive(self, link: _Link, direction: NodePair, payload: Any) -> None:
         if link.closed:
             return
         if direction in self._cut:

@@ -30,7 +30,7 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 
 from kafkawire.codec.primitives import plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -94,7 +94,7 @@ class OtherKey(NamedTuple):
     version: int
 
 
-Key = OffsetKey | GroupKey | OtherKey
+GroupRecordKey = OffsetKey | GroupKey | OtherKey
 
 
 class CommittedOffset(msgspec.Struct, frozen=True):
@@ -151,7 +151,7 @@ def encode_group_key(group_id: str) -> bytes:
     return _INT16.pack(GROUP_KEY) + plain_string(group_id)
 
 
-def decode_key(key: bytes) -> Key:
+def decode_key(key: bytes) -> GroupRecordKey:
     """Decode a key. Offset keys are cached, since groups commit the same partitions repeatedly.
 
     Raises KafkaError(CORRUPT_MESSAGE).
@@ -160,14 +160,14 @@ def decode_key(key: bytes) -> Key:
     return _known_key(key) if comes_again else _decoded_key(key)
 
 
-def _decoded_key(key: bytes) -> Key:
+def _decoded_key(key: bytes) -> GroupRecordKey:
     return _decoded("key", key, _read_key)
 
 
 _known_key = lru_cache(_KNOWN_KEYS)(_decoded_key)
 
 
-def _read_key(reader: Reader, version: int) -> Key:
+def _read_key(reader: FieldReader, version: int) -> GroupRecordKey:
     if version in (0, OFFSET_KEY):
         return OffsetKey(reader.string(), reader.string(), reader.int32())
     if version == GROUP_KEY:
@@ -212,7 +212,7 @@ def decode_offset(value: bytes, record_offset: int = -1) -> CommittedOffset:
     return _decoded("offset", value, lambda reader, version: _read_offset(reader, version, record_offset))
 
 
-def _read_offset(reader: Reader, version: int, record_offset: int) -> CommittedOffset:
+def _read_offset(reader: FieldReader, version: int, record_offset: int) -> CommittedOffset:
     _check_version(version)
     offset = reader.int64()
     leader_epoch = reader.int32() if version >= _LEADER_EPOCH_FROM else NO_LEADER_EPOCH
@@ -255,7 +255,7 @@ def decode_group(value: bytes) -> GroupValue:
     return _decoded("group", value, _read_group)
 
 
-def _read_group(reader: Reader, version: int) -> GroupValue:
+def _read_group(reader: FieldReader, version: int) -> GroupValue:
     _check_version(version)
     protocol_type = reader.string()
     generation = reader.int32()
@@ -266,7 +266,7 @@ def _read_group(reader: Reader, version: int) -> GroupValue:
     return GroupValue(protocol_type, generation, protocol, leader, since_ms, members)
 
 
-def _read_member(reader: Reader, version: int) -> MemberValue:
+def _read_member(reader: FieldReader, version: int) -> MemberValue:
     member_id = reader.string()
     instance_id = reader.nullable_string() if version >= 3 else None
     client_id, client_host = reader.string(), reader.string()
@@ -311,10 +311,10 @@ def _check_version(version: int) -> None:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a value of version {version}")
 
 
-def _decoded(what: str, data: bytes, read: Callable[[Reader, int], T]) -> T:
+def _decoded(what: str, data: bytes, read: Callable[[FieldReader, int], T]) -> T:
     try:
         version: int = _INT16.unpack_from(data)[0]
         compact = what != "key" and version >= _FLEXIBLE_FROM
-        return read(Reader(memoryview(data), compact=compact, position=2), version)
+        return read(FieldReader(memoryview(data), compact=compact, position=2), version)
     except (IndexError, struct.error, UnicodeDecodeError, KafkaError) as error:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"an unreadable {what}: {error}") from error

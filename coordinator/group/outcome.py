@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, TypeVar
 
-from coordinator.decision import Answer, LogRecord, ShardDecision, Ticket
+from coordinator.decision import DeferredReply, LogRecord, ShardDecision, Ticket
 
 R = TypeVar("R")
 
@@ -16,7 +16,7 @@ class Effects:
 
     def __init__(self) -> None:
         self.records: list[LogRecord] = []
-        self.answers: list[Answer] = []
+        self.answers: list[DeferredReply] = []
 
     def write(self, key: bytes, value: bytes | None) -> None:
         """Write a record; without a value, a tombstone."""
@@ -24,7 +24,7 @@ class Effects:
 
     def answer(self, ticket: Ticket, reply: Any) -> None:
         """Answer a waiting request."""
-        self.answers.append(Answer(ticket, reply))
+        self.answers.append(DeferredReply(ticket, reply))
 
     def decision(self, reply: R | Ticket) -> ShardDecision[R]:
         """The collected effects, with the command's own reply."""

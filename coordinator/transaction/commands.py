@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
-from coordinator.transaction.states import NEVER, Transaction, TransactionStatus, successor
+from coordinator.transaction.states import NEVER, TransactionMetadata, TransactionStatus, successor
 from kafkawire.aliases import PartitionName
 from kafkawire.records import ControlType
 
@@ -101,7 +101,7 @@ class ListFilter(msgspec.Struct, frozen=True):
     producer_ids: frozenset[int] = frozenset()
     min_duration_ms: int = -1
 
-    def passes(self, transaction: Transaction, now_ms: int) -> bool:
+    def passes(self, transaction: TransactionMetadata, now_ms: int) -> bool:
         """Whether the transaction is listed."""
         duration_ms = -1 if transaction.started_ms == NEVER else now_ms - transaction.started_ms
         return (

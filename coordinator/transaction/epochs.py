@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from coordinator.decision import NO_PRODUCER_ID, TransactionOwner
-from coordinator.transaction.states import Prepared, Transaction
+from coordinator.transaction.states import Prepared, TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError
 
 
@@ -18,7 +18,7 @@ class EpochBump(NamedTuple):
     """Whether `given` only aborts the producer's open transaction. The retry gets the epoch after it."""
 
 
-def may_bump(transaction: Transaction, producer: TransactionOwner, last: EpochBump | None) -> bool:
+def may_bump(transaction: TransactionMetadata, producer: TransactionOwner, last: EpochBump | None) -> bool:
     """Whether no successor has fenced the producer. The end of its own transaction may have used an epoch."""
     current = transaction.producer
     return (
@@ -28,14 +28,14 @@ def may_bump(transaction: Transaction, producer: TransactionOwner, last: EpochBu
     )
 
 
-def next_epoch(transaction: Transaction, spare_producer_id: int) -> TransactionOwner | None:
+def next_epoch(transaction: TransactionMetadata, spare_producer_id: int) -> TransactionOwner | None:
     """The next epoch, or a new producer id if epochs are exhausted; None without a spare id."""
     if not transaction.epochs_used_up:
         return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
     return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
 
 
-def check_not_becoming(transaction: Transaction, producer: TransactionOwner | None) -> None:
+def check_not_becoming(transaction: TransactionMetadata, producer: TransactionOwner | None) -> None:
     """Reject the successor producer id and epoch until the prepared transaction completes."""
     if isinstance(transaction.state, Prepared) and producer == transaction.successor:
         raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)

@@ -24,13 +24,13 @@ from coordinator.transaction.states import (
     Ongoing,
     PrepareAbort,
     PrepareCommit,
-    Transaction,
+    TransactionMetadata,
     TransactionPhase,
     TransactionStatus,
 )
 from kafkawire.aliases import PartitionName
 from kafkawire.codec.primitives import compact_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -70,14 +70,14 @@ def decode_key(key: bytes) -> str | None:
 
     Raises KafkaError(CORRUPT_MESSAGE).
     """
-    reader = Reader(memoryview(key), compact=False)
+    reader = FieldReader(memoryview(key), compact=False)
     try:
         return reader.string() if reader.int16() == KEY_VERSION else None
     except (IndexError, struct.error, UnicodeDecodeError, KafkaError) as error:
         raise _unreadable("key", error) from error
 
 
-def encode_value(transaction: Transaction) -> bytes:
+def encode_value(transaction: TransactionMetadata) -> bytes:
     """A value of version 1."""
     parts = [
         _FRONT.pack(
@@ -94,7 +94,7 @@ def encode_value(transaction: Transaction) -> bytes:
     return b"".join(parts)
 
 
-def _encode_partitions(transaction: Transaction) -> bytes:
+def _encode_partitions(transaction: TransactionMetadata) -> bytes:
     if isinstance(transaction.state, NotBegun):
         return b"\x00"  # null
     topics = by_topic(transaction.partitions)
@@ -114,7 +114,7 @@ def by_topic(partitions: Iterable[PartitionName]) -> dict[str, list[int]]:
     return topics
 
 
-def _encode_tags(transaction: Transaction) -> bytes:
+def _encode_tags(transaction: TransactionMetadata) -> bytes:
     tags = []
     if transaction.previous_producer_id != NO_PRODUCER_ID:
         tags.append((_PREVIOUS_PRODUCER_ID, _INT64.pack(transaction.previous_producer_id)))
@@ -127,7 +127,7 @@ def _encode_tags(transaction: Transaction) -> bytes:
     )
 
 
-def decode_value(transactional_id: str, value: bytes) -> Transaction:
+def decode_value(transactional_id: str, value: bytes) -> TransactionMetadata:
     """Decode a value of version 0 or 1. Raises KafkaError(CORRUPT_MESSAGE) for anything else."""
     try:
         (version,) = _INT16.unpack_from(value)
@@ -140,13 +140,13 @@ def decode_value(transactional_id: str, value: bytes) -> Transaction:
         raise _unreadable("value", error.message) from error
 
 
-def _decode_value(transactional_id: str, value: bytes, *, compact: bool) -> Transaction:
+def _decode_value(transactional_id: str, value: bytes, *, compact: bool) -> TransactionMetadata:
     _, producer_id, epoch, timeout_ms, status = _FRONT.unpack_from(value)
-    reader = Reader(memoryview(value), compact=compact, position=_FRONT.size)
+    reader = FieldReader(memoryview(value), compact=compact, position=_FRONT.size)
     partitions = _read_partitions(reader)
     updated_ms, started_ms = reader.int64(), reader.int64()
     tags = reader.tags()
-    return Transaction(
+    return TransactionMetadata(
         transactional_id,
         producer_id,
         epoch,
@@ -159,7 +159,7 @@ def _decode_value(transactional_id: str, value: bytes, *, compact: bool) -> Tran
     )
 
 
-def _read_partitions(reader: Reader) -> frozenset[PartitionName]:
+def _read_partitions(reader: FieldReader) -> frozenset[PartitionName]:
     partitions = []
     for _ in reader.items():
         topic = reader.string()

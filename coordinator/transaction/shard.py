@@ -47,7 +47,7 @@ from coordinator.transaction.states import (
     PrepareAbort,
     PrepareCommit,
     Prepared,
-    Transaction,
+    TransactionMetadata,
 )
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
@@ -72,14 +72,14 @@ class TransactionShard:
         self._room = room
         self.coordinator_epoch = coordinator_epoch
         self._settings = settings
-        self._transactions: dict[str, Transaction] = {}
-        self._prepared: dict[str, Transaction] = {}
+        self._transactions: dict[str, TransactionMetadata] = {}
+        self._prepared: dict[str, TransactionMetadata] = {}
         # Not stored, as in Kafka: a retry at a new coordinator is fenced.
         self._bumps: dict[str, EpochBump] = {}
         self._timeouts = Deadlines()
         self._expires_at = 0.0
         self._inherited: list[Decided] = []
-        self._written: tuple[bytes, Transaction] | None = None
+        self._written: tuple[bytes, TransactionMetadata] | None = None
         """The value of the last decided record and its meaning, so that `replay` need not decode it."""
         self._aging: list[str] = []
         """The ids left in the current expiry pass."""
@@ -102,14 +102,14 @@ class TransactionShard:
             return
         self._put(decode_value(transactional_id, record.value))
 
-    def _put(self, transaction: Transaction) -> None:
+    def _put(self, transaction: TransactionMetadata) -> None:
         self._transactions[transaction.transactional_id] = transaction
         if isinstance(transaction.state, Prepared):
             self._prepared[transaction.transactional_id] = transaction
         else:
             self._prepared.pop(transaction.transactional_id, None)
 
-    def _write(self, transaction: Transaction, reply: Any) -> ShardDecision[Any]:
+    def _write(self, transaction: TransactionMetadata, reply: Any) -> ShardDecision[Any]:
         value = encode_value(transaction)
         self._written = (value, transaction)
         return ShardDecision((LogRecord(encode_key(transaction.transactional_id), value),), reply)
@@ -228,17 +228,17 @@ class TransactionShard:
             return ShardDecision((), SpareWanted())
         producer = TransactionOwner(command.spare_producer_id, 0)
         return self._write(
-            Transaction(
+            TransactionMetadata(
                 command.transactional_id, producer.producer_id, 0, command.timeout_ms, NotBegun(), now_ms
             ),
             producer,
         )
 
-    def _abort_fenced(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
+    def _abort_fenced(self, transaction: TransactionMetadata, now_ms: int) -> ShardDecision[Any]:
         """Abort under an epoch that no client gets, which fences the producer here and in the partitions."""
         return self._seal(transaction.fenced(), ControlType.ABORT, now_ms)
 
-    def _abort_late(self, transaction: Transaction, now_ms: int) -> ShardDecision[Any]:
+    def _abort_late(self, transaction: TransactionMetadata, now_ms: int) -> ShardDecision[Any]:
         """Abort a timed-out transaction.
 
         A version 2 producer gets the new epoch when it aborts, and continues (KIP-890). Older producers are
@@ -321,7 +321,7 @@ class TransactionShard:
         return self._seal(transaction.bumped(command.spare_producer_id), command.kind, now_ms)
 
     @staticmethod
-    def _repeated(transaction: Transaction, command: EndTransaction) -> ShardDecision[Any]:
+    def _repeated(transaction: TransactionMetadata, command: EndTransaction) -> ShardDecision[Any]:
         match transaction.state:
             case PrepareCommit() | PrepareAbort() as state:
                 if command.kind is _kind(state):
@@ -336,7 +336,7 @@ class TransactionShard:
                 pass
         raise _invalid_end(transaction, command)
 
-    def _seal(self, transaction: Transaction, kind: ControlType, now_ms: int) -> ShardDecision[Any]:
+    def _seal(self, transaction: TransactionMetadata, kind: ControlType, now_ms: int) -> ShardDecision[Any]:
         self._timeouts.clear(transaction.transactional_id)
         sealed = transaction.ended(kind, now_ms)
         return self._write(sealed, self._decided(sealed))
@@ -347,7 +347,7 @@ class TransactionShard:
             return ShardDecision((), None)
         return self._write(self._prepared[decided.transactional_id].completed(now_ms), None)
 
-    def _of(self, transactional_id: str, producer: TransactionOwner) -> Transaction:
+    def _of(self, transactional_id: str, producer: TransactionOwner) -> TransactionMetadata:
         check_id(transactional_id)
         transaction = self._transactions.get(transactional_id)
         if transaction is None or transaction.producer_id != producer.producer_id:
@@ -358,7 +358,7 @@ class TransactionShard:
             raise KafkaError(ErrorCode.PRODUCER_FENCED)
         return transaction
 
-    def _decided(self, transaction: Transaction) -> Decided:
+    def _decided(self, transaction: TransactionMetadata) -> Decided:
         assert isinstance(transaction.state, Prepared)
         return Decided(
             transaction.transactional_id,
@@ -373,7 +373,7 @@ class TransactionShard:
 
     # -- looking ----------------------------------------------------------------------------------
 
-    def describe(self, transactional_id: str) -> Transaction:
+    def describe(self, transactional_id: str) -> TransactionMetadata:
         """Raises KafkaError INVALID_REQUEST, TRANSACTIONAL_ID_NOT_FOUND."""
         check_id(transactional_id)
         transaction = self._transactions.get(transactional_id)
@@ -394,6 +394,6 @@ def _kind(state: Prepared) -> ControlType:
     return ControlType.COMMIT if isinstance(state, PrepareCommit) else ControlType.ABORT
 
 
-def _invalid_end(transaction: Transaction, command: EndTransaction) -> KafkaError:
+def _invalid_end(transaction: TransactionMetadata, command: EndTransaction) -> KafkaError:
     asked, state = command.kind.name.lower(), transaction.status.title
     return KafkaError(ErrorCode.INVALID_TXN_STATE, f"{asked} in state {state}")

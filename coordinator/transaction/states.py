@@ -109,7 +109,7 @@ STATUS: Final[dict[type[TransactionPhase], TransactionStatus]] = {
 }
 
 
-class Transaction(msgspec.Struct, frozen=True):
+class TransactionMetadata(msgspec.Struct, frozen=True):
     """The state of one transactional id."""
 
     transactional_id: str
@@ -175,7 +175,7 @@ class Transaction(msgspec.Struct, frozen=True):
 
     # -- transitions ------------------------------------------------------------------------------
 
-    def initialised(self, producer: TransactionOwner, timeout_ms: int, now_ms: int) -> Transaction:
+    def initialised(self, producer: TransactionOwner, timeout_ms: int, now_ms: int) -> TransactionMetadata:
         """The state after InitProducerId with this id and epoch."""
         rotated = producer.producer_id != self.producer_id
         return replace(
@@ -191,7 +191,7 @@ class Transaction(msgspec.Struct, frozen=True):
 
     def with_partitions(
         self, partitions: frozenset[PartitionName], now_ms: int, client_version: int = 0
-    ) -> Transaction:
+    ) -> TransactionMetadata:
         """The state after adding partitions. The first addition starts the transaction."""
         if isinstance(self.state, Ongoing):
             state = Ongoing(self.state.partitions | partitions, self.state.started_ms)
@@ -201,11 +201,11 @@ class Transaction(msgspec.Struct, frozen=True):
             self, state=state, client_version=client_version, updated_ms=max(now_ms, self.updated_ms)
         )
 
-    def fenced(self) -> Transaction:
+    def fenced(self) -> TransactionMetadata:
         """The state with the current epoch fenced. The new epoch is only used to abort."""
         return replace(self, producer_epoch=min(self.producer_epoch + 1, MAX_EPOCH), client_version=0)
 
-    def bumped(self, spare_producer_id: int) -> Transaction:
+    def bumped(self, spare_producer_id: int) -> TransactionMetadata:
         """The state with a bumped epoch for the end.
 
         If epochs are exhausted, the client gets `spare_producer_id`.
@@ -217,11 +217,11 @@ class Transaction(msgspec.Struct, frozen=True):
             client_version=TRANSACTION_V2,
         )
 
-    def unbumped(self) -> Transaction:
+    def unbumped(self) -> TransactionMetadata:
         """Whether the transaction ends without an epoch bump."""
         return replace(self, client_version=0)
 
-    def ended(self, kind: ControlType, now_ms: int) -> Transaction:
+    def ended(self, kind: ControlType, now_ms: int) -> TransactionMetadata:
         """The prepared state, with a timestamp that is unique for this id.
 
         An empty transaction may be aborted.
@@ -232,7 +232,7 @@ class Transaction(msgspec.Struct, frozen=True):
         state = make(self.partitions, self.started_ms if begun else now_ms)
         return replace(self, state=state, updated_ms=max(now_ms, self.updated_ms + 1))
 
-    def completed(self, now_ms: int) -> Transaction:
+    def completed(self, now_ms: int) -> TransactionMetadata:
         """The state after all markers are written."""
         assert isinstance(self.state, Prepared)
         make = CompleteCommit if isinstance(self.state, PrepareCommit) else CompleteAbort

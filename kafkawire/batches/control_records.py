@@ -7,7 +7,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from kafkawire.batches.builder import build_batch
-from kafkawire.batches.reader import Record
+from kafkawire.batches.reader import DecodedRecord
 from kafkawire.errors import ErrorCode, KafkaError
 
 _CONTROL_KEY = Struct(">hh")
@@ -51,7 +51,7 @@ def build_control_batch(
     )
 
 
-def parse_control_record(record: Record) -> ControlRecord:
+def parse_control_record(record: DecodedRecord) -> ControlRecord:
     """Parse the record of a control batch. Raises KafkaError(INVALID_RECORD)."""
     key, value = record.key, record.value
     if key is None or len(key) < _CONTROL_KEY.size or value is None or len(value) < _CONTROL_VALUE.size:

@@ -12,7 +12,7 @@ from kafkawire.compression import DEFAULT_LIMIT, decompress
 from kafkawire.errors import ErrorCode, KafkaError
 
 
-class Record(NamedTuple):
+class DecodedRecord(NamedTuple):
     """One record as a consumer sees it. `timestamp` is in milliseconds since the epoch."""
 
     offset: int
@@ -28,7 +28,7 @@ def records(
     *,
     header: BatchHeader | None = None,
     limit: int = DEFAULT_LIMIT,
-) -> Iterator[Record]:
+) -> Iterator[DecodedRecord]:
     """The records of the batch at `position`, decompressed to at most `limit` bytes. Pass the batch's
     `header` if it is already parsed.
     Does not verify the checksum. Raises KafkaError: CORRUPT_MESSAGE (truncated, or does not decompress),
@@ -61,7 +61,7 @@ def records_section(
     return decompress(header.compression, section, limit)
 
 
-def parse_records(payload: bytes, header: BatchHeader) -> Iterator[Record]:
+def parse_records(payload: bytes, header: BatchHeader) -> Iterator[DecodedRecord]:
     """Decode a decompressed records section; raises KafkaError(INVALID_RECORD)."""
     base_offset, base_timestamp = header.base_offset, header.base_timestamp
     append_time = header.max_timestamp if header.log_append_time else None
@@ -89,7 +89,7 @@ def parse_records(payload: bytes, header: BatchHeader) -> Iterator[Record]:
             raise _invalid(f"a record of {length} bytes has {position - end + length}")
         timestamp = base_timestamp + timestamp_delta if append_time is None else append_time
         fields = (base_offset + offset_delta, timestamp, key, value, record_headers)
-        yield tuple.__new__(Record, fields)
+        yield tuple.__new__(DecodedRecord, fields)
     if position != size:
         raise _invalid(f"{size - position} bytes follow the last record")
 
@@ -122,3 +122,6 @@ def read_headers(payload: bytes, position: int, end: int, into: list[tuple[str, 
 
 def _invalid(reason: str) -> KafkaError:
     return KafkaError(ErrorCode.INVALID_RECORD, reason)
+
+
+Record = DecodedRecord  # deprecated

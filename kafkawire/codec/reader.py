@@ -29,7 +29,7 @@ def _int32s(count: int) -> Struct:
     return Struct(f">{count}i")
 
 
-class Reader:
+class FieldReader:
     """Reads fields in order, in the plain or the compact encoding (KIP-482).
 
     Every method raises IndexError or struct.error at the end of the data, KafkaError(INVALID_REQUEST) for
@@ -146,22 +146,22 @@ class Reader:
             else:
                 self.position = skip_tags(self._data, self.position)
 
-    def tags(self) -> dict[int, Reader]:
+    def tags(self) -> dict[int, FieldReader]:
         """The tagged fields at this place by number; none in the plain encoding."""
         if not self._compact:
             return {}
         if self._data[self.position] == 0:  # hardly anything is tagged
             self.position += 1
             return {}
-        found: dict[int, Reader] = {}
+        found: dict[int, FieldReader] = {}
         for _ in range(self._varint()):
             tag = self._varint()
             content = self._content(self._varint())
             assert content is not None
-            found[tag] = Reader(content, compact=True)
+            found[tag] = FieldReader(content, compact=True)
         return found
 
-    def memoized(self, read: Callable[[Reader], _T]) -> Callable[[], _T]:
+    def memoized(self, read: Callable[[FieldReader], _T]) -> Callable[[], _T]:
         """Bind `read` to this cursor, for items that often repeat.
 
         Keeps the latest item for each first byte. An item with the same bytes is skipped, and shares the
@@ -206,3 +206,6 @@ class Reader:
         content = self._data[self.position : end]
         self.position = end
         return content
+
+
+Reader = FieldReader  # deprecated

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from kafkawire.apis import ApiKey
 from kafkawire.codec.primitives import compact_string, invalid
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.errors import ErrorCode
 from kafkawire.headers import encode_request_header
 
@@ -76,7 +76,7 @@ def _decode(version: int, body: bytes) -> BrokerVersions:
 
 
 def _read(version: int, body: bytes) -> BrokerVersions:
-    reader = Reader(memoryview(body), compact=version >= 3)
+    reader = FieldReader(memoryview(body), compact=version >= 3)
     error_code = reader.int16()
     if error_code == _UNSUPPORTED and version > 0:
         return _read(0, body)
@@ -93,7 +93,7 @@ def _read(version: int, body: bytes) -> BrokerVersions:
     return response
 
 
-def _features(reader: Reader | None) -> tuple[tuple[str, int, int], ...]:
+def _features(reader: FieldReader | None) -> tuple[tuple[str, int, int], ...]:
     if reader is None:
         return ()
     features = []

@@ -7,7 +7,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from kafkawire.codec.primitives import compact_nullable, compact_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 
 _INT32 = Struct(">i")
@@ -37,7 +37,7 @@ def encode_endpoints(endpoints: Sequence[NodeEndpoint]) -> bytes:
     return b"\x01\x00" + unsigned(len(field)) + field
 
 
-def read_endpoints(field: Reader | None) -> list[NodeEndpoint]:
+def read_endpoints(field: FieldReader | None) -> list[NodeEndpoint]:
     """Decode the endpoints in the tagged field; empty if the field is absent."""
     endpoints: list[NodeEndpoint] = []
     if field is not None:

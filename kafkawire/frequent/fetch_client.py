@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import TopicRef, compact_string, invalid, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.endpoints import NodeEndpoint, read_endpoints
@@ -118,14 +118,14 @@ def decode_fetch_response(version: int, payload: memoryview) -> FetchResponse:
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
     Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     try:
-        return _read_response(version, Reader(payload, compact=_API.is_flexible(version), position=4))
+        return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):
         raise invalid("the Fetch response is cut off") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Fetch response is not UTF-8") from None
 
 
-def _read_response(version: int, reader: Reader) -> FetchResponse:
+def _read_response(version: int, reader: FieldReader) -> FetchResponse:
     reader.tags()
     throttle_ms = reader.int32()
     error_code, session_id = (reader.int16(), reader.int32()) if version >= 7 else (0, 0)
@@ -139,7 +139,7 @@ def _read_response(version: int, reader: Reader) -> FetchResponse:
     return FetchResponse(throttle_ms, error_code, session_id, results, endpoints)
 
 
-def _read_partition(version: int, topic: TopicRef, reader: Reader) -> FetchResult:
+def _read_partition(version: int, topic: TopicRef, reader: FieldReader) -> FetchResult:
     log_start = -1
     if version >= 5:
         partition, error_code, high_watermark, stable, log_start = reader.fields(_RESULT_5)
@@ -163,7 +163,7 @@ def _read_partition(version: int, topic: TopicRef, reader: Reader) -> FetchResul
     )
 
 
-def _read_aborted(reader: Reader) -> list[tuple[int, int]] | None:
+def _read_aborted(reader: FieldReader) -> list[tuple[int, int]] | None:
     items = reader.nullable_items()
     if items is None:
         return None

@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeVar
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import MALFORMED, TopicRef, malformed, skip_tags
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.topic_arrays import PartitionsReader, TopicsReader
 from kafkawire.codec.values import read_string
 from kafkawire.errors import ErrorCode, KafkaError
@@ -137,7 +137,7 @@ def _read_end(
 
 def _read_replica_id(body: memoryview, position: int) -> int:
     """The replica id from a follower's tagged replica state; -1 if absent."""
-    state = Reader(body, compact=True, position=position).tags().get(_REPLICA_STATE_TAG)
+    state = FieldReader(body, compact=True, position=position).tags().get(_REPLICA_STATE_TAG)
     return -1 if state is None else state.int32()
 
 

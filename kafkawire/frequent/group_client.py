@@ -12,7 +12,7 @@ from uuid import UUID
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import compact_nullable, compact_string, invalid, plain_nullable, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.group_traffic import (
     CommittedPartition,
@@ -121,7 +121,7 @@ def _partition(version: int, compact: bool, partition: CommittedPartition) -> by
 
 def decode_heartbeat_response(version: int, payload: memoryview) -> HeartbeatResponse:
     """The response in a frame's payload; raises KafkaError(INVALID_REQUEST) for malformed bytes."""
-    reader = Reader(payload, compact=APIS[ApiKey.HEARTBEAT].is_flexible(version), position=4)
+    reader = FieldReader(payload, compact=APIS[ApiKey.HEARTBEAT].is_flexible(version), position=4)
     try:
         reader.skip_tags()
         if version >= 1:
@@ -135,7 +135,7 @@ def decode_heartbeat_response(version: int, payload: memoryview) -> HeartbeatRes
 
 def decode_offset_commit_response(version: int, payload: memoryview) -> OffsetCommitResponse:
     """The response in a frame's payload; raises KafkaError(INVALID_REQUEST) for malformed bytes."""
-    reader = Reader(payload, compact=APIS[ApiKey.OFFSET_COMMIT].is_flexible(version), position=4)
+    reader = FieldReader(payload, compact=APIS[ApiKey.OFFSET_COMMIT].is_flexible(version), position=4)
     try:
         return _read_commit(version, reader)
     except (IndexError, struct_error):
@@ -144,7 +144,7 @@ def decode_offset_commit_response(version: int, payload: memoryview) -> OffsetCo
         raise invalid("a string in the OffsetCommit response is not UTF-8") from None
 
 
-def _read_commit(version: int, reader: Reader) -> OffsetCommitResponse:
+def _read_commit(version: int, reader: FieldReader) -> OffsetCommitResponse:
     reader.skip_tags()
     if version >= 3:
         reader.int32()

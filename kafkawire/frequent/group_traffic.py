@@ -15,7 +15,7 @@ from uuid import UUID
 
 from kafkawire.apis import APIS, Api, ApiKey
 from kafkawire.codec.primitives import compact_string, invalid, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -128,18 +128,18 @@ def _frame(correlation_id: int, parts: Iterable[bytes], *, flexible: bool) -> by
     return _FRAME_HEADER.pack(len(body) + 4, correlation_id) + body
 
 
-def _decode(api: Api, version: int, body: memoryview, read: Callable[[int, Reader], R]) -> R:
+def _decode(api: Api, version: int, body: memoryview, read: Callable[[int, FieldReader], R]) -> R:
     if not api.accepts(version):
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"{api.name} version {version}")
     try:
-        return read(version, Reader(body, compact=api.is_flexible(version)))
+        return read(version, FieldReader(body, compact=api.is_flexible(version)))
     except (IndexError, struct_error):
         raise invalid(f"the {api.name} request is cut off") from None
     except UnicodeDecodeError:
         raise invalid(f"a string in the {api.name} request is not UTF-8") from None
 
 
-def _heartbeat(version: int, reader: Reader) -> HeartbeatRequest:
+def _heartbeat(version: int, reader: FieldReader) -> HeartbeatRequest:
     group_id, generation, member_id = reader.string(), reader.int32(), reader.string()
     instance_id = reader.nullable_string() if version >= 3 else None
     if version >= 4:
@@ -147,7 +147,7 @@ def _heartbeat(version: int, reader: Reader) -> HeartbeatRequest:
     return HeartbeatRequest(group_id, generation, member_id, instance_id)
 
 
-def _offset_commit(version: int, reader: Reader) -> OffsetCommitRequest:
+def _offset_commit(version: int, reader: FieldReader) -> OffsetCommitRequest:
     group_id, generation, member_id = reader.string(), reader.int32(), reader.string()
     instance_id = reader.nullable_string() if version >= 7 else None
     retention_ms = reader.int64() if version <= 4 else -1
@@ -170,7 +170,7 @@ def _offset_commit(version: int, reader: Reader) -> OffsetCommitRequest:
     )
 
 
-def _partitions(version: int, reader: Reader, most: int) -> list[CommittedPartition]:
+def _partitions(version: int, reader: FieldReader, most: int) -> list[CommittedPartition]:
     partitions = []
     epoch = -1
     for _ in reader.required_items(most):

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import compact_string, invalid, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint
 from kafkawire.headers import encode_request_header
@@ -93,14 +93,14 @@ def decode_metadata_response(version: int, payload: memoryview) -> MetadataRespo
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
     Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     try:
-        return _read(version, Reader(payload, compact=_API.is_flexible(version), position=4))
+        return _read(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):
         raise invalid("the Metadata response is cut off") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Metadata response is not UTF-8") from None
 
 
-def _read(version: int, reader: Reader) -> MetadataResponse:
+def _read(version: int, reader: FieldReader) -> MetadataResponse:
     reader.tags()
     if version >= 3:
         reader.int32()
@@ -120,7 +120,7 @@ def _read(version: int, reader: Reader) -> MetadataResponse:
     return MetadataResponse(brokers, cluster_id, controller_id, topics, error_code)
 
 
-def _read_topic(version: int, reader: Reader) -> TopicMetadata:
+def _read_topic(version: int, reader: FieldReader) -> TopicMetadata:
     error_code = reader.int16()
     name = reader.nullable_string() if version >= 12 else reader.string()
     topic_id = reader.uuid() if version >= 10 else _NO_ID
@@ -132,7 +132,7 @@ def _read_topic(version: int, reader: Reader) -> TopicMetadata:
     return TopicMetadata(error_code, name, topic_id, internal, partitions)
 
 
-def _read_partition(version: int, reader: Reader) -> PartitionMetadata:
+def _read_partition(version: int, reader: FieldReader) -> PartitionMetadata:
     epoch = -1
     if version >= 7:
         error_code, index, leader, epoch = reader.fields(_PARTITION_7)

@@ -17,7 +17,7 @@ from kafkawire.codec.primitives import (
     plain_nullable,
     plain_string,
 )
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.frequent.endpoints import NodeEndpoint, read_endpoints
 from kafkawire.headers import encode_request_header
@@ -70,14 +70,14 @@ def decode_produce_response(version: int, payload: memoryview) -> ProduceRespons
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
     Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
     try:
-        return _read_response(version, Reader(payload, compact=_API.is_flexible(version), position=4))
+        return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):
         raise invalid("the Produce response is cut off") from None
     except UnicodeDecodeError:
         raise invalid("a string in the Produce response is not UTF-8") from None
 
 
-def _read_response(version: int, reader: Reader) -> ProduceResponse:
+def _read_response(version: int, reader: FieldReader) -> ProduceResponse:
     reader.tags()
     results: list[ProduceResult] = []
     for _ in reader.items():
@@ -90,7 +90,7 @@ def _read_response(version: int, reader: Reader) -> ProduceResponse:
     return ProduceResponse(results, throttle_ms, endpoints)
 
 
-def _read_partition(version: int, topic: TopicRef, reader: Reader) -> ProduceResult:
+def _read_partition(version: int, topic: TopicRef, reader: FieldReader) -> ProduceResult:
     log_start = -1
     if version >= 5:
         partition, error_code, base_offset, append_time, log_start = reader.fields(_RESULT_5)

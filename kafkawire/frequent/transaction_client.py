@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.codec.primitives import compact_nullable, compact_string, invalid, plain_nullable, plain_string
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.headers import encode_request_header
 
@@ -89,7 +89,7 @@ def encode_end_txn_request(
 
 def decode_end_txn_response(version: int, payload: memoryview) -> EndTxnResponse:
     """The response in a frame's payload; raises KafkaError(INVALID_REQUEST) for malformed bytes."""
-    reader = Reader(payload, compact=APIS[ApiKey.END_TXN].is_flexible(version), position=4)
+    reader = FieldReader(payload, compact=APIS[ApiKey.END_TXN].is_flexible(version), position=4)
     try:
         reader.skip_tags()
         reader.int32()
@@ -144,7 +144,7 @@ def _count(compact: bool, count: int) -> bytes:
 
 def decode_txn_offsets_response(version: int, payload: memoryview) -> TxnOffsetCommitResponse:
     """The response in a frame's payload; raises KafkaError(INVALID_REQUEST) for malformed bytes."""
-    reader = Reader(payload, compact=APIS[ApiKey.TXN_OFFSET_COMMIT].is_flexible(version), position=4)
+    reader = FieldReader(payload, compact=APIS[ApiKey.TXN_OFFSET_COMMIT].is_flexible(version), position=4)
     try:
         return _read_txn_offsets(reader)
     except (IndexError, struct_error):
@@ -153,7 +153,7 @@ def decode_txn_offsets_response(version: int, payload: memoryview) -> TxnOffsetC
         raise invalid("a string in the TxnOffsetCommit response is not UTF-8") from None
 
 
-def _read_txn_offsets(reader: Reader) -> TxnOffsetCommitResponse:
+def _read_txn_offsets(reader: FieldReader) -> TxnOffsetCommitResponse:
     reader.skip_tags()
     reader.int32()
     results: list[tuple[str, int, int]] = []

@@ -47,7 +47,7 @@ from kraft.broker.peers.registration import (
 )
 from kraft.broker.peers.replica_changes import ReplicaChanges
 from kraft.broker.peers.replica_copies import COPY, CopyServer
-from kraft.broker.peers.replica_fetch_answers import FetchServer
+from kraft.broker.peers.replica_fetch_replies import FetchServer
 from kraft.broker.peers.replica_fetches import CHECKSUMS, FETCH, NUDGE, FetchSettings, FollowerLoops
 from kraft.broker.peers.suspected_leaders import SuspectedLeaders
 from kraft.clock import Clock

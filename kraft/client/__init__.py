@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kafkawire.moved_modules import keep_importable
+from kafkawire.moved_modules import keep_importable, keep_names
 
 _MODULES: Final = {
     "producing": (
@@ -28,6 +28,15 @@ _MODULES: Final = {
 }
 """Modules by folder. Each can also be imported directly from this package."""
 
+_RENAMED: Final = {
+    "Cluster": "ClusterClient",
+    "Headers": "HeaderList",
+    "Record": "DecodedRecord",
+    "Topic": "CachedTopic",
+}
+"""Deprecated names, and the names that replace them."""
+
+keep_names(__name__, _RENAMED)
 keep_importable(
     {
         f"{__name__}.{module}": f"{__name__}.{folder}.{module}"

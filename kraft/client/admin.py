@@ -16,7 +16,7 @@ from kafkawire.protocol.cluster.describe_quorum import DescribeQuorumRequest, De
 from kafkawire.protocol.configs.describe_configs import DescribeConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
-from kraft.client.cluster import Backoff, Broker, Cluster, Topic, describe_topics
+from kraft.client.cluster import Backoff, Broker, CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 
 _ReplicaState = DescribeQuorumResponse.TopicData.PartitionData.ReplicaState
@@ -65,7 +65,7 @@ class ClusterState(msgspec.Struct, frozen=True):
 
     cluster_id: str | None
     brokers: tuple[Broker, ...]
-    topics: tuple[Topic, ...]
+    topics: tuple[CachedTopic, ...]
     quorum: Quorum | None
 
 
@@ -76,7 +76,7 @@ class Admin:
     raises one of CONNECTION_FAILURES.
     """
 
-    def __init__(self, cluster: Cluster, timeout: float = 15.0) -> None:
+    def __init__(self, cluster: ClusterClient, timeout: float = 15.0) -> None:
         self.cluster = cluster
         self.timeout = timeout
 
@@ -131,11 +131,11 @@ class Admin:
         )
         await self._change(ApiKey.DELETE_TOPICS, request)
 
-    async def topics(self) -> list[Topic]:
+    async def topics(self) -> list[CachedTopic]:
         """All topics, sorted by name."""
         return describe_topics(await self.cluster.metadata(None))
 
-    async def topic(self, name: str) -> Topic:
+    async def topic(self, name: str) -> CachedTopic:
         """One topic; raises KafkaError(UNKNOWN_TOPIC_OR_PARTITION)."""
         response = await self.cluster.metadata([name])
         for described in describe_topics(response):

@@ -68,7 +68,7 @@ class Partition(msgspec.Struct, frozen=True):
     offline: tuple[int, ...]
 
 
-class Topic(msgspec.Struct, frozen=True):
+class CachedTopic(msgspec.Struct, frozen=True):
     """A topic and its partitions by index. `topic_id` changes when the topic is recreated."""
 
     name: str
@@ -121,13 +121,13 @@ class Backoff:
         self._next = min(LAST_BACKOFF, self._next * 1.5)
 
 
-class Cluster:
+class ClusterClient:
     """Metadata and connections, shared by producer, consumer and admin; an async context manager."""
 
     def __init__(self, bootstrap: str, options: ClusterOptions | None = None, dial: Dial = dial_tcp) -> None:
         self.options = options or ClusterOptions()
         self.brokers: dict[int, Broker] = {}
-        self.topics: dict[str, Topic] = {}
+        self.topics: dict[str, CachedTopic] = {}
         self.controller_id = -1
         self.cluster_id: str | None = None
         self._dial = dial
@@ -188,9 +188,11 @@ class Cluster:
             key, request, self.options.request_timeout if timeout is None else timeout
         )
 
-    def twin(self) -> Cluster:
+    def twin(self) -> ClusterClient:
         """Make a view of the same cluster with connections of its own, for another thread."""
-        twin = Cluster(",".join(f"{host}:{port}" for host, port in self._seeds), self.options, self._dial)
+        twin = ClusterClient(
+            ",".join(f"{host}:{port}" for host, port in self._seeds), self.options, self._dial
+        )
         twin.brokers = self.brokers.copy()
         return twin
 
@@ -367,21 +369,21 @@ class Cluster:
         return len(self.topics[topic].partitions)
 
 
-def _topic(topic: TopicMetadata) -> Topic:
+def _topic(topic: TopicMetadata) -> CachedTopic:
     partitions = sorted(map(_partition, topic.partitions), key=lambda partition: partition.index)
-    return Topic(topic.name or "", topic.internal, tuple(partitions), topic.topic_id)
+    return CachedTopic(topic.name or "", topic.internal, tuple(partitions), topic.topic_id)
 
 
 def _partition(each: PartitionMetadata) -> Partition:
     return Partition(each.partition, each.leader, each.leader_epoch, each.replicas, each.isr, each.offline)
 
 
-def describe_topics(response: MetadataResponse) -> list[Topic]:
+def describe_topics(response: MetadataResponse) -> list[CachedTopic]:
     """The topics of a Metadata response that have no error, by name."""
     return sorted((_topic(t) for t in response.topics if not t.error_code), key=lambda topic: topic.name)
 
 
-def _newer(known: Topic | None, described: Topic) -> Topic:
+def _newer(known: CachedTopic | None, described: CachedTopic) -> CachedTopic:
     """Merge new metadata of a topic, keeping each partition's highest leader epoch.
 
     The responding broker may lag behind others. A recreated topic replaces the old topic entirely.
@@ -395,4 +397,8 @@ def _newer(known: Topic | None, described: Topic) -> Topic:
         else partition
         for partition in described.partitions
     )
-    return Topic(described.name, described.internal, partitions, described.topic_id)
+    return CachedTopic(described.name, described.internal, partitions, described.topic_id)
+
+
+Cluster = ClusterClient  # deprecated
+Topic = CachedTopic  # deprecated

@@ -10,7 +10,7 @@ from typing import Any
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
-from kraft.client.cluster import Backoff, Broker, Cluster
+from kraft.client.cluster import Backoff, Broker, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES, Connection, DisconnectedError, watched
 from kraft.client.errors import OutcomeUnknownError
 
@@ -34,7 +34,7 @@ class CoordinatorType(IntEnum):
 class Coordinator:
     """Sends requests to the coordinator of one key, on a dedicated connection."""
 
-    def __init__(self, cluster: Cluster, kind: CoordinatorType, key: str) -> None:
+    def __init__(self, cluster: ClusterClient, kind: CoordinatorType, key: str) -> None:
         self._cluster = cluster
         self._kind = kind
         self._key = key

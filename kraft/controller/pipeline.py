@@ -55,14 +55,14 @@ class CommitTimes(msgspec.Struct):
     seconds: float = 0.0
 
 
-Settled = Callable[[ProposalOutcome, Sequence[EncodedStep]], None]
+OnSettled = Callable[[ProposalOutcome, Sequence[EncodedStep]], None]
 
 
 class Pipeline:
     """Proposes in `term`, starting at `next_offset`. Calls `settled` with each outcome."""
 
     def __init__(
-        self, log: MetadataLog, term: int, next_offset: int, settled: Settled, times: CommitTimes
+        self, log: MetadataLog, term: int, next_offset: int, settled: OnSettled, times: CommitTimes
     ) -> None:
         self._times = times
         self._log = log

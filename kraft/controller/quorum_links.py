@@ -17,7 +17,7 @@ from kraft.transport.server.link import Link
 
 RAFT = "raft.message"
 
-Direction = Literal["sent", "received"]
+SentOrReceived = Literal["sent", "received"]
 
 
 def is_another_process(one: Link, other: Link) -> bool:
@@ -43,7 +43,7 @@ class TransportLinks:
         self.on_connected: Callable[[int], None] = _ignore_peer
         self.on_disconnected: Callable[[int], None] = _ignore_peer
         self.on_message: Callable[[int, RaftMessage], None] = _ignore_message
-        self.on_traffic: Callable[[Direction, RaftMessage], None] | None = None
+        self.on_traffic: Callable[[SentOrReceived, RaftMessage], None] | None = None
         """Sees each message, for metrics."""
         self.peers: dict[int, Peer] = {}
         self._incoming: dict[int, Link] = {}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from kraft.sdk.errors import UsageError
 
 if TYPE_CHECKING:
-    from kraft.client.producing.outbox import Headers
+    from kraft.client.producing.outbox import HeaderList
 
 HeadersLike: TypeAlias = Mapping[str, bytes | str | None] | Sequence[tuple[str, bytes | str | None]]
 """Headers as a mapping, or as pairs if a name repeats. Text is stored as UTF-8."""
@@ -23,7 +23,7 @@ class EncodedRecord(NamedTuple):
     topic: str
     value: bytes | None
     key: bytes | None = None
-    headers: Headers | None = None
+    headers: HeaderList | None = None
     partition: int | None = None
     timestamp_ms: int | None = None
 
@@ -34,7 +34,7 @@ class EncodedChunk(NamedTuple):
     topic: str
     values: Sequence[bytes | None]
     keys: Sequence[bytes | None] | None
-    headers: Headers | None
+    headers: HeaderList | None
     partition: int | None
 
 
@@ -46,7 +46,7 @@ class RecordMetadata(NamedTuple):
     offset: int
 
 
-def encode_headers(headers: HeadersLike) -> Headers:
+def encode_headers(headers: HeadersLike) -> HeaderList:
     """Copy headers into the producer's form; raises UsageError."""
     try:
         return [_header(pair) for pair in (headers.items() if isinstance(headers, Mapping) else headers)]

@@ -12,7 +12,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, TypeVar, cast
 from weakref import WeakSet
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.sdk.errors import CLOSED, FORKED, ClientClosedError, explained
 from kraft.sdk.settings import ClientSettings
 from kraft.sdk.settings.options import cluster_options
@@ -31,7 +31,7 @@ class ClientRuntime:
 
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
-        self.cluster = Cluster(settings["bootstrap_servers"], cluster_options(settings))
+        self.cluster = ClusterClient(settings["bootstrap_servers"], cluster_options(settings))
         self.lookup = TopicLookup(
             self.cluster,
             settings.get("max_block_ms", 60_000) / 1000,

@@ -18,9 +18,9 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import NewRecord
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.batches import RECORD_OVERHEAD, Delivery, PendingBatch, headers_size, record_size
-from kraft.client.producing.outbox import Headers, wall_clock_ms
+from kraft.client.producing.outbox import HeaderList, wall_clock_ms
 from kraft.client.producing.partitioning import partition_for_key, partitions_for_keys
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.sdk.errors import CLOSED, BufferFullError, ClientClosedError, RecordTooLargeError, explain
@@ -61,7 +61,7 @@ async def _drop_settled(pending: Pending) -> None:
 class RecordSender:
     """The producer of one client, which independent tasks share."""
 
-    def __init__(self, cluster: Cluster, lookup: TopicLookup, settings: ClientSettings) -> None:
+    def __init__(self, cluster: ClusterClient, lookup: TopicLookup, settings: ClientSettings) -> None:
         options = producer_options(settings)
         self._cluster = cluster
         self._lookup = lookup
@@ -98,7 +98,7 @@ class RecordSender:
         topic: str,
         value: bytes | None,
         key: bytes | None,
-        headers: Headers | None,
+        headers: HeaderList | None,
         partition: int | None,
         timestamp: int | None,
     ) -> bool:

@@ -8,7 +8,7 @@ from collections import Counter
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.metadata_client import MetadataRequest
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.sdk.errors import CLOSED, ClientClosedError, UnknownTopicError, explained
 
@@ -22,7 +22,7 @@ class TopicLookup:
     A lookup waits up to `max_block` seconds for a broker. Without `may_create`, no lookup creates a topic.
     """
 
-    def __init__(self, cluster: Cluster, max_block: float, *, may_create: bool) -> None:
+    def __init__(self, cluster: ClusterClient, max_block: float, *, may_create: bool) -> None:
         self._cluster = cluster
         self._max_block = max_block
         self._may_create = may_create

@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kafkawire.protocol.groups.find_coordinator import FindCoordinatorRequest
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, Topic, describe_topics
+from kraft.client.cluster import CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.processes import concurrently
 
@@ -23,14 +23,14 @@ LAST_PAUSE = 0.05
 ANSWER_TIMEOUT = 2.0
 
 
-def _is_in_sync(topic: Topic) -> bool:
+def _is_in_sync(topic: CachedTopic) -> bool:
     return all(len(each.isr) == len(each.replicas) and each.leader >= 0 for each in topic.partitions)
 
 
 class Observer:
     """Queries through `client`. Every wait raises TimeoutError after `timeout` seconds."""
 
-    def __init__(self, client: Cluster, timeout: float) -> None:
+    def __init__(self, client: ClusterClient, timeout: float) -> None:
         self.client = client
         self.timeout = timeout
         self.admin = Admin(client, timeout=timeout)
@@ -80,10 +80,10 @@ class Observer:
 
         await self.until(in_sync)
 
-    async def topic(self, name: str) -> Topic:
+    async def topic(self, name: str) -> CachedTopic:
         """A topic as the metadata describes it now."""
 
-        async def known() -> Topic:
+        async def known() -> CachedTopic:
             return await self.admin.topic(name)
 
         return await self.until(known)

@@ -14,7 +14,7 @@ from metadata.image import EMPTY_IMAGE, MetadataImage
 from metadata.records import MetadataRecord
 from metadata.replay import replay
 
-Observer = Callable[[MetadataImage, MetadataImage], None]
+OnImage = Callable[[MetadataImage, MetadataImage], None]
 
 
 def _ignore(old: MetadataImage, new: MetadataImage) -> None:
@@ -26,13 +26,13 @@ class InstantController:
     the start."""
 
     def __init__(
-        self, config: ControllerConfig, random: RandomSource, now: float = 0.0, observe: Observer = _ignore
+        self, config: ControllerConfig, random: RandomSource, now: float = 0.0, observe: OnImage = _ignore
     ) -> None:
         self.image: MetadataImage = EMPTY_IMAGE
         self.log: list[MetadataRecord] = []
         self.config = config
         self._random = random
-        self._observe: Observer = _ignore
+        self._observe: OnImage = _ignore
         self._term = 0
         self.take_over(now)
         self._observe = observe

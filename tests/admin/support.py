@@ -15,7 +15,7 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.app import app
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.operations.requests import repeat_until
 from tests.sdk.servers.apache_cluster import BROKER_IDS
@@ -90,7 +90,7 @@ async def settled(address: str) -> None:
 
     async with (
         asyncio.timeout(PATIENCE),
-        Cluster(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
+        ClusterClient(address, ClusterOptions(metadata_timeout=PATIENCE)) as client,
     ):
         await until(knows_all_brokers)
         for coordinator_type in CoordinatorType:

@@ -9,7 +9,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.testing import simulated
 
 pytestmark = pytest.mark.cluster
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.cluster
 @simulated(histories=5, faults=set(), controllers=3)
 async def test_the_first_to_ask_after_a_kill_is_told_of_the_next_leader(sim: ApplicationHistory) -> None:
     """A client that gets no leader retries on its own timer, up to a second later."""
-    async with Cluster("localhost:9092") as client:
+    async with ClusterClient("localhost:9092") as client:
         await Admin(client).create_topic("t", partitions=1, replication_factor=3)
         await sim.elapse(2)
         leader = (await Admin(client).topic("t")).partitions[0].leader

@@ -15,7 +15,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.transport.pulse import silence_of
 from tests.cli.dev_process import KRAFT, bootstrap_in, dev_cluster, pids_in
 
@@ -28,7 +28,7 @@ async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None
     arguments = ("--brokers", "2", "--data-dir", str(tmp_path))
     with dev_cluster(*arguments, temporary=tmp_path, program=LIKE_MACOS) as (process, said):
         servers = bootstrap_in(said)
-        async with Cluster(servers) as cluster:
+        async with ClusterClient(servers) as cluster:
             await Admin(cluster).create_topic("t", replication_factor=2, configs={"flush.messages": "1"})
         async with AIOKafkaProducer(bootstrap_servers=servers, acks="all") as producer:
             await producer.send_and_wait("t", value)

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 from cli.app import app
 from kafkawire.errors import KafkaError
 from kraft.broker.peers.controller_channel import ControllerChannel
-from kraft.client.cluster import Backoff, Cluster, ClusterOptions
+from kraft.client.cluster import Backoff, ClusterClient, ClusterOptions
 from kraft.client.connections import DisconnectedError
 from kraft.transport.client.client import Peer
 from kraft.transport.errors import AuthenticationError
@@ -39,7 +39,7 @@ async def test_a_broker_with_a_wrong_secret_says_why_it_finds_no_controller(clus
 async def test_a_silent_server_is_a_reason() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        async with Cluster(address, ClusterOptions(connect_timeout=0.01)) as cluster:
+        async with ClusterClient(address, ClusterOptions(connect_timeout=0.01)) as cluster:
             with pytest.raises(DisconnectedError, match=f"^no broker answers at {address}: timed out$"):
                 await cluster.metadata(None)
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cli.commands.cluster.cluster import STATUSES, cluster_view
 from cli.terminal.tables import render
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
-from kraft.client.cluster import Partition, Topic
+from kraft.client.cluster import CachedTopic, Partition
 from kraft.operations.cluster.overview import overview_of
 from kraft.operations.cluster.survey import Survey, Unknown
 from kraft.operations.errors import FailureKind
@@ -29,8 +29,8 @@ def quorum(silent_ms: int = 50) -> Quorum:
     return Quorum(102, 9, 50, voters, (Voter(1, 49, -1), Voter(2, -1, -1)))
 
 
-def orders(leader: int, *isr: int) -> list[Topic]:
-    return [Topic("orders", False, (Partition(0, leader, 4, (2, 1), isr, ()),))]
+def orders(leader: int, *isr: int) -> list[CachedTopic]:
+    return [CachedTopic("orders", False, (Partition(0, leader, 4, (2, 1), isr, ()),))]
 
 
 HEALTHY = Survey("abc", (ONE, TWO), {}, quorum(), orders(1, 1, 2), {})

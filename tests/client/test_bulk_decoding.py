@@ -18,7 +18,7 @@ from kafkawire.batches.reader import parse_records
 from kafkawire.batches.uniform_runs import uniform_runs
 from kafkawire.errors import KafkaError
 from kafkawire.records import BATCH_OVERHEAD, build_batch, read_header
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import Consumer, ConsumerOptions, TopicPartition
 
 FIELDS = st.sampled_from([None, *(b"\x81" * size for size in (0, 1, 2, 63, 64, 600, 8192))])
@@ -92,7 +92,7 @@ async def test_full_buffer_stops_fetching(fake: Any, buffer_bytes: int, fetches:
     log.batches, log.end = [build_batch([(0, None, b"a")], base_offset=n) for n in range(9)], 9
     options = ConsumerOptions(buffer_bytes=buffer_bytes)
     async with (
-        Cluster(fake.bootstrap) as cluster,
+        ClusterClient(fake.bootstrap) as cluster,
         Consumer(cluster, options) as consumer,
         asyncio.timeout(20),
     ):

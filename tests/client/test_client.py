@@ -13,7 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import records
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions, parse_bootstrap
+from kraft.client.cluster import ClusterClient, ClusterOptions, parse_bootstrap
 from kraft.client.connections import DisconnectedError
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
@@ -33,7 +33,7 @@ async def produce(fake: Any, count: int = 50, options: ProducerOptions = SMALL) 
     """Send `count` numbered values to partition 0; all must be acknowledged."""
     heard: list[Acknowledged] = []
     async with (
-        Cluster(fake.bootstrap, IMPATIENT) as cluster,
+        ClusterClient(fake.bootstrap, IMPATIENT) as cluster,
         IdempotentProducer(cluster, options, on_acknowledged=heard.append) as producer,
     ):
         for number in range(count):
@@ -76,7 +76,7 @@ async def test_a_reply_that_is_lost_does_not_double_the_record(fake: Any) -> Non
 
 
 async def test_a_new_leader_is_followed(fake: Any) -> None:
-    async with Cluster(fake.bootstrap) as cluster, IdempotentProducer(cluster, SMALL) as producer:
+    async with ClusterClient(fake.bootstrap) as cluster, IdempotentProducer(cluster, SMALL) as producer:
         assert await (await producer.send(TOPIC, b"0", partition=0)) == 0
         fake.move(0, leader=2)
         assert await (await producer.send(TOPIC, b"1", partition=0)) == 1
@@ -86,7 +86,7 @@ async def test_a_new_leader_is_followed(fake: Any) -> None:
 async def test_a_leader_that_is_silent_is_left_for_its_successor(fake: Any) -> None:
     options = ProducerOptions(linger=0.0, stall_check=0.05)
     async with (
-        Cluster(fake.bootstrap, IMPATIENT) as cluster,
+        ClusterClient(fake.bootstrap, IMPATIENT) as cluster,
         IdempotentProducer(cluster, options) as producer,
         asyncio.timeout(10),
     ):
@@ -100,7 +100,7 @@ async def test_a_leader_that_is_silent_is_left_for_its_successor(fake: Any) -> N
 
 async def test_what_no_retry_heals_fails_the_delivery_and_all_behind_it(fake: Any) -> None:
     fake.failures.append(ErrorCode.MESSAGE_TOO_LARGE)
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         producer = IdempotentProducer(cluster, SMALL)
         delivery = await producer.send(TOPIC, b"x", partition=0)
         with pytest.raises(KafkaError, match="MESSAGE_TOO_LARGE"):
@@ -125,7 +125,7 @@ async def until_identified(producer: IdempotentProducer) -> None:
 async def test_no_success_in_time_is_a_failure(fake: Any) -> None:
     fake.failures.extend([ErrorCode.NOT_ENOUGH_REPLICAS] * 1000)
     options = ProducerOptions(linger=0.0, delivery_timeout=0.2)
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         producer = IdempotentProducer(cluster, options)
         await until_identified(producer)
         with pytest.raises(KafkaError, match=r"no success within 0\.2 s"):
@@ -136,7 +136,7 @@ async def test_no_success_in_time_is_a_failure(fake: Any) -> None:
 async def test_a_full_buffer_holds_the_sender_up(fake: Any) -> None:
     options = ProducerOptions(batch_size=200, linger=0.0, buffer_size=100)
     fake.silent |= {1, 2}
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster:
+    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster:
         producer = IdempotentProducer(cluster, options)
 
         async def fill() -> None:
@@ -155,7 +155,7 @@ async def test_a_full_buffer_holds_the_sender_up(fake: Any) -> None:
 
 async def test_everything_is_read_back_from_all_leaders(fake: Any) -> None:
     names = [TopicPartition(TOPIC, index) for index in range(2)]
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         async with IdempotentProducer(cluster, SMALL) as producer:
             for number in range(60):
                 await producer.send(TOPIC, b"%d" % number, partition=number % 2)
@@ -174,7 +174,7 @@ async def test_partitions_take_turns_where_a_reply_has_no_room_for_all(fake: Any
     fake.move(1, leader=1)
     names = [TopicPartition(TOPIC, index) for index in range(2)]
     options = ConsumerOptions(max_wait=0.05, max_bytes=1)
-    async with Cluster(fake.bootstrap) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap) as cluster, asyncio.timeout(10):
         async with IdempotentProducer(cluster, ProducerOptions(linger=0.0)) as producer:
             for number in range(40):
                 await (await producer.send(TOPIC, b"%d" % number, partition=number % 2))
@@ -190,7 +190,7 @@ async def test_partitions_take_turns_where_a_reply_has_no_room_for_all(fake: Any
 async def test_seek_goes_into_the_middle_of_a_batch_and_past_the_end_is_an_error(fake: Any) -> None:
     name = TopicPartition(TOPIC, 0)
     await produce(fake, options=ProducerOptions(linger=0.0))
-    async with Cluster(fake.bootstrap) as cluster, Consumer(cluster) as consumer, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap) as cluster, Consumer(cluster) as consumer, asyncio.timeout(10):
         consumer.assign({name: 0})
         consumer.seek(name, 48)
         fetched: list[bytes] = []
@@ -210,7 +210,7 @@ async def test_seek_goes_into_the_middle_of_a_batch_and_past_the_end_is_an_error
 
 
 async def test_topics_are_created_and_deleted_through_any_broker(fake: Any) -> None:
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         admin = Admin(cluster, timeout=5)
         fake.controller_misses = 2
         await admin.create_topic("new", partitions=3, replication_factor=2, configs={"retention.ms": "1"})
@@ -235,20 +235,20 @@ async def test_an_error_that_was_answered_is_not_hidden_by_a_last_try_without_ti
             fake.silent |= {1, 2}
 
     fake.before = fall_silent
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         with pytest.raises(KafkaError) as failed:
             await Admin(cluster, timeout=0.05).create_topic("new")
     assert failed.value.code is ErrorCode.NOT_CONTROLLER
 
 
 async def test_callers_at_one_time_share_a_metadata_request(fake: Any) -> None:
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         await asyncio.gather(*(cluster.refresh([TOPIC]) for _ in range(20)))
         assert sum(key.name == "METADATA" for _, key in fake.requests) == 1
 
 
 async def test_an_older_epoch_does_not_bring_an_old_leader_back(fake: Any) -> None:
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         fake.move(0, leader=2)
         await cluster.refresh([TOPIC])
         fake.partitions[0].epoch, fake.partitions[0].leader = 0, 1
@@ -261,7 +261,7 @@ async def test_nobody_there_is_one_error(fake: Any) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         bootstrap = f"127.0.0.1:{unused.getsockname()[1]}"
-        async with Cluster(bootstrap) as cluster:
+        async with ClusterClient(bootstrap) as cluster:
             with pytest.raises(DisconnectedError, match=f"no broker answers at {bootstrap}"):
                 await cluster.refresh([TOPIC])
             with pytest.raises(DisconnectedError, match="broker 9 is not known"):

@@ -10,7 +10,7 @@ import pytest
 
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.consuming.consumer import EARLIEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.client.errors import TruncatedError
 from kraft.client.producing.lanes import ProducerOptions
@@ -22,12 +22,12 @@ IMPATIENT = ClusterOptions(connect_timeout=0.5, metadata_timeout=0.1)
 
 
 @pytest.fixture
-async def cluster(fake: Any) -> AsyncIterator[Cluster]:
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+async def cluster(fake: Any) -> AsyncIterator[ClusterClient]:
+    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
         yield cluster
 
 
-async def produce(fake: Any, cluster: Cluster, *values: bytes) -> None:
+async def produce(fake: Any, cluster: ClusterClient, *values: bytes) -> None:
     """Produce each record in its own batch."""
     fake.partitions[0].forget_producers()
     async with IdempotentProducer(cluster, ProducerOptions(linger=0.0)) as producer:
@@ -46,7 +46,9 @@ def questions(fake: Any) -> int:
     return sum(key is ApiKey.OFFSET_FOR_LEADER_EPOCH for _, key in fake.requests)
 
 
-async def test_a_clean_change_is_checked_once_and_nothing_is_missed(fake: Any, cluster: Cluster) -> None:
+async def test_a_clean_change_is_checked_once_and_nothing_is_missed(
+    fake: Any, cluster: ClusterClient
+) -> None:
     await produce(fake, cluster, b"0", b"1")
     async with Consumer(cluster, ConsumerOptions(max_wait=0.05)) as consumer:
         consumer.assign({FIRST: 0})
@@ -58,7 +60,7 @@ async def test_a_clean_change_is_checked_once_and_nothing_is_missed(fake: Any, c
         assert questions(fake) == 1
 
 
-async def test_what_was_taken_back_is_an_error(fake: Any, cluster: Cluster) -> None:
+async def test_what_was_taken_back_is_an_error(fake: Any, cluster: ClusterClient) -> None:
     await produce(fake, cluster, b"0", b"1", b"2")
     async with Consumer(cluster, ConsumerOptions(max_wait=0.05)) as consumer:
         consumer.assign({FIRST: 0})
@@ -75,7 +77,7 @@ async def test_what_was_taken_back_is_an_error(fake: Any, cluster: Cluster) -> N
         assert await read(consumer, 3) == [b"other 1", b"other 2", b"other 3"]
 
 
-async def test_whoever_resets_goes_on_where_the_logs_part(fake: Any, cluster: Cluster) -> None:
+async def test_whoever_resets_goes_on_where_the_logs_part(fake: Any, cluster: ClusterClient) -> None:
     await produce(fake, cluster, b"0", b"1", b"2")
     async with Consumer(cluster, ConsumerOptions(max_wait=0.05, reset=EARLIEST)) as consumer:
         consumer.assign({FIRST: 0})
@@ -88,7 +90,9 @@ async def test_whoever_resets_goes_on_where_the_logs_part(fake: Any, cluster: Cl
         assert await read(consumer, 4) == [b"0", b"other 1", b"other 2", b"other 3"]
 
 
-async def test_a_leader_that_lost_everything_is_read_from_its_beginning(fake: Any, cluster: Cluster) -> None:
+async def test_a_leader_that_lost_everything_is_read_from_its_beginning(
+    fake: Any, cluster: ClusterClient
+) -> None:
     await produce(fake, cluster, b"0", b"1")
     async with Consumer(cluster, ConsumerOptions(max_wait=0.05, reset=EARLIEST)) as consumer:
         consumer.assign({FIRST: 0})
@@ -99,7 +103,7 @@ async def test_a_leader_that_lost_everything_is_read_from_its_beginning(fake: An
         assert await read(consumer, 3) == [b"other 0", b"other 1", b"other 2"]
 
 
-async def test_a_topic_that_was_made_again_has_other_leaders(fake: Any, cluster: Cluster) -> None:
+async def test_a_topic_that_was_made_again_has_other_leaders(fake: Any, cluster: ClusterClient) -> None:
     """The new partitions' epochs restart at 0 and must not count as stale."""
     fake.move(0, leader=2)
     await produce(fake, cluster, b"of the first one")

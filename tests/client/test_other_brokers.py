@@ -11,7 +11,7 @@ from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 
 
 async def test_an_older_broker_is_asked_in_its_newest_version_of_api_versions(fake: Any) -> None:
@@ -28,7 +28,7 @@ async def test_an_older_broker_is_asked_in_its_newest_version_of_api_versions(fa
         return answer(node_id, frame)
 
     fake.answer = answer_as_kafka_2_8
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         await cluster.refresh()
     assert asked == [4, 3]
 
@@ -37,14 +37,14 @@ async def test_a_change_goes_to_the_controller_if_brokers_do_not_forward(fake: A
     metadata = fake.metadata
     fake.metadata = lambda *request: replace(metadata(*request), controller_id=2)
     fake.before = lambda node_id, key: setattr(fake, "controller_misses", int(node_id != 2))
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         await Admin(cluster, timeout=5).create_topic("new")
     assert [node_id for node_id, key in fake.requests if key is ApiKey.CREATE_TOPICS] == [1, 2]
 
 
 async def test_a_lookup_gets_more_time_if_all_brokers_are_slow(fake: Any) -> None:
     options = ClusterOptions(metadata_timeout=0, slow_metadata_timeout=10)
-    async with Cluster(fake.bootstrap, options) as cluster:
+    async with ClusterClient(fake.bootstrap, options) as cluster:
         await cluster.refresh()
     assert set(cluster.brokers) == {1, 2}
 
@@ -58,6 +58,6 @@ async def test_a_new_topic_waits_for_the_deletion_of_its_predecessor(fake: Any) 
         return response
 
     fake.create_topics = create_later
-    async with Cluster(fake.bootstrap) as cluster:
+    async with ClusterClient(fake.bootstrap) as cluster:
         await Admin(cluster).create_topic("new")
     assert not codes

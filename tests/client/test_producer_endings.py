@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kafkawire.errors import KafkaError
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import dial_tcp
 from kraft.client.errors import OutcomeUnknownError, SecurityError
 from kraft.client.producing.lanes import ProducerOptions, closed
@@ -23,7 +23,10 @@ async def test_whoever_waits_hears_that_the_producer_is_closed(
     fake: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     asked = asyncio.Event()
-    async with Cluster(fake.bootstrap, ClusterOptions(request_timeout=0.1)) as cluster, asyncio.timeout(10):
+    async with (
+        ClusterClient(fake.bootstrap, ClusterOptions(request_timeout=0.1)) as cluster,
+        asyncio.timeout(10),
+    ):
         producer = IdempotentProducer(cluster, ProducerOptions(linger=0.0, buffer_size=10))
         await (await producer.send(TOPIC, b"0", partition=0))
         fake.before = lambda node_id, key: asked.set()
@@ -43,7 +46,7 @@ async def test_whoever_waits_hears_that_the_producer_is_closed(
 
 @pytest.mark.parametrize("partition", [0, 1])
 async def test_a_closed_producer_takes_nothing(fake: Any, partition: int) -> None:
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
         async with IdempotentProducer(cluster, AT_ONCE) as producer:
             await producer.send(TOPIC, b"0", partition=0)
         with pytest.raises(KafkaError, match="closed"):
@@ -51,7 +54,7 @@ async def test_a_closed_producer_takes_nothing(fake: Any, partition: int) -> Non
 
 
 async def test_a_record_that_cannot_be_written_fails_instead_of_waiting(fake: Any) -> None:
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
         producer = IdempotentProducer(cluster, AT_ONCE)
         sent = await producer.send(TOPIC, b"0", partition=0, timestamp_ms=1 << 80)
         with pytest.raises(KafkaError, match="UNKNOWN_SERVER_ERROR") as raised:
@@ -65,7 +68,7 @@ async def test_a_record_that_cannot_be_written_fails_instead_of_waiting(fake: An
 @pytest.mark.parametrize("record", [{"value": "text"}, {"value": b"", "key": "text"}])
 async def test_text_is_refused_at_once_and_spoils_nothing(fake: Any, record: Any) -> None:
     async with (
-        Cluster(fake.bootstrap, IMPATIENT) as cluster,
+        ClusterClient(fake.bootstrap, IMPATIENT) as cluster,
         asyncio.timeout(10),
         IdempotentProducer(cluster, AT_ONCE) as producer,
     ):
@@ -77,7 +80,7 @@ async def test_text_is_refused_at_once_and_spoils_nothing(fake: Any, record: Any
 async def test_a_producer_without_a_producer_id_gives_up_in_time_and_asks_no_more(fake: Any) -> None:
     before = asyncio.all_tasks()
     fake.silent |= {1, 2}
-    async with Cluster(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap, IMPATIENT) as cluster, asyncio.timeout(10):
         producer = IdempotentProducer(cluster, ProducerOptions(linger=0.0, delivery_timeout=0.1))
         sent = await producer.send(TOPIC, b"0", partition=0)
         with pytest.raises(KafkaError, match="REQUEST_TIMED_OUT: no producer id within"):
@@ -96,7 +99,7 @@ async def test_a_refused_login_elsewhere_does_not_end_the_watch_over_a_silent_le
         await dial_tcp(*arguments)
 
     options = ProducerOptions(linger=0.0, stall_check=0.01)
-    async with Cluster(fake.bootstrap, IMPATIENT, dial) as cluster, asyncio.timeout(10):
+    async with ClusterClient(fake.bootstrap, IMPATIENT, dial) as cluster, asyncio.timeout(10):
         producer = IdempotentProducer(cluster, options)
         await (await producer.send(TOPIC, b"0", partition=0))
         fake.silent.add(1)
@@ -107,7 +110,7 @@ async def test_a_refused_login_elsewhere_does_not_end_the_watch_over_a_silent_le
 
 async def test_a_cancelled_abort_ends_all_lanes(fake: Any) -> None:
     asked = asyncio.Event()
-    async with Cluster(fake.bootstrap) as cluster, IdempotentProducer(cluster, AT_ONCE) as producer:
+    async with ClusterClient(fake.bootstrap) as cluster, IdempotentProducer(cluster, AT_ONCE) as producer:
         await (await producer.send(TOPIC, b"0", partition=0))
         fake.before = lambda node_id, key: node_id == 1 and asked.set()
         fake.silent |= {1, 2}

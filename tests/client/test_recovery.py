@@ -13,7 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import DisconnectedError
 from kraft.client.consuming.consumer import Consumer, TopicPartition
 from kraft.client.producing.lanes import ProducerOptions
@@ -24,8 +24,8 @@ FIRST = TopicPartition(TOPIC, 0)
 
 
 @pytest.fixture
-async def cluster(fake: Any) -> AsyncIterator[Cluster]:
-    async with Cluster(fake.bootstrap) as cluster:
+async def cluster(fake: Any) -> AsyncIterator[ClusterClient]:
+    async with ClusterClient(fake.bootstrap) as cluster:
         await cluster.refresh([TOPIC])
         yield cluster
 
@@ -40,7 +40,9 @@ async def next_value(consumer: Consumer) -> bytes | None:
 
 
 @pytest.mark.parametrize("error", [ValueError, asyncio.CancelledError])
-async def test_exit_by_exception_flushes(fake: Any, cluster: Cluster, error: type[BaseException]) -> None:
+async def test_exit_by_exception_flushes(
+    fake: Any, cluster: ClusterClient, error: type[BaseException]
+) -> None:
     with suppress(error):
         async with IdempotentProducer(cluster) as producer:
             await producer.send(TOPIC, b"0", partition=0)
@@ -48,7 +50,7 @@ async def test_exit_by_exception_flushes(fake: Any, cluster: Cluster, error: typ
     assert fake.partitions[0].end == 1
 
 
-async def test_exit_flushes_healthy_partitions(fake: Any, cluster: Cluster) -> None:
+async def test_exit_flushes_healthy_partitions(fake: Any, cluster: ClusterClient) -> None:
     fake.failures.append(ErrorCode.INVALID_RECORD)
     producer = IdempotentProducer(cluster)
     with pytest.raises(KafkaError):
@@ -59,14 +61,14 @@ async def test_exit_flushes_healthy_partitions(fake: Any, cluster: Cluster) -> N
     assert fake.partitions[1].end == 1
 
 
-async def test_float_timestamp_is_refused(cluster: Cluster) -> None:
+async def test_float_timestamp_is_refused(cluster: ClusterClient) -> None:
     timestamp: Any = 1.5
     async with IdempotentProducer(cluster) as producer:
         with pytest.raises(TypeError):
             await producer.send(TOPIC, b"0", timestamp_ms=timestamp)
 
 
-async def test_timeout_closes_the_connection(fake: Any, cluster: Cluster) -> None:
+async def test_timeout_closes_the_connection(fake: Any, cluster: ClusterClient) -> None:
     connection = await cluster.connection(1)
     await cluster.connection(2)
     fake.silent |= {1, 2}
@@ -76,7 +78,7 @@ async def test_timeout_closes_the_connection(fake: Any, cluster: Cluster) -> Non
     assert not connection.is_open
 
 
-async def test_timeout_of_produce_redials(fake: Any, cluster: Cluster) -> None:
+async def test_timeout_of_produce_redials(fake: Any, cluster: ClusterClient) -> None:
     async with IdempotentProducer(cluster, ProducerOptions(stall_check=0.1)) as producer:
         await producer.identity()
         cluster.options = ClusterOptions(request_timeout=0.05)
@@ -85,19 +87,19 @@ async def test_timeout_of_produce_redials(fake: Any, cluster: Cluster) -> None:
         assert await asyncio.wait_for(await producer.send(TOPIC, b"0", partition=0), 10) == 0
 
 
-async def test_admin_has_its_own_connection(fake: Any, cluster: Cluster) -> None:
+async def test_admin_has_its_own_connection(fake: Any, cluster: ClusterClient) -> None:
     await Admin(cluster).create_topic("new")
     assert fake.requests.count((1, ApiKey.API_VERSIONS)) == 2
 
 
-async def test_keyless_records_spread(fake: Any, cluster: Cluster) -> None:
+async def test_keyless_records_spread(fake: Any, cluster: ClusterClient) -> None:
     async with IdempotentProducer(cluster) as producer:
         for _ in range(4):
             await (await producer.send(TOPIC, b"0"))
     assert [each.end for each in fake.partitions] == [2, 2]
 
 
-async def test_old_metadata_are_refreshed(fake: Any, cluster: Cluster) -> None:
+async def test_old_metadata_are_refreshed(fake: Any, cluster: ClusterClient) -> None:
     fake.partitions *= 2
     cluster.refreshed_at -= 301
     async with IdempotentProducer(cluster) as producer:
@@ -105,7 +107,7 @@ async def test_old_metadata_are_refreshed(fake: Any, cluster: Cluster) -> None:
     assert len(cluster.topics[TOPIC].partitions) == 4
 
 
-async def test_poll_yields(cluster: Cluster) -> None:
+async def test_poll_yields(cluster: ClusterClient) -> None:
     ran = asyncio.Event()
     async with Consumer(cluster) as consumer:
         asyncio.get_running_loop().call_soon(ran.set)
@@ -113,7 +115,7 @@ async def test_poll_yields(cluster: Cluster) -> None:
         assert ran.is_set()
 
 
-async def test_truncation_discards_buffered_records(fake: Any, cluster: Cluster) -> None:
+async def test_truncation_discards_buffered_records(fake: Any, cluster: ClusterClient) -> None:
     log = fake.partitions[0]
     log.batches, log.end = [batch(0, b"kept", b"lost")], 2
     async with Consumer(cluster) as consumer:
@@ -126,7 +128,7 @@ async def test_truncation_discards_buffered_records(fake: Any, cluster: Cluster)
         assert await next_value(consumer) == b"new"
 
 
-async def test_deleted_topic_is_logged(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+async def test_deleted_topic_is_logged(cluster: ClusterClient, caplog: pytest.LogCaptureFixture) -> None:
     async with Consumer(cluster) as consumer, asyncio.timeout(10):
         consumer.assign({TopicPartition("gone", 0): 0})
         while "do not exist: gone" not in caplog.text:

@@ -21,7 +21,7 @@ from chaos.judge.producer_history import ProducerHistory
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.producing.lanes import Acknowledged
 from kraft.client.producing.producer import IdempotentProducer
@@ -37,7 +37,7 @@ _names = itertools.count(1)
 class World(Observer):
     """A running cluster, controllers 101, … and brokers 1, …, and a client that watches it."""
 
-    def __init__(self, nodes: LocalCluster, client: Cluster) -> None:
+    def __init__(self, nodes: LocalCluster, client: ClusterClient) -> None:
         super().__init__(client, TIMEOUT)
         self.nodes = nodes
         self.faults = DemoFaults(nodes, lambda _: None)
@@ -100,7 +100,7 @@ class Load:
 
     async def _run(self) -> None:
         async with (
-            Cluster(self._world.bootstrap) as client,
+            ClusterClient(self._world.bootstrap) as client,
             IdempotentProducer(client, on_acknowledged=self._on_acknowledged) as producer,
         ):
             for burst in itertools.count():
@@ -151,7 +151,7 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
     """Every record of a topic, in the order of reading."""
     names = [TopicPartition(topic, index) for index in range(partitions)]
     found = []
-    async with Cluster(bootstrap) as client, Consumer(client) as consumer, asyncio.timeout(TIMEOUT):
+    async with ClusterClient(bootstrap) as client, Consumer(client) as consumer, asyncio.timeout(TIMEOUT):
         consumer.assign(await consumer.offsets(names, EARLIEST))
         ends = await consumer.offsets(names, LATEST)
         while any(consumer.positions[name] < end for name, end in ends.items()):
@@ -165,7 +165,7 @@ async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Wor
     """One cluster shared by these tests. Killed nodes are restarted before the next test."""
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))
     settings = {"auto.leader.rebalance.enable": "false"}  # leaders move only when a test moves them
-    async with LocalCluster(plan, settings) as nodes, Cluster(plan.bootstrap) as client:
+    async with LocalCluster(plan, settings) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
         world = World(nodes, client)
         yield world

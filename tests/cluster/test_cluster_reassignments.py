@@ -10,7 +10,7 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import Consumer, ConsumerOptions, TopicPartition
 from kraft.client.producing.transactions import TransactionalProducer
 
@@ -167,7 +167,7 @@ async def test_markers_follow_a_partition_that_moved(world: Any) -> None:
     one, two, three = (await world.topic(topic)).partitions[0].replicas
     options = ConsumerOptions(max_wait=0.05, committed_only=True)
     async with (
-        Cluster(world.bootstrap) as client,
+        ClusterClient(world.bootstrap) as client,
         TransactionalProducer(client, topic) as producer,
         Consumer(client, options) as consumer,
     ):

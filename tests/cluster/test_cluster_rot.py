@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kafkawire.errors import ErrorCode
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 
 pytestmark = [
@@ -53,7 +53,7 @@ async def lead_by_preference(world: Any, topic: str) -> None:
 async def fill(world: Any, topic: str) -> list[bytes]:
     """Write some segments; returns the values in order."""
     values = [b"%09d" % number + bytes(1000) for number in range(RECORDS)]
-    async with Cluster(world.bootstrap) as client, IdempotentProducer(client) as producer:
+    async with ClusterClient(world.bootstrap) as client, IdempotentProducer(client) as producer:
         for start in range(0, RECORDS, AT_ONCE):
             chunk = values[start : start + AT_ONCE]
             await asyncio.gather(*[await producer.send(topic, value, partition=0) for value in chunk])

@@ -6,7 +6,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.group_traffic import HeartbeatRequest
 from kafkawire.protocol.groups.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.testing.observer import Observer
 
 pytestmark = pytest.mark.xdist_group("kit")
@@ -21,7 +21,7 @@ HEARTBEATS = {
 
 async def test_an_isolated_coordinator_sends_members_away(kafka) -> None:
     coordinator = kafka.coordinator("g")
-    async with Cluster(kafka.bootstrap_servers) as client:
+    async with ClusterClient(kafka.bootstrap_servers) as client:
         await client.refresh()
 
         async def refuses_both_protocols() -> bool:

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import ClusterPlan, LocalCluster, plan_cluster
 from kraft.processes import StartError
@@ -32,7 +32,7 @@ SETTINGS = {"min.insync.replicas": "2", "default.replication.factor": "2"}
 
 async def in_sync(plan: ClusterPlan) -> None:
     """Wait until every follower has fetched from the leader of its own cluster."""
-    async with Cluster(plan.bootstrap) as client:
+    async with ClusterClient(plan.bootstrap) as client:
         await Observer(client, TIMEOUT).until_in_sync()
 
 
@@ -51,14 +51,14 @@ async def back_up(nodes: LocalCluster, target: Path, topic: str) -> None:
 
 async def write(bootstrap: str, topic: str, values: Sequence[bytes]) -> None:
     """Write with a new producer, and thus a new producer id."""
-    async with Cluster(bootstrap) as client, IdempotentProducer(client) as producer:
+    async with ClusterClient(bootstrap) as client, IdempotentProducer(client) as producer:
         deliveries = [await producer.send(topic, value, partition=0) for value in values]
         async with asyncio.timeout(40):
             await asyncio.gather(*deliveries)
 
 
 async def create(plan: ClusterPlan, topic: str, **configs: str) -> None:
-    async with Cluster(plan.bootstrap) as client:
+    async with ClusterClient(plan.bootstrap) as client:
         await Admin(client).create_topic(topic, partitions=1, replication_factor=2, configs=configs)
 
 

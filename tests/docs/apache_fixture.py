@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.testing.observer import Observer
 from kraft.testing.real.cleaning import clean
 from kraft.testing.real.cluster import TopicName
@@ -42,7 +42,7 @@ class ApacheCluster:
 
     def _run(self, work: Callable[[Observer], Awaitable[None]]) -> None:
         async def connected() -> None:
-            async with Cluster(self.bootstrap_servers) as client:
+            async with ClusterClient(self.bootstrap_servers) as client:
                 observer = Observer(client, 60)
                 await observer.until(lambda: observer.all_report_in_sync([1]))
                 await work(observer)

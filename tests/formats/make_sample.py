@@ -19,7 +19,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import LocalCluster, plan_cluster
 from kraft.testing.observer import Observer
 from tests.formats import sample_cluster, stored_state
@@ -27,7 +27,7 @@ from tests.formats import sample_cluster, stored_state
 
 async def _wait_for_one_broker(bootstrap: str) -> None:
     """Wait until only broker 1 is in sync, so that the killed broker cannot be elected."""
-    async with Cluster(bootstrap) as client:
+    async with ClusterClient(bootstrap) as client:
         observer = Observer(client, 30)
 
         async def alone() -> bool:
@@ -44,7 +44,7 @@ async def _restore_older_controller(cluster: LocalCluster) -> None:
     await cluster.stop()
     shutil.copytree(controller, copy)
     await cluster.start()
-    async with Cluster(plan.bootstrap) as client:
+    async with ClusterClient(plan.bootstrap) as client:
         await Admin(client).create_topic("stray", partitions=1, replication_factor=3)
     await cluster.stop()
     shutil.rmtree(controller)
@@ -60,7 +60,7 @@ async def _make(archive: Path) -> None:
         plan = replace(plan, nodes=plan.nodes[:-1])
         async with LocalCluster(plan, sample_cluster.NODE_SETTINGS, secret=cluster.secret) as cluster:
             await cluster.start()
-            async with Cluster(plan.bootstrap) as client:
+            async with ClusterClient(plan.bootstrap) as client:
                 await sample_cluster.unregister(client, 3)
             await asyncio.to_thread(sample_cluster.fill, plan.bootstrap)
             await sample_cluster.fill_by_requests(plan.bootstrap)

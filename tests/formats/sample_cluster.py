@@ -33,7 +33,7 @@ from confluent_kafka.admin import (
 
 from kafkawire.apis import ApiKey
 from kafkawire.messages import request_class
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 
 NODE_SETTINGS = {
     "log.index.interval.bytes": "200",
@@ -190,7 +190,7 @@ def _consume(bootstrap: str, group: str, protocol: str) -> None:
 
 async def fill_by_requests(bootstrap: str) -> None:
     """Set client quotas and a cluster-wide broker default, for which librdkafka has no call."""
-    async with Cluster(bootstrap) as cluster:
+    async with ClusterClient(bootstrap) as cluster:
         request = request_class(ApiKey.ALTER_CLIENT_QUOTAS)
         entity = request.EntryData.EntityData(entity_type="user", entity_name="alice")
         rate = request.EntryData.OpData(key="producer_byte_rate", value=12345.0, remove=False)
@@ -212,7 +212,7 @@ async def fill_by_requests(bootstrap: str) -> None:
 async def describe_quotas(bootstrap: str) -> dict[str, float]:
     """Client quotas by the name of the user."""
     request = request_class(ApiKey.DESCRIBE_CLIENT_QUOTAS)
-    async with Cluster(bootstrap) as cluster:
+    async with ClusterClient(bootstrap) as cluster:
         response = await cluster.call_any(ApiKey.DESCRIBE_CLIENT_QUOTAS, request(components=[], strict=False))
     return {
         f"{each.entity[0].entity_type} {each.entity[0].entity_name} {value.key}": value.value
@@ -344,7 +344,7 @@ def count_by_topic(description: dict[str, Any]) -> dict[str, int]:
     return dict(counts)
 
 
-async def unregister(client: Cluster, broker_id: int) -> None:
+async def unregister(client: ClusterClient, broker_id: int) -> None:
     """Remove a broker from the cluster."""
     request = request_class(ApiKey.UNREGISTER_BROKER)(broker_id=broker_id)
     assert (await client.call_any(ApiKey.UNREGISTER_BROKER, request)).error_code == 0

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.local_cluster import ClusterPlan, NodePlan
 from kraft.operations.records.copying.journal import CopyJournal, copy_id, translate_offset
 from kraft.operations.records.json_lines import parse_line
@@ -22,7 +22,7 @@ from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
 
 SAMPLE = Path(__file__).with_name("copy-journal-1.jsonl")
-TOPICS = [Topic(name, False, (), topic_id=name.encode() * 16) for name in "ab"]
+TOPICS = [CachedTopic(name, False, (), topic_id=name.encode() * 16) for name in "ab"]
 WHOLE = RecordQuery("a")
 FILTERED = RecordQuery(
     "a",

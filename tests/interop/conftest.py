@@ -10,7 +10,7 @@ import pytest
 
 from interop.targets import SETTINGS
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import LocalCluster, plan_cluster
 
 
@@ -39,7 +39,7 @@ def make_topic(bootstrap: str) -> Callable[[int], str]:
 
     def create(partitions: int) -> str:
         async def ask(name: str) -> None:
-            async with Cluster(bootstrap) as cluster:
+            async with ClusterClient(bootstrap) as cluster:
                 await Admin(cluster).create_topic(name, partitions=partitions, replication_factor=1)
 
         name = f"interop-{next(_names)}"

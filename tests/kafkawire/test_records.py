@@ -23,8 +23,8 @@ from kafkawire.records import (
     BatchHeader,
     ControlRecord,
     ControlType,
+    DecodedRecord,
     NewRecord,
-    Record,
     build_batch,
     build_control_batch,
     check_crc,
@@ -209,7 +209,7 @@ def test_control_batch_says_how_the_transaction_ended(kafka_python: Any, kind: C
 )
 def test_control_record_of_another_kind_is_invalid(key: bytes | None, value: bytes | None) -> None:
     with pytest.raises(KafkaError) as caught:
-        parse_control_record(Record(0, 0, key, value, []))
+        parse_control_record(DecodedRecord(0, 0, key, value, []))
     assert caught.value.code is ErrorCode.INVALID_RECORD
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import plan_cluster
 from tests.metrics.scraping import SETTINGS, ScrapedCluster
 from tests.own_nodes import OwnNodes
 
 
 class OwnCluster(ScrapedCluster):
-    def __init__(self, nodes: OwnNodes, client: Cluster) -> None:
+    def __init__(self, nodes: OwnNodes, client: ClusterClient) -> None:
         super().__init__(nodes.plan, client)
         self.nodes = nodes
         self._plans = {node.node_id: node for node in nodes.plan.nodes}
@@ -38,6 +38,6 @@ async def start(tmp_path: Path):
             keys = {key.replace("_", "."): value for key, value in settings.items()}
             nodes = OwnNodes(plan_cluster(controllers, brokers, tmp_path), stack, tmp_path, SETTINGS | keys)
             await nodes.start(nodes.plan.nodes)
-            return OwnCluster(nodes, await stack.enter_async_context(Cluster(nodes.plan.bootstrap)))
+            return OwnCluster(nodes, await stack.enter_async_context(ClusterClient(nodes.plan.bootstrap)))
 
         yield started

@@ -17,7 +17,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import build_batch
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.local_cluster import HOST, ClusterPlan
 from metadata.records import ConfigResourceType
@@ -56,7 +56,7 @@ class Samples:
 class ScrapedCluster:
     """A cluster with a client. `urls` has the `/metrics` of each node to scrape."""
 
-    def __init__(self, plan: ClusterPlan, client: Cluster) -> None:
+    def __init__(self, plan: ClusterPlan, client: ClusterClient) -> None:
         self.plan = plan
         self.client = client
         self.urls = {node.node_id: f"http://{HOST}:{node.node_port}/metrics" for node in plan.nodes}

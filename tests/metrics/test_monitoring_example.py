@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 import yaml
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import HOST, ClusterPlan, LocalCluster, plan_cluster
 from kraft.processes import reserve_port
 from tests.admin.support import until
@@ -83,7 +83,7 @@ async def test_every_query_has_data_and_a_killed_broker_raises_alerts(tmp_path: 
     plan = plan_cluster(1, 2, tmp_path)
     async with LocalCluster(plan, SETTINGS) as nodes, prometheus(plan) as query:
         await nodes.start()
-        async with Cluster(plan.bootstrap) as client:
+        async with ClusterClient(plan.bootstrap) as client:
             cluster = ScrapedCluster(plan, client)
             await cluster.create("orders", [1, 2], min_insync_replicas=2)
             await cluster.create("lonely", [2])

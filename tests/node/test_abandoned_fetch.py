@@ -16,7 +16,7 @@ from kafkawire.frequent.fetch_client import encode_fetch_request
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from replication.partition import LocalReplica
 
 TOPIC = "waited-for"
@@ -24,7 +24,7 @@ TOPIC = "waited-for"
 
 async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int], Awaitable[Any]]) -> None:
     nodes = await start_nodes(1, 1)
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
         (partition,) = (
             each for each in gc.get_objects() if isinstance(each, LocalReplica) and each.topic == TOPIC
@@ -56,7 +56,7 @@ async def test_an_append_makes_a_waiting_fetch_read_one_partition(
     wanted = [FetchPartition("wide", index, -1, 0, -1, -1, 1000) for index in range(count)]
     batch = build_batch([(0, None, b"value")])
     fetch = FetchRequest(-1, 60_000, count * len(batch), 1 << 20, 0, 0, -1, wanted, [], "")
-    async with Cluster(nodes.plan.bootstrap) as client, asyncio.timeout(60):
+    async with ClusterClient(nodes.plan.bootstrap) as client, asyncio.timeout(60):
         await Admin(client).create_topic("wide", partitions=count, replication_factor=1)
         await client.refresh(["wide"])
         reader, writer = await asyncio.open_connection("127.0.0.1", nodes.plan.nodes[0].kafka_port)

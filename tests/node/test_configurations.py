@@ -20,7 +20,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import request_class
 from kraft.broker.peers.lifecycle import heartbeat_settings
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.config import Address
 from kraft.listening import advertised_problem
 from kraft.node import Node, NodeFailureError
@@ -82,7 +82,7 @@ class ConfiguredNodes:
         assert ready.done()
 
     async def brokers(self, port: int = 9092, host: str = "127.0.0.1") -> dict[int, tuple[str, int]]:
-        async with Cluster(f"{host}:{self.ports[port]}") as cluster:
+        async with ClusterClient(f"{host}:{self.ports[port]}") as cluster:
             listed = (await cluster.metadata([])).brokers
         written = {actual: port for port, actual in self.ports.items()}
         return {broker.node_id: (broker.host, written[broker.port]) for broker in listed}
@@ -298,5 +298,5 @@ async def test_a_group_works_with_small_segments_and_a_short_session(nodes: Conf
         response = await ask(port, key, 1, join)
         return None if response.error_code else response.heartbeat_interval_ms
 
-    async with Cluster(f"127.0.0.1:{port}") as cluster:
+    async with ClusterClient(f"127.0.0.1:{port}") as cluster:
         assert await Observer(cluster, timeout=30.0).until(interval_after_joining) == 2000

@@ -13,7 +13,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.testing.observer import Observer
 
 
@@ -44,7 +44,7 @@ async def test_a_reader_comes_first(start_nodes: Callable[[int, int], Awaitable[
     assert missing.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     made = await topic_of(port, name, create=True)
     assert (made.error_code, made.is_internal, len(made.partitions)) == (ErrorCode.NONE, True, 50)
-    async with Cluster(nodes.plan.bootstrap) as cluster:
+    async with ClusterClient(nodes.plan.bootstrap) as cluster:
         assert (await Admin(cluster).topic_configs(name))["cleanup.policy"] == "compact"
 
 
@@ -55,7 +55,7 @@ async def test_they_get_the_replicas_that_they_lacked_when_more_brokers_come(
     names = ("__consumer_offsets", "__transaction_state")
     nodes = await start_nodes(1, 3, later=2)
     first = nodes.plan.nodes[1]
-    async with Cluster(nodes.plan.bootstrap) as cluster:
+    async with ClusterClient(nodes.plan.bootstrap) as cluster:
         observer = Observer(cluster, timeout=30.0)
 
         async def min_isr() -> str | None:

@@ -10,7 +10,7 @@ from kafkawire.messages import request_class
 from kafkawire.records import build_batch
 from kraft.broker.disks.cluster_memory import METADATA_CHECKPOINT
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import LocalCluster, plan_cluster
 from logstore.config import LogConfig
 from logstore.disk.storage import LocalStorage
@@ -23,7 +23,7 @@ INVENTED = 2**63 - 1
 """An id that a client made up. No ids are left above it."""
 
 
-async def new_producer_id(client: Cluster) -> int:
+async def new_producer_id(client: ClusterClient) -> int:
     make = request_class(ApiKey.INIT_PRODUCER_ID)
     request = make(transactional_id=None, transaction_timeout_ms=1000, producer_id=-1, producer_epoch=-1)
     response = await client.call_any(ApiKey.INIT_PRODUCER_ID, request)
@@ -34,7 +34,7 @@ async def new_producer_id(client: Cluster) -> int:
 async def test_an_id_that_a_log_knows_is_not_given_out_again(tmp_path: Path) -> None:
     plan = plan_cluster(1, 1, tmp_path)
     data = tmp_path / plan.nodes[0].name
-    async with LocalCluster(plan) as nodes, Cluster(plan.bootstrap) as client:
+    async with LocalCluster(plan) as nodes, ClusterClient(plan.bootstrap) as client:
         await nodes.start()
         await Admin(client).create_topic("t", partitions=1)
         assert await new_producer_id(client) < KNOWN

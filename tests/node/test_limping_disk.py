@@ -15,7 +15,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.broker.broker import STALL_BOUND, STALL_REST
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 
 TOPIC = "limping"
 STALL = STALL_BOUND + 2.0
@@ -24,7 +24,7 @@ STALL = STALL_BOUND + 2.0
 Start = Callable[[int, int], Awaitable[Any]]
 
 
-async def produce(client: Cluster, broker: int) -> ErrorCode:
+async def produce(client: ClusterClient, broker: int) -> ErrorCode:
     batch = build_batch([(0, None, b"value")])
     request = ProduceRequest(None, -1, 5000, [ProducePartition(TOPIC, 0, memoryview(batch))])
     (result,) = (await client.call(broker, ApiKey.PRODUCE, request, 10.0)).results
@@ -42,7 +42,7 @@ async def until_led_by_another(admin: Admin, leader: int) -> int:
 
 async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> None:
     nodes = await start_nodes(1, 2)
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=2)
         await client.refresh([TOPIC])
@@ -69,7 +69,7 @@ async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> 
 
 async def test_a_broker_that_is_alone_goes_on(start_nodes: Start) -> None:
     nodes = await start_nodes(1, 1)
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic(TOPIC, partitions=1, replication_factor=1)
         await client.refresh([TOPIC])

@@ -15,7 +15,7 @@ from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import Consumer, TopicPartition
 from kraft.local_cluster import LocalCluster, plan_cluster
@@ -31,7 +31,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[LocalCluster]:
         yield cluster
 
 
-async def produce(client: Cluster, number: int) -> ErrorCode | None:
+async def produce(client: ClusterClient, number: int) -> ErrorCode | None:
     """Produce one batch of 1,000 bytes; None if the connection was lost."""
     batch = build_batch([(0, b"%d" % number, bytes(1000))])
     request = ProduceRequest(None, -1, 5000, [ProducePartition(TOPIC, 0, memoryview(batch))])
@@ -44,7 +44,7 @@ async def produce(client: Cluster, number: int) -> ErrorCode | None:
 
 async def test_nothing_acknowledged_is_lost_when_the_disk_is_full(nodes: LocalCluster) -> None:
     process = nodes.processes[1]
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
         await client.refresh([TOPIC])
         acknowledged = 0
@@ -64,7 +64,7 @@ async def test_nothing_acknowledged_is_lost_when_the_disk_is_full(nodes: LocalCl
     assert "File too large" in line
 
     await process.start()
-    async with Cluster(nodes.plan.bootstrap) as client, Consumer(client) as consumer:
+    async with ClusterClient(nodes.plan.bootstrap) as client, Consumer(client) as consumer:
         partition = TopicPartition(TOPIC, 0)
         consumer.assign({partition: 0})
         await client.refresh([TOPIC])

@@ -16,7 +16,7 @@ from typing import TypeVar
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import Consumer, TopicPartition
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import LocalCluster, plan_cluster
@@ -65,7 +65,7 @@ async def with_a_node(directory: Path, work: Callable[[str], Awaitable[T]]) -> T
 
 
 async def store(bootstrap: str) -> None:
-    async with Cluster(bootstrap) as client, IdempotentProducer(client) as producer:
+    async with ClusterClient(bootstrap) as client, IdempotentProducer(client) as producer:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
         for value in VALUES:
             await producer.send(TOPIC, value, partition=0)
@@ -86,7 +86,7 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 async def stored(bootstrap: str) -> list[bytes | None]:
     found: list[bytes | None] = []
-    async with Cluster(bootstrap) as client, Consumer(client) as consumer:
+    async with ClusterClient(bootstrap) as client, Consumer(client) as consumer:
         await client.refresh([TOPIC])
         consumer.assign({TopicPartition(TOPIC, 0): 0})
         while len(found) < len(VALUES):

@@ -15,7 +15,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
 from kraft.client.admin import Admin
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.local_cluster import LocalCluster, plan_cluster
 
 TIMEOUT = 30.0
@@ -88,7 +88,7 @@ async def test_a_broker_waits_for_a_quorum(nodes: LocalCluster) -> None:
 async def test_a_quorum_that_is_lost_changes_nothing_and_serves_what_there_is(nodes: LocalCluster) -> None:
     broker, first, second = (nodes.processes[each] for each in (1, 101, 102))
     await asyncio.gather(broker.start(), first.start(), second.start())
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)
         await admin.create_topic("there", partitions=1, replication_factor=1)
         await client.refresh(["there"])
@@ -112,7 +112,7 @@ async def test_a_quorum_that_is_lost_changes_nothing_and_serves_what_there_is(no
         assert "Traceback" not in process.log_path.read_text()
 
 
-async def produce(client: Cluster, value: bytes) -> int:
+async def produce(client: ClusterClient, value: bytes) -> int:
     """Produce a record to the existing topic and return its offset."""
     batch = memoryview(build_batch([(0, None, value)]))
     request = ProduceRequest(None, -1, 5000, [ProducePartition("there", 0, batch)])

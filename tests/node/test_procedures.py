@@ -14,7 +14,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kafkawire.records import headers
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import HOST, plan_cluster
 from kraft.processes import reserve_port
@@ -25,7 +25,7 @@ from tests.own_nodes import OwnNodes
 TIMEOUT = 30.0
 
 
-async def append(client: Cluster) -> int:
+async def append(client: ClusterClient) -> int:
     """The offset of a new record."""
     async with asyncio.timeout(TIMEOUT), IdempotentProducer(client) as producer:
         return await (await producer.send("t", b"value", partition=0))
@@ -34,7 +34,7 @@ async def append(client: Cluster) -> int:
 async def test_a_controller_moves_to_another_address(tmp_path: Path) -> None:
     plan = plan_cluster(3, 1, tmp_path)
     first, second, third, broker = plan.nodes
-    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+    async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
         await nodes.start(plan.nodes)
         await observer.admin.create_topic("t", partitions=1)
@@ -56,7 +56,7 @@ async def test_a_controller_moves_to_another_address(tmp_path: Path) -> None:
 async def test_a_removed_broker_stays_out_until_it_is_asked_in(tmp_path: Path, caplog) -> None:
     plan = plan_cluster(1, 2, tmp_path)
     controller, staying, leaving = plan.nodes
-    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+    async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         nodes, observer = OwnNodes(plan, stack, tmp_path), Observer(client, TIMEOUT)
         await nodes.start([controller, leaving])
         await observer.admin.create_topic("t", partitions=1)
@@ -90,7 +90,7 @@ async def test_leader_epochs_rise_in_the_log_of_a_broker_that_starts_late(tmp_pa
     controller, late, early = plan.nodes
     metadata, copy = tmp_path / controller.name, tmp_path / "copy"
     for offset in range(3):
-        async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+        async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
             await OwnNodes(plan, stack, tmp_path).start([controller, late])
             if offset == 0:
                 await Admin(client).create_topic("t", partitions=1)
@@ -101,7 +101,7 @@ async def test_leader_epochs_rise_in_the_log_of_a_broker_that_starts_late(tmp_pa
     copy.rename(metadata)
     assert "metadata.restored" not in caplog.text
 
-    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+    async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         nodes = OwnNodes(plan, stack, tmp_path)
         await nodes.start([controller])
         for _ in range(6):  # each start adds records to the metadata log

@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.readiness import NodeAddresses, ready_line
 
@@ -47,7 +47,7 @@ async def test_routes_and_their_fields(tmp_path: Path) -> None:
     url = f"http://{HOST}:{plan.nodes[0].node_port}"
     async with (
         LocalCluster(plan) as nodes,
-        Cluster(plan.bootstrap) as client,
+        ClusterClient(plan.bootstrap) as client,
         aiohttp.ClientSession(url) as http,
     ):
         await nodes.start()

@@ -21,7 +21,7 @@ from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import ControlType, build_batch
 from kraft.broker.coordination.transaction_markers import MarkerWriter
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 
 ID = "who-repeats"
 
@@ -29,7 +29,7 @@ ID = "who-repeats"
 class Client:
     """A transactional producer of version 2 on a cluster of one node."""
 
-    def __init__(self, cluster: Cluster, topic: str) -> None:
+    def __init__(self, cluster: ClusterClient, topic: str) -> None:
         self.cluster = cluster
         self.topic = topic
         self.producer = TransactionOwner(-1, -1)
@@ -83,7 +83,7 @@ async def test_it_does_not_end_the_next_transaction(
 ) -> None:
     topic = f"marked-{kind.name}"
     nodes = await start_nodes(1, 1)
-    async with Cluster(nodes.plan.bootstrap) as cluster:
+    async with ClusterClient(nodes.plan.bootstrap) as cluster:
         await Admin(cluster).create_topic(topic, partitions=1, replication_factor=1)
         await cluster.refresh([topic])
         client = Client(cluster, topic)

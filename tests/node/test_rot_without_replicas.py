@@ -14,7 +14,7 @@ from kafkawire.fetch import FetchPartition, FetchRequest
 from kafkawire.frequent.fetch_client import decode_fetch_response, encode_fetch_request
 from kafkawire.records import headers
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from replication.partition import LocalReplica
 
@@ -42,7 +42,7 @@ async def test_the_batches_around_it_are_served(
 ) -> None:
     nodes = await start_nodes(1, 1)
     port = nodes.plan.nodes[0].kafka_port
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
         async with IdempotentProducer(client) as producer:
             for number in range(4):

@@ -153,7 +153,7 @@ BUGS = {
         "kraft.broker.network.outgoing:Outgoing.write",
         "extend(segments)",
         "extend(each if isinstance(each, bytes) else each.bytes() for each in segments)",
-        "broker/network/test_unread_answers.py",
+        "broker/network/test_unread_responses.py",
         "test_small_pieces_stay_in_their_files",
     ),
     "work-for-closed-clients": PlantedEdit(

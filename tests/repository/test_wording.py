@@ -1,4 +1,4 @@
-"""Docstrings start with a name or a verb, class names mean one thing, and handlers have typed messages."""
+"""Docstrings start with a name or a verb, type names mean one thing, and handlers have typed messages."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import ast
 import re
 from collections import defaultdict
 
+import kraft.sync
 from tests.repository.test_tidy import PACKAGES, functions, parsed, sources
 
+TYPE_NAME = re.compile(r"[A-Z]\w*[a-z]")
 RIDDLE = re.compile(r"\s*(What|Who|Whom|Whose|How|Where|Which|Whoever|Whatever|See the module)\b")
 
 
@@ -21,14 +23,29 @@ def test_no_docstring_starts_with_a_question_word() -> None:
     assert not riddles, "start with the thing's name or a verb:\n" + "\n".join(riddles)
 
 
-def test_no_two_classes_of_the_product_share_a_name() -> None:
-    """Declared messages are exempt: the hand-written form of a message has Kafka's name too."""
+def type_names(path):
+    """The public classes and type aliases of a module, without deprecated aliases."""
+    lines = path.read_text(encoding="utf-8").split("\n")
+    for node in parsed(path).body:
+        match node:
+            case ast.Assign(value=ast.Call(ast.Name("TypeVar" | "ParamSpec"))):
+                pass
+            case ast.ClassDef(name) if not name.startswith("_"):
+                yield name
+            case ast.Assign([ast.Name(name)]) | ast.AnnAssign(ast.Name(name)):
+                if TYPE_NAME.match(name) and not lines[node.lineno - 1].endswith("# deprecated"):
+                    yield name
+
+
+def test_no_two_types_of_the_product_share_a_name() -> None:
+    """A hand-written message has the name of its declaration, and `kraft.sync` repeats the SDK's names."""
     homes = defaultdict(list)
-    for name, path in sources(*PACKAGES):
-        for node in parsed(path).body:
-            if isinstance(node, ast.ClassDef) and not name.startswith("kafkawire/protocol/"):
-                homes[node.name].append(name)
-    assert {name: files for name, files in homes.items() if len(files) > 1 and name[0] != "_"} == {}
+    for file, path in sources(*PACKAGES):
+        for name in type_names(path):
+            is_twin = file.startswith("kraft/sync/") and name in kraft.sync.__all__
+            if not is_twin and not file.startswith("kafkawire/protocol/"):
+                homes[name].append(file)
+    assert {name: files for name, files in homes.items() if len(files) > 1} == {}
 
 
 def test_no_handler_has_any_in_a_signature() -> None:

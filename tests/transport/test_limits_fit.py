@@ -18,10 +18,10 @@ from kafkawire.produce import MAX_PARTITIONS as MAX_PRODUCED
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.protocol.topics.create_topics import CreateTopicsRequest
 from kafkawire.records import build_batch
-from kraft.broker.peers.replica_fetch_answers import FetchServer
+from kraft.broker.peers.replica_fetch_replies import FetchServer
 from kraft.broker.peers.replica_fetches import FETCH
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.clock import SystemClock
 from kraft.controller.endpoints import FEED_ITEM
 from kraft.local_cluster import plan_cluster
@@ -133,14 +133,14 @@ def fetch_of(partitions: int) -> FetchRequest:
 
 
 @asynccontextmanager
-async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterator[tuple[Cluster, int]]:
+async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterator[tuple[ClusterClient, int]]:
     """A client of a cluster with the replicated topic t, and the topic's leader."""
     # All nodes share this event loop with the client, whose large requests hold it.
     settings = settings | {"broker.session.timeout.ms": "60000"}
     async with AsyncExitStack() as stack:
         nodes = OwnNodes(plan_cluster(1, 2, directory), stack, directory, settings)
         await nodes.start(nodes.plan.nodes)
-        async with Cluster(nodes.plan.bootstrap) as client:
+        async with ClusterClient(nodes.plan.bootstrap) as client:
             await Admin(client).create_topic("t", partitions=1, replication_factor=2)
             leader = (await client.leader("t", 0)).node_id
             async with asyncio.timeout(PATIENCE):

@@ -17,7 +17,7 @@ from kafkawire.protocol.topics.alter_partition_reassignments import (
 from kafkawire.protocol.topics.create_partitions import CreatePartitionsRequest
 from kafkawire.protocol.topics.elect_leaders import ElectLeadersRequest
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 
 REPLICAS = 3
@@ -41,7 +41,7 @@ async def create_topic(admin: Admin, topic: str, partitions: int) -> None:
 class Founder(SimulatedClient):
     """Creates the topics that all clients use."""
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         around = self.surroundings
         for topic in (around.topic, around.copies):
             await create_topic(Admin(cluster), topic, around.partitions)
@@ -54,7 +54,7 @@ class Administrator(SimulatedClient):
         super().__init__(surroundings, number)
         self.every: dict[str, float] = {}
         self._topics = 0
-        self._actions: dict[str, Callable[[Cluster], Awaitable[Any]]] = {
+        self._actions: dict[str, Callable[[ClusterClient], Awaitable[Any]]] = {
             "add-topic": self._add_topic,
             "add-partitions": self._add_partitions,
             "configure": self._configure,
@@ -62,7 +62,7 @@ class Administrator(SimulatedClient):
             "reassign": self._reassign,
         }
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         due = {kind: self._next(mean) for kind, mean in self.every.items() if kind in self._actions}
         while due and not self.stopping.is_set():
             kind = min(due, key=lambda each: due[each])
@@ -78,13 +78,13 @@ class Administrator(SimulatedClient):
     def _next(self, mean: float) -> float:
         return self.now + self.rng.expovariate(1.0 / mean)
 
-    async def _add_topic(self, cluster: Cluster) -> None:
+    async def _add_topic(self, cluster: ClusterClient) -> None:
         self._topics += 1
         await Admin(cluster).create_topic(
             f"more-{self._topics}", partitions=self.rng.randint(1, 2), replication_factor=REPLICAS
         )
 
-    async def _add_partitions(self, cluster: Cluster) -> None:
+    async def _add_partitions(self, cluster: ClusterClient) -> None:
         topic = self._some_topic()
         topics = [
             CreatePartitionsRequest.CreatePartitionsTopic(
@@ -94,7 +94,7 @@ class Administrator(SimulatedClient):
         request = CreatePartitionsRequest(topics=topics, timeout_ms=3000, validate_only=False)
         await cluster.call_any(ApiKey.CREATE_PARTITIONS, request)
 
-    async def _configure(self, cluster: Cluster) -> None:
+    async def _configure(self, cluster: ClusterClient) -> None:
         name, values = self.rng.choice(CONFIGS)
         resource_class = IncrementalAlterConfigsRequest.AlterConfigsResource
         config = resource_class.AlterableConfig(name=name, config_operation=0, value=self.rng.choice(values))
@@ -104,11 +104,11 @@ class Administrator(SimulatedClient):
             IncrementalAlterConfigsRequest(resources=[resource], validate_only=False),
         )
 
-    async def _elect(self, cluster: Cluster) -> None:
+    async def _elect(self, cluster: ClusterClient) -> None:
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=3000)
         await cluster.call_any(ApiKey.ELECT_LEADERS, request)
 
-    async def _reassign(self, cluster: Cluster) -> None:
+    async def _reassign(self, cluster: ClusterClient) -> None:
         topic_class = AlterPartitionReassignmentsRequest.ReassignableTopic
         brokers = list(self.surroundings.bootstrap)
         replicas = self.rng.sample(brokers, min(REPLICAS, len(brokers)))

@@ -28,7 +28,7 @@ from chaos.judge.history import (
 )
 from chaos.simulation.virtual_time import EPOCH_MS
 from kafkawire.errors import KafkaError
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import Connection
 from kraft.client.consuming.consumer import LATEST, Consumer, ConsumerOptions, Fetched, TopicPartition
 from kraft.client.errors import AbortableTransactionError, FatalTransactionError
@@ -120,16 +120,16 @@ class SimulatedClient:
         async with self.cluster() as cluster:
             await self.work(cluster)
 
-    def cluster(self) -> Cluster:
+    def cluster(self) -> ClusterClient:
         """The cluster as this client sees it."""
-        return Cluster(self.addresses, ClusterOptions(client_id=self.name), self.dial)
+        return ClusterClient(self.addresses, ClusterOptions(client_id=self.name), self.dial)
 
     @property
     def addresses(self) -> str:
         """The bootstrap addresses."""
         return ",".join(f"{host(each)}:{KAFKA_PORT}" for each in self.surroundings.bootstrap)
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         """Run the client's workload."""
         raise NotImplementedError
 
@@ -180,7 +180,7 @@ class Writer(SimulatedClient):
         super().__init__(surroundings, number)
         self._waiting: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
             options = ProducerOptions(batch_size=self.rng.choice(BATCH_SIZES))
             producer = IdempotentProducer(
@@ -224,7 +224,7 @@ class Writer(SimulatedClient):
 class LastWriter(Writer):
     """Writes to every partition after all faults are healed. A rejected record fails the history."""
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         async with IdempotentProducer(
             cluster, on_acknowledged=self._acknowledged, clock_ms=self.now_ms
         ) as producer:
@@ -243,7 +243,7 @@ class SimulatedReader(SimulatedClient):
         self.topic = surroundings.topic
         self._assignment = -1
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         partitions = [TopicPartition(self.topic, index) for index in range(self.surroundings.partitions)]
         options = ConsumerOptions(committed_only=self.committed_only, max_wait=FETCH_WAIT)
         async with Consumer(cluster, options) as consumer:
@@ -288,7 +288,7 @@ class LastReader(SimulatedReader):
         super().__init__(surroundings, number)
         self.topics: tuple[str, ...] = (surroundings.topic, surroundings.copies)
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         partitions = [
             TopicPartition(topic, index)
             for topic in self.topics

@@ -19,7 +19,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
 )
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType
 
@@ -38,7 +38,7 @@ LEAVES = 0.02
 """Probability that a member leaves after a heartbeat, explicitly or silently."""
 
 JOINING, LEAVING = 0, -1
-Place = tuple[UUID, int]
+AssignedPartition = tuple[UUID, int]
 
 
 class _Claim(NamedTuple):
@@ -50,7 +50,7 @@ class _Claim(NamedTuple):
 class ConsumerProtocolMember(SimulatedClient):
     """A KIP-848 group member that checks session expiry and exclusive partition ownership."""
 
-    owners: dict[Place, _Claim]
+    owners: dict[AssignedPartition, _Claim]
     """The last owner's claim on each partition; shared by all members of a history."""
 
     def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
@@ -59,11 +59,11 @@ class ConsumerProtocolMember(SimulatedClient):
         self._lives = 0
         self._member_id = ""
         self._epoch = JOINING
-        self._owned: Set[Place] = frozenset()
+        self._owned: Set[AssignedPartition] = frozenset()
         self._heard: float | None = None
         """Time of the last heartbeat that the coordinator received in time and answered."""
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, GROUP)
         self._join_anew()
         while not self.stopping.is_set():
@@ -153,13 +153,13 @@ class ConsumerProtocolMember(SimulatedClient):
         for place in self._owned:
             self._claim(place, _Claim(self._member_id, asked + SESSION))
 
-    def _claim(self, place: Place, claim: _Claim) -> None:
+    def _claim(self, place: AssignedPartition, claim: _Claim) -> None:
         other = self.owners.get(place)
         if other is not None and other.member_id != claim.member_id and other.until > self.now:
             raise ViolationError(f"{claim.member_id} was given {place[1]}, which {other.member_id} has")
         self.owners[place] = claim
 
-    def _give_up(self, places: Set[Place]) -> None:
+    def _give_up(self, places: Set[AssignedPartition]) -> None:
         for place in places:
             if self.owners.get(place, _Claim("", 0.0)).member_id == self._member_id:
                 del self.owners[place]

@@ -16,7 +16,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import TopicPartition
 from kraft.client.consuming.group_consumer import GroupConsumer
@@ -37,7 +37,7 @@ class Disbander(SimulatedClient):
         self.deleted: list[str] = []
         self._groups = 0
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
             await self.sleep_until(self.now + self.rng.expovariate(1.0 / EVERY))
             self._groups += 1
@@ -46,7 +46,7 @@ class Disbander(SimulatedClient):
             except (KafkaError, *CONNECTION_FAILURES):
                 continue
 
-    async def _found_and_delete(self, cluster: Cluster, group: str) -> None:
+    async def _found_and_delete(self, cluster: ClusterClient, group: str) -> None:
         """Raises KafkaError or CONNECTION_FAILURES if the group's state is unknown."""
         around = self.surroundings
         offsets = {
@@ -86,7 +86,7 @@ class LastWitness(SimulatedClient):
         super().__init__(surroundings, number)
         self._groups = groups
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         around = self.surroundings
         partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
         for group in self._groups:
@@ -108,7 +108,7 @@ async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[Top
 
 
 async def committed(
-    cluster: Cluster, group: str, partitions: list[TopicPartition]
+    cluster: ClusterClient, group: str, partitions: list[TopicPartition]
 ) -> dict[TopicPartition, int]:
     """Fetch the group's committed offsets, omitting partitions that have none. Raises KafkaError."""
     consumer = GroupConsumer(cluster, [], GroupOptions(group, commit_timeout=PATIENCE))

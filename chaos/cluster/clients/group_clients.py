@@ -18,7 +18,7 @@ from chaos.judge.history import (
     encode_value,
 )
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import EARLIEST, Fetched, TopicPartition
 from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.group_consumer import GroupConsumer
@@ -50,7 +50,7 @@ class GroupClient(SimulatedClient):
         super().__init__(surroundings, number)
         self.assignment = -1
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
             options = GroupOptions(
                 self.group,
@@ -76,7 +76,7 @@ class GroupClient(SimulatedClient):
             finally:
                 await consumer.close(leave=self.rng.random() < 0.5)
 
-    async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:
+    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
         """Work as a member until the client stops or leaves. After a KafkaError the client rejoins."""
         raise NotImplementedError
 
@@ -108,7 +108,7 @@ class GroupClient(SimulatedClient):
 class SimulatedMember(GroupClient):
     """Consumes in a group and commits its position."""
 
-    async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:  # noqa: ARG002
+    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:  # noqa: ARG002
         asked = self.assignment
         while self.goes_on():
             await self.pause(1.0)
@@ -147,7 +147,7 @@ class Copier(GroupClient):
         rivals = surroundings.chance(COPIERS).random() < RIVALRIES
         self._transactional_id = COPIERS if rivals else self.name
 
-    async def belong(self, cluster: Cluster, consumer: GroupConsumer) -> None:
+    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
         producer = TransactionalProducer(
             cluster,
             self._transactional_id,
@@ -242,7 +242,7 @@ class ZombieCopier(Copier):
 class Inquirer(GroupClient):
     """Fetches the groups' committed offsets at the end of a history."""
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         around = self.surroundings
         partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
         for group in (READERS, COPIERS):

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kafkawire.apis import ApiKey
-from kraft.client.cluster import Cluster, ClusterOptions, Leader
+from kraft.client.cluster import ClusterClient, ClusterOptions, Leader
 from kraft.client.connections import Connection, Dial, DisconnectedError
 
 BY_ID = {ApiKey.PRODUCE: 13, ApiKey.FETCH: 13}
@@ -31,7 +31,7 @@ class Incarnation(NamedTuple):
     partitions: int
 
 
-class IncarnationCluster(Cluster):
+class IncarnationCluster(ClusterClient):
     """A client's view of the cluster, limited to one incarnation under its alias."""
 
     def __init__(
@@ -41,12 +41,12 @@ class IncarnationCluster(Cluster):
         self._incarnation = incarnation
 
     async def refresh(self, topics: Iterable[str] = ()) -> None:
-        """See `Cluster`."""
+        """See `ClusterClient`."""
         del topics  # there is only one topic
         await super().refresh([self._incarnation.topic])
 
     def known_leader(self, topic: str, partition: int) -> Leader | None:
-        """See `Cluster`. None while the latest metadata maps the name to another topic id."""
+        """See `ClusterClient`. None while the latest metadata maps the name to another topic id."""
         incarnation = self._incarnation
         assert topic == incarnation.alias
         known = self.topics.get(incarnation.topic)
@@ -55,12 +55,12 @@ class IncarnationCluster(Cluster):
         return super().known_leader(incarnation.topic, partition)
 
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
-        """See `Cluster`."""
+        """See `ClusterClient`."""
         connection = super().connected(node_id, purpose)
         return None if connection is None else _Interpreter(connection, self._incarnation)
 
     async def connection(self, node_id: int, purpose: str = "") -> Connection:
-        """See `Cluster`."""
+        """See `ClusterClient`."""
         return _Interpreter(await super().connection(node_id, purpose), self._incarnation)
 
 

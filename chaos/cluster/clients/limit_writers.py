@@ -10,7 +10,7 @@ from chaos.cluster.clients.disbanders import commit_once
 from chaos.replication.invariants import ViolationError
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
@@ -29,7 +29,7 @@ class LimitWriter(SimulatedClient):
     The replication invariants check that every replica gets these records.
     """
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         for _ in range(ROUNDS):
             await self.sleep_until(self.now + self.rng.uniform(0.0, 10.0))
             with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):  # a fault may fail any request
@@ -41,7 +41,7 @@ class LimitWriter(SimulatedClient):
                 with contextlib.closing(Coordinator(cluster, CoordinatorType.GROUP, GROUP)) as coordinator:
                     await commit_once(coordinator, GROUP, {TopicPartition(TOPIC, 0): 1})
 
-    async def _is_accepted(self, cluster: Cluster, size: int) -> bool:
+    async def _is_accepted(self, cluster: ClusterClient, size: int) -> bool:
         try:
             async with IdempotentProducer(cluster, clock_ms=self.now_ms) as producer:
                 await producer.send(TOPIC, b"v" * size, partition=0)

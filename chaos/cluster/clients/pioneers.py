@@ -13,7 +13,7 @@ from chaos.cluster.clients.clients import ClientSurroundings, LastReader, Simula
 from chaos.judge.history import Outcome, Sent, Settled, encode_value
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.errors import AbortableTransactionError
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
@@ -37,7 +37,7 @@ class Pioneer(SimulatedClient):
         self.before_creation: Callable[[], object] | None = None
         self._unsettled: list[int] = []
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
             await self.sleep_until(self.now + self.rng.expovariate(1.0 / EVERY))
             topic = f"young-{len(self.topics)}"
@@ -53,7 +53,7 @@ class Pioneer(SimulatedClient):
             except (KafkaError, *CONNECTION_FAILURES):
                 await self.pause(0.2)
 
-    def _producer(self, cluster: Cluster) -> TransactionalProducer:
+    def _producer(self, cluster: ClusterClient) -> TransactionalProducer:
         return TransactionalProducer(
             cluster,
             PIONEERS,

@@ -24,7 +24,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType
@@ -59,7 +59,7 @@ class Renewer(SimulatedClient):
         self._gone: set[bytes] = set()
         self._clients = 0
 
-    async def work(self, cluster: Cluster) -> None:
+    async def work(self, cluster: ClusterClient) -> None:
         while not self.stopping.is_set():
             self.living = await self._create(cluster)
             if self.living is None:
@@ -67,7 +67,7 @@ class Renewer(SimulatedClient):
             else:
                 await self._live(cluster, self.living)
 
-    async def _create(self, cluster: Cluster) -> Incarnation | None:
+    async def _create(self, cluster: ClusterClient) -> Incarnation | None:
         """Create the topic and return its current incarnation; None if unknown."""
         admin = Admin(cluster, PATIENCE)
         try:
@@ -83,7 +83,7 @@ class Renewer(SimulatedClient):
         alias = f"{TOPIC}@{len(self._gone)}"
         return Incarnation(alias, TOPIC, found.topic_id, len(found.partitions))
 
-    async def _live(self, cluster: Cluster, incarnation: Incarnation) -> None:
+    async def _live(self, cluster: ClusterClient, incarnation: Incarnation) -> None:
         """Use the incarnation until it is deleted or this client stops."""
         around = replace(self.surroundings, topic=incarnation.alias, partitions=incarnation.partitions)
         self._clients += 2
@@ -113,7 +113,7 @@ class Renewer(SimulatedClient):
                 if isinstance(outcome, Exception):
                     raise outcome
 
-    async def _commit(self, cluster: Cluster) -> None:
+    async def _commit(self, cluster: ClusterClient) -> None:
         """Commit offsets for a group that is unique to this incarnation."""
         group = f"settlers-{len(self._gone)}"
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, group)
@@ -125,7 +125,7 @@ class Renewer(SimulatedClient):
         finally:
             coordinator.close()
 
-    async def _delete(self, cluster: Cluster, incarnation: Incarnation) -> None:
+    async def _delete(self, cluster: ClusterClient, incarnation: Incarnation) -> None:
         """Delete by topic id, so that a late request cannot delete the next incarnation."""
         state = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(bytes=incarnation.topic_id))
         request = DeleteTopicsRequest(topics=[state], topic_names=[], timeout_ms=int(PATIENCE * 1000))
@@ -150,7 +150,7 @@ class LastReaderOfIncarnation(LastReader):
         self.topics = (incarnation.alias,)
         self._incarnation = incarnation
 
-    def cluster(self) -> Cluster:
+    def cluster(self) -> ClusterClient:
         """See `SimulatedClient`."""
         options = ClusterOptions(client_id=self.name)
         return IncarnationCluster(self.addresses, options, self.dial, self._incarnation)

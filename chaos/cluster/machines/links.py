@@ -13,7 +13,7 @@ from typing import Any, cast
 
 from yarl import URL
 
-from chaos.cluster.machines.streams import Address, StreamEnd, Streams
+from chaos.cluster.machines.streams import SocketAddress, StreamEnd, Streams
 from kraft.transport.client.client import Peer, PeerOptions
 from kraft.transport.client.connection import PeerConnection
 from kraft.transport.errors import PeerError, PeerUnavailable, ProtocolError
@@ -94,7 +94,7 @@ class SimulatedPeer(Peer):
         streams: Streams,
         introduction: ProvenIdentity,
         peer_id: int,
-        address: Address,
+        address: SocketAddress,
         on_up: Callable[[], None] | None = None,
         on_down: Callable[[], None] | None = None,
     ) -> None:

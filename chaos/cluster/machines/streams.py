@@ -15,7 +15,7 @@ from chaos.cluster.machines.loops import Life, ProcessLoop, World, current_proce
 from chaos.simulation.network import NetworkConditions
 from chaos.simulation.virtual_time import Randomness
 
-Address = tuple[str, int]
+SocketAddress = tuple[str, int]
 Accept = Callable[["StreamEnd", Any], None]
 """Takes the server's end of a new connection and the client's first message."""
 PACKET = 1400
@@ -133,7 +133,7 @@ class Streams:
     on_arrival: Callable[[int, bytes], None] = lambda *_: None
     rates: dict[int, float] = field(default_factory=dict)
     """Bytes per second on each connection of a client's machine. Other machines have no limit."""
-    _listening: dict[Address, _Listening] = field(default_factory=dict)
+    _listening: dict[SocketAddress, _Listening] = field(default_factory=dict)
     _open: dict[StreamEnd, None] = field(default_factory=dict)
 
     @property
@@ -143,15 +143,15 @@ class Streams:
 
     # -- connecting -------------------------------------------------------------------------------
 
-    def listen(self, address: Address, loop: ProcessLoop, machine: int, accept: Accept) -> None:
+    def listen(self, address: SocketAddress, loop: ProcessLoop, machine: int, accept: Accept) -> None:
         """Accept connections until the process ends."""
         self._listening[address] = _Listening(loop, machine, accept)
 
-    def is_listening(self, address: Address) -> bool:
+    def is_listening(self, address: SocketAddress) -> bool:
         """Whether a process accepts connections at the address."""
         return address in self._listening
 
-    async def connect(self, machine: int, address: Address, hello: Any = None) -> StreamEnd:
+    async def connect(self, machine: int, address: SocketAddress, hello: Any = None) -> StreamEnd:
         """Connect from the current process. Raises ConnectionRefusedError. May never return."""
         loop = current_process()
         established: asyncio.Future[StreamEnd] = loop.create_future()
@@ -159,7 +159,12 @@ class Streams:
         return await established
 
     def _knock(
-        self, caller: asyncio.Future[StreamEnd], loop: ProcessLoop, machine: int, address: Address, hello: Any
+        self,
+        caller: asyncio.Future[StreamEnd],
+        loop: ProcessLoop,
+        machine: int,
+        address: SocketAddress,
+        hello: Any,
     ) -> None:
         if caller.done() or loop.life is Life.DEAD:
             return
@@ -281,7 +286,7 @@ class Streams:
             self._reset(end.other)
 
 
-def _refuse(caller: asyncio.Future[StreamEnd], address: Address) -> None:
+def _refuse(caller: asyncio.Future[StreamEnd], address: SocketAddress) -> None:
     if not caller.done():
         caller.set_exception(ConnectionRefusedError(f"nobody listens at {address[0]}:{address[1]}"))
 
@@ -296,7 +301,7 @@ def _establish(caller: asyncio.Future[StreamEnd], end: StreamEnd) -> None:
 class StreamTransport(asyncio.Transport):
     """The asyncio transport of one end, for a BufferedProtocol."""
 
-    def __init__(self, end: StreamEnd, protocol: asyncio.BufferedProtocol, peer: Address) -> None:
+    def __init__(self, end: StreamEnd, protocol: asyncio.BufferedProtocol, peer: SocketAddress) -> None:
         super().__init__({"peername": peer})
         self._end = end
         self._protocol = protocol

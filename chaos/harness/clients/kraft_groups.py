@@ -12,7 +12,7 @@ from chaos.harness.clients.kraft_reading import COMMITTED, connect, reads_of
 from chaos.harness.clients.tasks import KEYS, Task, payload, wire_key
 from chaos.judge.history import Outcome, Read, encode_value
 from kafkawire.errors import KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, TopicPartition
 from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
@@ -30,7 +30,7 @@ COMMIT_TIMEOUT = 10.0
 class _Member:
     """A group consumer that records its assignments and tracks its uncommitted offsets."""
 
-    def __init__(self, task: Task, journal: ClientJournal, cluster: Cluster) -> None:
+    def __init__(self, task: Task, journal: ClientJournal, cluster: ClusterClient) -> None:
         self._task = task
         self._journal = journal
         self._places = [TopicPartition(task.topic, index) for index in range(task.partitions)]

@@ -6,15 +6,15 @@ from collections.abc import Iterable
 
 from chaos.harness.clients.tasks import Task
 from chaos.judge.history import Read, record_of
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.consuming.fetcher import Fetched, FetchOptions
 
 COMMITTED = FetchOptions(committed_only=True)
 
 
-def connect(task: Task) -> Cluster:
+def connect(task: Task) -> ClusterClient:
     """The cluster as this client knows it."""
-    return Cluster(task.bootstrap, ClusterOptions(client_id=task.name))
+    return ClusterClient(task.bootstrap, ClusterOptions(client_id=task.name))
 
 
 def reads_of(fetched: Iterable[Fetched]) -> list[Read]:

@@ -15,7 +15,7 @@ _FILTER: Final = "Filter (all conditions must hold)"
 _DECODING: Final = "Decoding"
 _FORMATS: Final = ", ".join(ValueFormat)
 
-Start = Annotated[
+StartOption = Annotated[
     str,
     typer.Option(
         "--from",
@@ -24,23 +24,23 @@ Start = Annotated[
         rich_help_panel=_RANGE,
     ),
 ]
-Until = Annotated[
+UntilOption = Annotated[
     str | None,
     typer.Option(
         "--until", metavar="POSITION", help="Stop before this offset or time", rich_help_panel=_RANGE
     ),
 ]
-Last = Annotated[
+LastOption = Annotated[
     int | None,
     typer.Option(
         "--last", metavar="N", help="Only the N newest matches of the topic", rich_help_panel=_RANGE
     ),
 ]
-Limit = Annotated[
+LimitOption = Annotated[
     int | None,
     typer.Option("--limit", "-n", metavar="N", help="Stop after N matches", rich_help_panel=_RANGE),
 ]
-Partitions = Annotated[
+PartitionsOption = Annotated[
     list[int] | None,
     typer.Option(
         "--partition",
@@ -50,22 +50,22 @@ Partitions = Annotated[
         rich_help_panel=_RANGE,
     ),
 ]
-Key = Annotated[
+KeyOption = Annotated[
     str | None,
     typer.Option(
         "--key", "-k", metavar="TEXT", help="The whole key; * stands for any text", rich_help_panel=_FILTER
     ),
 ]
-Value = Annotated[
+ValueOption = Annotated[
     str | None, typer.Option("--value", metavar="TEXT", help="A part of the value", rich_help_panel=_FILTER)
 ]
-Headers = Annotated[
+HeadersOption = Annotated[
     list[str] | None,
     typer.Option(
         "--header", "-H", metavar="NAME[=VALUE]", help="A header; can be repeated", rich_help_panel=_FILTER
     ),
 ]
-FieldConditions = Annotated[
+FieldsOption = Annotated[
     list[str] | None,
     typer.Option(
         "--field",
@@ -74,7 +74,7 @@ FieldConditions = Annotated[
         rich_help_panel=_FILTER,
     ),
 ]
-Format = Annotated[
+FormatOption = Annotated[
     str,
     typer.Option(
         "--format",
@@ -83,11 +83,11 @@ Format = Annotated[
         rich_help_panel=_DECODING,
     ),
 ]
-KeyFormat = Annotated[
+KeyFormatOption = Annotated[
     str,
     typer.Option("--key-format", metavar="FORMAT", help="Of keys, as --format", rich_help_panel=_DECODING),
 ]
-Rate = Annotated[float | None, typer.Option("--rate", metavar="N", help="At most N records a second")]
+RateOption = Annotated[float | None, typer.Option("--rate", metavar="N", help="At most N records a second")]
 
 
 def filter_of(

@@ -12,7 +12,7 @@ import typer
 
 from cli.commands.records.input_records import DraftMaker, InputFormat
 from cli.commands.records.input_stream import InputStream, LineSplitter
-from cli.commands.records.options import Rate
+from cli.commands.records.options import RateOption
 from cli.commands.records.written import counted_when_interrupted, show_written
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
@@ -90,7 +90,7 @@ async def produce(
     repartition: _Repartition = False,
     timestamp: _Timestamp = None,
     tombstone: _Tombstone = False,
-    rate: Rate = None,
+    rate: RateOption = None,
 ) -> None:
     """Write records from arguments, from the lines of stdin, or from a file.
 

@@ -9,7 +9,7 @@ import msgspec
 
 from cli.terminal.documents import OutputFormat, as_yaml
 from cli.terminal.tables import paint
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.operations.records.decoding.decoders import FoundRecord
 from kraft.operations.records.decoding.values import MALFORMED, DecodedValue
 from kraft.operations.records.json_lines import format_line
@@ -31,7 +31,7 @@ class RecordLayout(NamedTuple):
     styled: bool = False
     pretty: bool = False
 
-    def text(self, found: FoundRecord, stored: Record) -> str:
+    def text(self, found: FoundRecord, stored: DecodedRecord) -> str:
         """A record with its line end."""
         match self.output:
             case None:

@@ -12,7 +12,7 @@ import struct
 from collections.abc import Iterable
 from typing import Final
 
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.errors import KafkaError
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
@@ -45,7 +45,7 @@ def subscribed_topics(members: Iterable[bytes]) -> frozenset[str] | None:
         parsed += topic_count(metadata)
         if parsed > MOST_PARSED:
             return None
-        reader = Reader(memoryview(metadata), compact=False)
+        reader = FieldReader(memoryview(metadata), compact=False)
         try:
             if reader.int16() < 0:
                 return None

@@ -50,7 +50,7 @@ from coordinator.group.consumer.records import (
 )
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.codec.primitives import compact_nullable, plain_nullable
-from kafkawire.codec.reader import Reader
+from kafkawire.codec.reader import FieldReader
 from kafkawire.codec.varints import unsigned
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -200,7 +200,7 @@ def decode(key: bytes, value: bytes | None) -> GroupChange | None:
 
 
 def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
-    reader = Reader(memoryview(key), compact=False)
+    reader = FieldReader(memoryview(key), compact=False)
     version = reader.int16()
     match version:
         case _Key.GROUP_EPOCH:
@@ -213,7 +213,7 @@ def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
                 group_id, member_id, _tagged(value, lambda body: _read_member(body, member_id))
             )
         case _Key.TARGET_EPOCH:
-            return TargetEpochChange(reader.string(), _value(value, Reader.int32))
+            return TargetEpochChange(reader.string(), _value(value, FieldReader.int32))
         case _Key.TARGET:
             return TargetChange(reader.string(), reader.string(), _value(value, _read_partitions))
         case _Key.PROGRESS:
@@ -224,8 +224,8 @@ def _decode(key: bytes, value: bytes | None) -> GroupChange | None:
             return None
 
 
-def _value(value: bytes | None, read: Callable[[Reader], T]) -> T | None:
-    def read_whole(reader: Reader) -> T:
+def _value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
+    def read_whole(reader: FieldReader) -> T:
         found = read(reader)
         reader.tags()
         return found
@@ -233,23 +233,23 @@ def _value(value: bytes | None, read: Callable[[Reader], T]) -> T | None:
     return _tagged(value, read_whole)
 
 
-def _tagged(value: bytes | None, read: Callable[[Reader], T]) -> T | None:
+def _tagged(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
     """`read` reads the tagged fields at the end as well."""
     if value is None:
         return None
     version: int = _INT16.unpack_from(value)[0]
     if version != 0:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"a value of version {version}")
-    return read(Reader(memoryview(value), compact=True, position=2))
+    return read(FieldReader(memoryview(value), compact=True, position=2))
 
 
-def _read_epoch(reader: Reader) -> GroupEpoch:
+def _read_epoch(reader: FieldReader) -> GroupEpoch:
     epoch = reader.int32()
     tagged = reader.tags().get(0)
     return GroupEpoch(epoch, 0 if tagged is None else tagged.int64())
 
 
-def _read_member(reader: Reader, member_id: str) -> ConsumerMember:
+def _read_member(reader: FieldReader, member_id: str) -> ConsumerMember:
     instance_id, rack_id = reader.nullable_string(), reader.nullable_string()
     client_id, client_host = reader.string(), reader.string()
     topics = tuple(reader.string() for _ in reader.items())
@@ -272,7 +272,7 @@ def _read_member(reader: Reader, member_id: str) -> ConsumerMember:
     )
 
 
-def _read_classic(reader: Reader) -> ClassicMember | None:
+def _read_classic(reader: FieldReader) -> ClassicMember | None:
     if reader.int8() < 0:
         return None
     session_timeout_ms = reader.int32()
@@ -283,7 +283,7 @@ def _read_classic(reader: Reader) -> ClassicMember | None:
     return ClassicMember(session_timeout_ms, tuple(protocols))
 
 
-def _read_progress(reader: Reader) -> Progress:
+def _read_progress(reader: FieldReader) -> Progress:
     epoch, previous_epoch, state = reader.int32(), reader.int32(), reader.int8()
     known = MemberState(state) if state in _STATES else MemberState.UNKNOWN
     since: dict[TopicIdPartition, int] = {}
@@ -294,12 +294,12 @@ def _read_progress(reader: Reader) -> Progress:
     return Progress(epoch, previous_epoch, known, assigned, revoking, since)
 
 
-def _read_resolved(reader: Reader) -> Resolved:
+def _read_resolved(reader: FieldReader) -> Resolved:
     topics = tuple(reader.string() for _ in reader.items())
     return Resolved(topics, reader.int64(), reader.int64())
 
 
-def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
+def _read_partitions(reader: FieldReader, since: dict[TopicIdPartition, int] | None = None) -> PartitionSet:
     """Read partitions, and store their recorded assignment epochs in `since`."""
     found: list[TopicIdPartition] = []
     read_entry = reader.memoized(_read_entry if since is not None else _read_target_entry)
@@ -314,14 +314,14 @@ def _read_partitions(reader: Reader, since: dict[TopicIdPartition, int] | None =
     return frozenset(found)
 
 
-def _read_entry(reader: Reader) -> _TopicEntry:
+def _read_entry(reader: FieldReader) -> _TopicEntry:
     numbers = reader.int32s()
     tagged = reader.tags().get(0)
     epochs = () if tagged is None else tagged.int32s()
     return numbers, epochs if len(epochs) == len(numbers) else ()
 
 
-def _read_target_entry(reader: Reader) -> _TopicEntry:
+def _read_target_entry(reader: FieldReader) -> _TopicEntry:
     numbers = reader.int32s()
     reader.tags()
     return numbers, ()

@@ -9,7 +9,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from coordinator.decision import (
     NO_PRODUCER_ID,
-    Answer,
+    DeferredReply,
     LogRecord,
     Shard,
     ShardDecision,
@@ -178,7 +178,7 @@ class Host(Generic[S]):
                 refused = KafkaError(as_coordinator(error.code), error.message)
                 resolve(future, refused)
                 for answer in decision.answers:
-                    self._answer(Answer(answer.ticket, refused))
+                    self._answer(DeferredReply(answer.ticket, refused))
                 return
         if isinstance(decision.reply, Ticket):
             self._tickets[decision.reply] = future
@@ -326,7 +326,7 @@ class Host(Generic[S]):
 
     # -- replies ----------------------------------------------------------------------------------
 
-    def _answer(self, answer: Answer) -> None:
+    def _answer(self, answer: DeferredReply) -> None:
         future = self._tickets.pop(answer.ticket, None)
         if future is not None:
             self._release(future, answer.reply)

@@ -27,7 +27,7 @@ import msgspec
 
 from coordinator.decision import (
     FOREVER,
-    Answer,
+    DeferredReply,
     LogRecord,
     Shard,
     ShardDecision,
@@ -46,8 +46,8 @@ from replication.partition import LocalReplica
 
 __all__ = [
     "FOREVER",
-    "Answer",
     "CoordinatorRuntime",
+    "DeferredReply",
     "Following",
     "LogRecord",
     "Nobody",

@@ -30,7 +30,7 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.marker_queue import LeaderOf
 from coordinator.transaction.shard import TransactionShard
-from coordinator.transaction.states import Transaction
+from coordinator.transaction.states import TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.broker.coordination.listing import listing
 from kraft.broker.coordination.marker_delivery import CatchUp, MarkerSender, SendMarkers
@@ -172,7 +172,7 @@ class TransactionCoordinator:
         future = self.runtime.submit(index, lambda shard, _, now_ms: shard.end(command, now_ms))
         return self._delivering(index, future)
 
-    async def describe(self, transactional_id: str) -> Transaction:
+    async def describe(self, transactional_id: str) -> TransactionMetadata:
         """Describe one transactional id."""
         index = self.partition_for(transactional_id)
         return await self.runtime.observe(index, lambda shard, _, __: shard.describe(transactional_id))

@@ -20,7 +20,7 @@ from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_buffer import RequestBuffer
 from kraft.broker.network.request_memory import RequestMemory
 from kraft.broker.network.response_slot import ResponseSlot
-from kraft.broker.network.unread_answers import UnreadAnswers
+from kraft.broker.network.unread_responses import UnreadResponses
 from kraft.events import Events
 
 FLUSH_FROM = 64 * 1024
@@ -43,7 +43,7 @@ class SharedByConnections(msgspec.Struct, frozen=True):
 
     now: Callable[[], float]
     quiet: QuietConnections
-    unread: UnreadAnswers
+    unread: UnreadResponses
     memory: RequestMemory
     open: dict[ClientConnection, None]
     """Open connections, oldest first."""

@@ -18,7 +18,7 @@ from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import UNLIMITED, ConnectionCounts, ConnectionQuota
 from kraft.broker.network.quiet_connections import QuietConnections
 from kraft.broker.network.request_memory import RequestMemory
-from kraft.broker.network.unread_answers import UnreadAnswers
+from kraft.broker.network.unread_responses import UnreadResponses
 from kraft.clock import SystemClock
 from kraft.events import Events
 from kraft.process.open_files import FilesForClients, limit
@@ -64,7 +64,7 @@ class Listeners:
         self._shared = SharedByConnections(
             now,
             QuietConnections() if quiet is None else quiet,
-            UnreadAnswers(),
+            UnreadResponses(),
             RequestMemory(limits.max_request_memory),
             {},
         )

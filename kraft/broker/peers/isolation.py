@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.peers.controller_channel import ControllerChannel
-from kraft.broker.peers.replica_fetch_answers import FetchServer
+from kraft.broker.peers.replica_fetch_replies import FetchServer
 
 
 def isolation_timeout(configuration: BrokerConfiguration) -> float:

@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Self
 
 from kraft.client.bell import Bell
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.fetcher import Fetched, Fetcher, FetchOptions
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, Found, OffsetLookup, TopicPartition
 
@@ -20,7 +20,7 @@ ConsumerOptions = FetchOptions
 class Consumer:
     """Reads assigned partitions from given offsets; an async context manager."""
 
-    def __init__(self, cluster: Cluster, options: ConsumerOptions | None = None) -> None:
+    def __init__(self, cluster: ClusterClient, options: ConsumerOptions | None = None) -> None:
         self.cluster = cluster
         self.options = options or ConsumerOptions()
         self._bell = Bell()

@@ -17,7 +17,7 @@ from kafkawire.records import (
     BATCH_OVERHEAD,
     BatchHeader,
     ControlType,
-    Record,
+    DecodedRecord,
     check_crc,
     headers,
     parse_control_record,
@@ -39,7 +39,7 @@ class Decoded(NamedTuple):
     `epochs` has a pair (first offset, leader epoch) for each leader epoch among the batches.
     """
 
-    records: Sequence[Record]
+    records: Sequence[DecodedRecord]
     next_offset: int
     epochs: list[tuple[int, int]]
 

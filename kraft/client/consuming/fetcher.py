@@ -19,9 +19,9 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.fetch import FetchPartition, FetchRequest, FetchResult
 from kafkawire.frequent.fetch_client import FetchResponse, Received
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.client.bell import Bell
-from kraft.client.cluster import Backoff, Cluster, Leader
+from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, StallTimer
 from kraft.client.consuming.decoding import Decoded, decode, split_batches
 from kraft.client.consuming.fetch_requests import FetchRequestOptions, LedPartitions, mark_failed, send_fetch
@@ -62,14 +62,14 @@ class Fetched(msgspec.Struct, frozen=True):
     """Consecutive records of one partition, control records left out."""
 
     partition: TopicPartition
-    records: Sequence[Record]
+    records: Sequence[DecodedRecord]
     high_watermark: int
 
 
 class Fetcher:
     """Fetches and buffers records. `bell` rings when `start` or `take` may make progress."""
 
-    def __init__(self, cluster: Cluster, options: FetchOptions, bell: Bell) -> None:
+    def __init__(self, cluster: ClusterClient, options: FetchOptions, bell: Bell) -> None:
         self.paused: set[TopicPartition] = set()
         """Partitions that are neither fetched nor taken. Their buffered records are kept."""
         self._held: set[TopicPartition] = set()

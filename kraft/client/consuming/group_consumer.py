@@ -16,7 +16,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_client import OffsetCommitResponse
 from kafkawire.frequent.group_traffic import CommittedPartition, CommittedTopic, OffsetCommitRequest
 from kraft.client.bell import Bell
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES, WITH_TOPIC_IDS
 from kraft.client.consuming.fetcher import Fetched, Fetcher, FetchOptions
 from kraft.client.consuming.groups.consumer_membership import CONSUMER_PROTOCOL, ConsumerMembership
@@ -71,7 +71,7 @@ class GroupConsumer:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         topics: TopicSelection,
         options: GroupOptions,
         fetch_options: FetchOptions | None = None,

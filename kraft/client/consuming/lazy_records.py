@@ -9,7 +9,7 @@ from typing import overload
 from kafkawire.aliases import Buffer
 from kafkawire.batches.columns import Columns, has_every_offset, read_columns
 from kafkawire.errors import KafkaError
-from kafkawire.records import BatchHeader, Record
+from kafkawire.records import BatchHeader, DecodedRecord
 
 
 class FetchedBatch:
@@ -38,7 +38,7 @@ def batch_error(header: BatchHeader, error: KafkaError) -> KafkaError:
     return KafkaError(error.code, f"the batch at offset {header.base_offset}: {error.message}")
 
 
-class LazyRecords(Sequence[Record]):
+class LazyRecords(Sequence[DecodedRecord]):
     """The records of `batches` that have the given `numbers`. Length, slices and offsets decode nothing."""
 
     __slots__ = ("_batches", "_numbers")
@@ -59,18 +59,18 @@ class LazyRecords(Sequence[Record]):
         return len(self._numbers)
 
     @overload
-    def __getitem__(self, index: int) -> Record: ...
+    def __getitem__(self, index: int) -> DecodedRecord: ...
     @overload
-    def __getitem__(self, index: slice) -> Sequence[Record]: ...
-    def __getitem__(self, index: int | slice) -> Record | Sequence[Record]:
+    def __getitem__(self, index: slice) -> Sequence[DecodedRecord]: ...
+    def __getitem__(self, index: int | slice) -> DecodedRecord | Sequence[DecodedRecord]:
         if isinstance(index, slice):
             return self.part(index.start, index.stop) if index.step is None else list(self)[index]
         number = self._numbers[index]
         return next(iter(LazyRecords(self._batches, range(number, number + 1))))
 
-    def __iter__(self) -> Iterator[Record]:
+    def __iter__(self) -> Iterator[DecodedRecord]:
         for offsets, timestamps, keys, values, headers in self.columns():
-            yield from map(Record, offsets, timestamps, keys, values, map(list, headers))
+            yield from map(DecodedRecord, offsets, timestamps, keys, values, map(list, headers))
 
     @property
     def size(self) -> int:

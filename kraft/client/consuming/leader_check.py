@@ -12,7 +12,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import KafkaError
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
 from kraft.client.bell import Bell
-from kraft.client.cluster import Cluster, Topic, describe_topics
+from kraft.client.cluster import CachedTopic, ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 
 _INTERVAL = 5.0
@@ -22,7 +22,7 @@ _INTERVAL = 5.0
 class LeaderCheck:
     """Takes over the metadata of a broker that knows a higher leader epoch, and then rings `bell`."""
 
-    def __init__(self, cluster: Cluster, bell: Bell) -> None:
+    def __init__(self, cluster: ClusterClient, bell: Bell) -> None:
         self._cluster = cluster
         self._bell = bell
         self._due: float | None = None
@@ -76,7 +76,7 @@ class LeaderCheck:
         )
         return response
 
-    def _is_newer(self, topic: Topic) -> bool:
+    def _is_newer(self, topic: CachedTopic) -> bool:
         known = self._cluster.topics.get(topic.name)
         if known is None or known.topic_id != topic.topic_id:
             return False

@@ -28,7 +28,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.group_traffic import HeartbeatRequest
 from kafkawire.protocol.groups.join_group import JoinGroupResponse
 from kraft.client.bell import Bell
-from kraft.client.cluster import Backoff, Cluster, Topic
+from kraft.client.cluster import Backoff, CachedTopic, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.assignor import PROTOCOL, Subscriber, assign_ranges
 from kraft.client.consuming.groups.heartbeat_thread import HeartbeatThread
@@ -116,7 +116,9 @@ class Membership:
 
     _heartbeat_api = ApiKey.HEARTBEAT
 
-    def __init__(self, cluster: Cluster, options: GroupOptions, topics: Sequence[str], bell: Bell) -> None:
+    def __init__(
+        self, cluster: ClusterClient, options: GroupOptions, topics: Sequence[str], bell: Bell
+    ) -> None:
         self.standing: Standing = Outside()
         self.coordinator = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self.polled_at = 0.0
@@ -396,5 +398,5 @@ def _is_passing(error: KafkaError) -> bool:
     )
 
 
-def _count(topic: Topic | None) -> int:
+def _count(topic: CachedTopic | None) -> int:
     return 0 if topic is None else len(topic.partitions)

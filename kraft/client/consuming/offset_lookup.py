@@ -15,7 +15,7 @@ from kafkawire.protocol.records.offset_for_leader_epoch import (
     OffsetForLeaderEpochResponse,
 )
 from kafkawire.versions.offset_positions import EARLIEST, LATEST
-from kraft.client.cluster import Backoff, Cluster, Leader
+from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES
 
 _AskedTime = ListOffsetsRequest.ListOffsetsTopic.ListOffsetsPartition
@@ -50,7 +50,7 @@ UNRESOLVED = Found(-1, -2)
 class OffsetLookup:
     """Queries leaders, and retries across leader changes. Each request may take `timeout` seconds."""
 
-    def __init__(self, cluster: Cluster, timeout: float, *, committed_only: bool = False) -> None:
+    def __init__(self, cluster: ClusterClient, timeout: float, *, committed_only: bool = False) -> None:
         self._cluster = cluster
         self._timeout = timeout
         self._isolation_level = int(committed_only)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import Consumer
 from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
@@ -20,7 +20,7 @@ class TopicConsumer(Consumer):
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         topics: TopicSelection,
         options: FetchOptions,
         metadata_max_age: float,

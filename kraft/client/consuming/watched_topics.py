@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from kraft.client.bell import Bell
-from kraft.client.cluster import Cluster, describe_topics
+from kraft.client.cluster import ClusterClient, describe_topics
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.offset_lookup import TopicPartition
 
@@ -25,7 +25,7 @@ _MISSES = 3
 class WatchedTopics:
     """The topics of a subscription. `bell` rings after each refresh, at most `max_age` seconds apart."""
 
-    def __init__(self, cluster: Cluster, topics: TopicSelection, max_age: float, bell: Bell) -> None:
+    def __init__(self, cluster: ClusterClient, topics: TopicSelection, max_age: float, bell: Bell) -> None:
         self.names: tuple[str, ...] = () if isinstance(topics, re.Pattern) else tuple(sorted(set(topics)))
         self.late: set[str] = set()
         """Topics that were created after the subscription. Reading starts at their first record."""

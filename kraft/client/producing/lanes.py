@@ -23,7 +23,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.frequent.produce_client import ProduceResponse
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import NewRecord
-from kraft.client.cluster import Backoff, Cluster, Leader
+from kraft.client.cluster import Backoff, ClusterClient, Leader
 from kraft.client.connections import CONNECTION_FAILURES, Connection, watched
 from kraft.client.errors import OutcomeUnknownError as OutcomeUnknownError  # noqa: PLC0414
 from kraft.client.producing.batch_queue import BatchQueue
@@ -76,7 +76,7 @@ class LaneContext(msgspec.Struct, frozen=True):
     - An `isolating` lane serves independent senders: see `Outbox.isolate_failures`.
     """
 
-    cluster: Cluster
+    cluster: ClusterClient
     options: ProducerOptions
     identity: Callable[[], Awaitable[Producer]]
     acknowledged: Callable[[Acknowledged], None]
@@ -385,7 +385,7 @@ class Lane:
         self._empty.set()
 
 
-async def refresh_if_possible(cluster: Cluster, topic: str) -> None:
+async def refresh_if_possible(cluster: ClusterClient, topic: str) -> None:
     """Refresh the metadata, or keep the cached metadata if no broker responds."""
     try:
         await cluster.refresh([topic])

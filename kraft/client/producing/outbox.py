@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kafkawire.records import NewRecord
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.batches import (
     BATCH_OVERHEAD,
     MAX_RECORDS,
@@ -34,7 +34,7 @@ from kraft.client.producing.lanes import (
 )
 from kraft.client.producing.partitioning import partition_for_key
 
-Headers = list[tuple[str, bytes | None]]
+HeaderList = list[tuple[str, bytes | None]]
 ClockMs = Callable[[], int]
 
 _FEW_RECORDS_BYTES = MAX_RECORDS * RECORD_OVERHEAD
@@ -55,7 +55,7 @@ class Outbox:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         options: ProducerOptions,
         identity: Callable[[], Awaitable[Producer]],
         on_acknowledged: Callable[[Acknowledged], None],
@@ -110,7 +110,7 @@ class Outbox:
         key: bytes | None,
         value: bytes | None,
         timestamp_ms: int | None = None,
-        headers: Headers | None = None,
+        headers: HeaderList | None = None,
     ) -> Delivery:
         """Add a record to its lane, waiting while the buffer is full. A failed lane raises its error."""
         if timestamp_ms is not None:
@@ -266,3 +266,6 @@ class Outbox:
             return
         if lost := len(batch.records) - sum(map(len, batch.awaited)):
             self._on_lost(batch.error, lost)
+
+
+Headers = HeaderList  # deprecated

@@ -12,11 +12,11 @@ from typing import Self
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.producing.batches import Delivery, Producer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.outbox import ClockMs, Headers, Outbox, ignore, wall_clock_ms
+from kraft.client.producing.outbox import ClockMs, HeaderList, Outbox, ignore, wall_clock_ms
 
 _log = logging.getLogger(__name__)
 
@@ -33,7 +33,7 @@ class IdempotentProducer:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         options: ProducerOptions | None = None,
         *,
         on_acknowledged: Callable[[Acknowledged], None] | None = None,
@@ -91,7 +91,7 @@ class IdempotentProducer:
         key: bytes | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
-        headers: Headers | None = None,
+        headers: HeaderList | None = None,
     ) -> Delivery:
         """Queue a record, waiting while the buffer is full.
 

@@ -16,7 +16,7 @@ import msgspec
 
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.membership import GroupMetadata
 from kraft.client.consuming.offset_lookup import Found, TopicPartition
 from kraft.client.coordinators import Coordinator, CoordinatorType, top_error
@@ -24,7 +24,7 @@ from kraft.client.errors import AbortableTransactionError, FatalTransactionError
 from kraft.client.producing import transaction_requests as requests
 from kraft.client.producing.batches import Delivery, Producer
 from kraft.client.producing.lanes import Acknowledged, ProducerOptions
-from kraft.client.producing.outbox import ClockMs, Headers, Outbox, ignore, wall_clock_ms
+from kraft.client.producing.outbox import ClockMs, HeaderList, Outbox, ignore, wall_clock_ms
 
 _FATAL_PRODUCE = frozenset(
     {
@@ -90,7 +90,7 @@ class TransactionalProducer:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         transactional_id: str,
         options: ProducerOptions | None = None,
         transactions: TransactionOptions | None = None,
@@ -201,7 +201,7 @@ class TransactionalProducer:
         key: bytes | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
-        headers: Headers | None = None,
+        headers: HeaderList | None = None,
     ) -> Delivery:
         """Put a record into its partition's lane, as part of the transaction (see `IdempotentProducer`)."""
         self._must_be_open()

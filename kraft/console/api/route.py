@@ -14,7 +14,7 @@ import msgspec
 from kraft.console.guard import JSON
 from kraft.console.permissions import ResourceAction
 
-Name = Annotated[str, msgspec.Meta(min_length=1, max_length=1000)]
+ResourceName = Annotated[str, msgspec.Meta(min_length=1, max_length=1000)]
 ShortText = Annotated[str, msgspec.Meta(max_length=4000)]
 ProtectedName = Annotated[ShortText, msgspec.Meta(description="The name of a protected cluster.")]
 Index = Annotated[int, msgspec.Meta(ge=0, le=2**31 - 1)]

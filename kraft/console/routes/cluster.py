@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kafkawire.authorized_operations import AclOperation
 from kraft.console.api.call import ApiCall
-from kraft.console.api.route import Name, RouteArguments
+from kraft.console.api.route import ResourceName, RouteArguments
 from kraft.console.gateway.handover import ELECTIONS_HEADER, RememberedElection
 from kraft.console.permissions import EVERY, ResourceAction
 from kraft.console.routes.sampled import SampleChoice, visible_gaps
@@ -22,12 +22,12 @@ from kraft.operations.watching.watcher import ClusterView
 
 class _Compared(RouteArguments, frozen=True):
     type: ConfigScope = ConfigScope.BROKER
-    name: Annotated[tuple[Name, ...], msgspec.Meta(max_length=100)] = ()
+    name: Annotated[tuple[ResourceName, ...], msgspec.Meta(max_length=100)] = ()
 
 
 class _Configured(RouteArguments, frozen=True):
     type: ConfigScope
-    name: Name
+    name: ResourceName
 
 
 async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterView:

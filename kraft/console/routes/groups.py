@@ -10,7 +10,7 @@ import msgspec
 from kafkawire.authorized_operations import AclOperation
 from kraft.clock import SystemClock
 from kraft.console.api.call import ApiCall, PlanPreview
-from kraft.console.api.route import Name, RouteArguments, ShortText
+from kraft.console.api.route import ResourceName, RouteArguments, ShortText
 from kraft.console.permissions import ResourceAction
 from kraft.console.routes.sampled import SampleChoice, trend, visible_gaps
 from kraft.operations.groups.listing import GroupDetails, describe_group
@@ -48,7 +48,7 @@ class GroupPage(msgspec.Struct, frozen=True):
 
 
 class _OneGroup(RouteArguments, frozen=True):
-    group: Name
+    group: ResourceName
 
 
 class _Reset(_OneGroup, frozen=True):

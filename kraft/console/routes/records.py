@@ -9,7 +9,14 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from kraft.console.api.call import ApiCall, PlanPreview
-from kraft.console.api.route import Index, Name, ProtectedName, RouteArguments, ShortText, StreamedBody
+from kraft.console.api.route import (
+    Index,
+    ProtectedName,
+    ResourceName,
+    RouteArguments,
+    ShortText,
+    StreamedBody,
+)
 from kraft.console.routes.record_streams import CSV, JSON_LINES, csv_lines, in_slot, search_lines
 from kraft.operations.records.json_lines import export_records
 from kraft.operations.records.producing import ProduceReport, RecordDraft, produce_records
@@ -28,7 +35,7 @@ _Conditions = Annotated[tuple[ShortText, ...], Meta(max_length=20)]
 
 
 class _Decoded(RouteArguments, frozen=True, kw_only=True):
-    topic: Name
+    topic: ResourceName
     key_format: ValueFormat = ValueFormat.AUTO
     value_format: ValueFormat = ValueFormat.AUTO
 
@@ -86,13 +93,13 @@ class _OneRecord(_Decoded, frozen=True, kw_only=True):
 
 
 class _Replay(RecordSelection, frozen=True, kw_only=True):
-    destination: Name
+    destination: ResourceName
     keep_partitions: bool = False
     keep_timestamps: bool = False
 
 
 class _NewRecord(RouteArguments, frozen=True):
-    topic: Name
+    topic: ResourceName
     value: str | None
     key: str | None = None
     headers: Annotated[dict[str, str | None], Meta(max_length=1000)] = msgspec.field(default_factory=dict)

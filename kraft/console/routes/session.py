@@ -8,7 +8,7 @@ from importlib.metadata import version
 import msgspec
 
 from kraft.console.api.call import ApiCall
-from kraft.console.api.route import Name, ProtectedName, RouteArguments
+from kraft.console.api.route import ProtectedName, ResourceName, RouteArguments
 from kraft.operations.groups.reset import ResetPlan
 from kraft.operations.records.producing import ProduceReport
 from kraft.operations.topics.changes import TopicChangePlan
@@ -30,7 +30,7 @@ class ConsoleSession(msgspec.Struct, frozen=True):
 
 
 class _Application(RouteArguments, frozen=True):
-    id: Name
+    id: ResourceName
     confirm: ProtectedName | None = None
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import asdict, replace
 
 from kafkawire.authorized_operations import AclOperation
 from kraft.console.api.call import ApiCall, PlanPreview
-from kraft.console.api.route import Name, RouteArguments, ShortText
+from kraft.console.api.route import ResourceName, RouteArguments, ShortText
 from kraft.console.permissions import ResourceAction
 from kraft.console.routes.sampled import SampleChoice, trend, visible_gaps
 from kraft.operations.errors import invalid
@@ -28,7 +28,7 @@ from kraft.operations.topics.listing import TopicDetail, TopicSummary, describe_
 from kraft.operations.topics.removal import TopicDeletionPlan, apply_topic_deletion, plan_topic_deletion
 from kraft.operations.watching.history import RatePoint
 
-_Configs = Annotated[dict[Name, ShortText], Meta(max_length=100)]
+_Configs = Annotated[dict[ResourceName, ShortText], Meta(max_length=100)]
 _Partitions = Annotated[int, Meta(ge=1, le=MAX_PARTITIONS)]
 
 
@@ -57,11 +57,11 @@ class TopicPage(TopicDetail, frozen=True):
 
 
 class _OneTopic(RouteArguments, frozen=True):
-    topic: Name
+    topic: ResourceName
 
 
 class _NewTopic(RouteArguments, frozen=True):
-    name: Name
+    name: ResourceName
     partitions: _Partitions | None = None
     replication_factor: Annotated[int, Meta(ge=1, le=MAX_REPLICATION_FACTOR)] | None = None
     configs: _Configs = msgspec.field(default_factory=dict)
@@ -70,7 +70,7 @@ class _NewTopic(RouteArguments, frozen=True):
 class _TopicChange(_OneTopic, frozen=True):
     partitions: _Partitions | None = None
     set: _Configs = msgspec.field(default_factory=dict)
-    unset: Annotated[tuple[Name, ...], Meta(max_length=100)] = ()
+    unset: Annotated[tuple[ResourceName, ...], Meta(max_length=100)] = ()
 
 
 async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:

@@ -8,7 +8,7 @@ from collections import Counter
 import cbor2
 
 from kraft.broker.broker import BrokerServer
-from kraft.controller.quorum_links import Direction
+from kraft.controller.quorum_links import SentOrReceived
 from kraft.controller.quorum_member import QuorumMember
 from kraft.metrics.catalogue import NodeMetrics, QuorumMetrics
 from kraft.metrics.exposition import Exposition
@@ -21,8 +21,8 @@ class VoterCollector:
 
     def __init__(self, member: QuorumMember) -> None:
         self._member = member
-        self._messages: Counter[Direction] = Counter()
-        self._bytes: Counter[Direction] = Counter()
+        self._messages: Counter[SentOrReceived] = Counter()
+        self._bytes: Counter[SentOrReceived] = Counter()
         self._offset = member.service.image.offset
         self._leadership = member.service.leadership
         self._appended = self._fetched = self._elections = 0
@@ -30,7 +30,7 @@ class VoterCollector:
         member.links.on_traffic = self._count_message
         member.service.observe(self._count_changes)
 
-    def _count_message(self, direction: Direction, message: RaftMessage) -> None:
+    def _count_message(self, direction: SentOrReceived, message: RaftMessage) -> None:
         self._messages[direction] += 1
         self._bytes[direction] += len(cbor2.dumps(message))
 

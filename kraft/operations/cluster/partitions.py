@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
-from kraft.client.cluster import Partition, Topic, describe_topics
+from kraft.client.cluster import CachedTopic, Partition, describe_topics
 from kraft.operations.requests import wait_until_visible
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import PartitionKey, fetch_topics, require_topics
@@ -17,12 +17,12 @@ T = TypeVar("T")
 PARTITIONS_AT_ONCE: Final = 1000
 
 
-async def named_or_all_topics(target: Target, names: Sequence[str]) -> list[Topic]:
+async def named_or_all_topics(target: Target, names: Sequence[str]) -> list[CachedTopic]:
     """The named topics, which must exist, or else all topics."""
     return await (require_topics(target, names) if names else fetch_topics(target))
 
 
-def partitions_by_key(topics: Iterable[Topic]) -> dict[PartitionKey, Partition]:
+def partitions_by_key(topics: Iterable[CachedTopic]) -> dict[PartitionKey, Partition]:
     """All partitions of the topics."""
     return {(topic.name, each.index): each for topic in topics for each in topic.partitions}
 

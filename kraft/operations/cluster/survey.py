@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kraft.client.admin import ANSWER_GRACE, Admin, Quorum, RegisteredBroker
-from kraft.client.cluster import Cluster, Partition, Topic
+from kraft.client.cluster import CachedTopic, ClusterClient, Partition
 from kraft.client.connections import CONNECTION_FAILURES, DisconnectedError, failure_reason
 from kraft.client.errors import SecurityError
 from kraft.operations.errors import FailureKind, explain_failure
@@ -49,7 +49,7 @@ class Survey(msgspec.Struct, frozen=True):
     brokers: tuple[RegisteredBroker, ...]
     unreachable: Mapping[int, str]
     quorum: Quorum | Unknown
-    topics: list[Topic] | Unknown
+    topics: list[CachedTopic] | Unknown
     min_isr: Mapping[str, int]
 
     @property
@@ -90,7 +90,7 @@ class Surveyor:
             metadata_timeout=self._timeout,
             slow_metadata_timeout=None,
         )
-        self._clients: dict[tuple[str, object], Cluster] = {}
+        self._clients: dict[tuple[str, object], ClusterClient] = {}
         self._advertised = [address_of(each.host, each.port) for each in target.cluster.brokers.values()]
         self._source: str | None = None
 
@@ -172,7 +172,7 @@ class Surveyor:
 
     async def _ask(self, address: str, request: Callable[[Admin], Awaitable[T]]) -> T:
         """Send a request to one broker, on the connection for that kind of request."""
-        client = self._clients.pop((address, request), None) or Cluster(address, self._options)
+        client = self._clients.pop((address, request), None) or ClusterClient(address, self._options)
         try:
             async with asyncio.timeout(self._timeout):
                 result = await request(Admin(client, max(0.0, self._timeout - ANSWER_GRACE)))
@@ -190,7 +190,7 @@ async def _brokers(admin: Admin) -> _Registry:
     return admin.cluster.cluster_id, brokers
 
 
-async def _topics(admin: Admin) -> tuple[list[Topic], dict[str, int]]:
+async def _topics(admin: Admin) -> tuple[list[CachedTopic], dict[str, int]]:
     topics = await admin.topics()
     admin.cluster.brokers.clear()  # stay with the source: the brokers that Metadata lists may be paused
     short = [each.name for each in topics if any(len(p.isr) < len(p.replicas) for p in each.partitions)]

@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.cluster.features import FeatureList
 from kraft.operations.cluster.log_dirs import BrokerDirectory
 from kraft.operations.cluster.overview import ClusterOverview
@@ -51,7 +51,7 @@ class Evidence(msgspec.Struct, frozen=True):
     limits: DoctorLimits = DoctorLimits()
     lacks_quorum: bool = False
     unreachable: Mapping[int, str] = {}
-    topics: Sequence[Topic] = ()
+    topics: Sequence[CachedTopic] = ()
     configs: Mapping[str, Mapping[str, str]] = {}
     moves: Sequence[PartitionMove] = ()
     directories: Sequence[BrokerDirectory] = ()

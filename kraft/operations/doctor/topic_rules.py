@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.cluster.diagnosis import CONSEQUENCES
 from kraft.operations.doctor.findings import Evidence, Finding, Severity, topic_flags
 from kraft.operations.reassignment.throttling import LIST_KEYS
@@ -177,7 +177,7 @@ def throttles(evidence: Evidence) -> Iterator[Finding]:
         yield Finding("stale-throttles", "note", summary, names, advice, "kraft reassign status")
 
 
-def _factor(topic: Topic) -> int:
+def _factor(topic: CachedTopic) -> int:
     return min((len(each.replicas) for each in topic.partitions), default=0)
 
 

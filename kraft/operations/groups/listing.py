@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsResponse
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.client.coordinators import CoordinatorType
 from kraft.operations.coordinators import Coordinators, ask_all_coordinators
 from kraft.operations.errors import FailureKind, OperationError, not_found
@@ -74,7 +74,7 @@ async def list_groups(
     *,
     lag: bool = True,
     where: Callable[[GroupDetails], bool] | None = None,
-    topics: Sequence[Topic] = (),
+    topics: Sequence[CachedTopic] = (),
 ) -> GroupList:
     """All groups. Without `lag`, and for the filter `where`, a group has neither members nor offsets.
 
@@ -124,7 +124,7 @@ def _listed(group: ListGroupsResponse.ListedGroup, broker: int) -> GroupDetails:
 
 
 async def _with_details(
-    target: Target, groups: Sequence[GroupDetails], topics: Sequence[Topic] = (), *, strict: bool
+    target: Target, groups: Sequence[GroupDetails], topics: Sequence[CachedTopic] = (), *, strict: bool
 ) -> list[GroupDetails]:
     """Add members and offsets. With `strict`, a failure to read a group's offsets is raised."""
     brokers = {group.group_id: group.coordinator for group in groups}
@@ -151,7 +151,9 @@ async def _with_details(
     return detailed
 
 
-async def _log_ends(target: Target, topics: Sequence[Topic], partitions: set[PartitionKey]) -> FoundOffsets:
+async def _log_ends(
+    target: Target, topics: Sequence[CachedTopic], partitions: set[PartitionKey]
+) -> FoundOffsets:
     """The ends of the partitions that still exist."""
     topics = topics or await fetch_topics(target, (name for name, _ in partitions))
     counts = {topic.name: len(topic.partitions) for topic in topics}

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import FailureKind, OperationError, invalid
 from kraft.operations.groups.listing import GroupDetails, describe_group, find_group, require_inactive
 from kraft.operations.groups.members import SHARE
@@ -106,11 +106,13 @@ def _current_offsets(group: GroupDetails | None) -> dict[PartitionKey, int | Non
     return {(each.topic, each.partition): each.committed for each in group.offsets} if group else {}
 
 
-def _topic_ids(topics: Sequence[Topic]) -> dict[str, str]:
+def _topic_ids(topics: Sequence[CachedTopic]) -> dict[str, str]:
     return {topic.name: topic.topic_id.hex() for topic in topics}
 
 
-async def _named_partitions(target: Target, choices: Sequence[str]) -> tuple[list[Topic], list[PartitionKey]]:
+async def _named_partitions(
+    target: Target, choices: Sequence[str]
+) -> tuple[list[CachedTopic], list[PartitionKey]]:
     parsed = []
     for choice in choices:
         found = re.fullmatch(r"([^:]+)(?::([0-9]{1,10}(?:,[0-9]{1,10})*))?", choice)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from kraft.client.cluster import Partition, Topic
+from kraft.client.cluster import CachedTopic, Partition
 from kraft.operations.cluster.partitions import indexes_by_topic, named_or_all_topics, partitions_by_key
 from kraft.operations.configs.reading import ConfigScope, describe_configs
 from kraft.operations.errors import FailureKind, OperationError
@@ -97,7 +97,7 @@ def _busy(move: PartitionMove) -> OperationError:
     )
 
 
-async def _unmoved(target: Target, topics: Iterable[Topic]) -> MoveList:
+async def _unmoved(target: Target, topics: Iterable[CachedTopic]) -> MoveList:
     partitions = partitions_by_key(topics).items()
     return await measure_moves(
         target, [PartitionMove(*key, each.replicas, each.replicas) for key, each in partitions]

@@ -13,7 +13,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Raw
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.operations.records.decoding.decoders import FoundRecord
 from kraft.operations.records.decoding.values import MALFORMED, DecodedValue
 from kraft.operations.records.producing import RecordDraft
@@ -55,7 +55,7 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
 _decode_line: Final = msgspec.json.Decoder(_Line).decode
 
 
-def format_line(found: FoundRecord, stored: Record) -> bytes:
+def format_line(found: FoundRecord, stored: DecodedRecord) -> bytes:
     """Write a record, safe for a terminal and without a line end. The text of `found` must be uncut."""
     line: dict[str, object] = {
         "topic": found.topic,

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from kraft.client.cluster import Partition, Topic
+from kraft.client.cluster import CachedTopic, Partition
 from kraft.clock import SystemClock
 from kraft.operations.configs.reading import ConfigScope, describe_configs
 from kraft.operations.errors import OperationError
@@ -97,13 +97,15 @@ async def list_topics(target: Target, *, internal: bool = False, measured: bool 
     return await summarize_topics(target, topics, measured=measured)
 
 
-async def summarize_topics(target: Target, topics: Sequence[Topic], *, measured: bool = True) -> TopicList:
+async def summarize_topics(
+    target: Target, topics: Sequence[CachedTopic], *, measured: bool = True
+) -> TopicList:
     """The totals of topics whose metadata are at hand."""
     measures = await measure_topics(target, topics) if measured and topics else TopicMeasures()
     return topic_list(topics, measures)
 
 
-def topic_list(topics: Sequence[Topic], measures: TopicMeasures) -> TopicList:
+def topic_list(topics: Sequence[CachedTopic], measures: TopicMeasures) -> TopicList:
     """The totals of topics whose measures are at hand."""
     summaries = (_summary(topic, _partitions(topic, measures), measures) for topic in topics)
     return TopicList(tuple(summaries), measures.gaps)
@@ -122,7 +124,7 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
     return TopicDetail(_summary(topic, partitions, measures), partitions, configs, gaps)
 
 
-async def measure_topics(target: Target, topics: Sequence[Topic]) -> TopicMeasures:
+async def measure_topics(target: Target, topics: Sequence[CachedTopic]) -> TopicMeasures:
     """Only partitions with records are asked twice. A silent broker is therefore waited for once."""
     ends, sizes, moves = await asyncio.gather(
         list_offsets(target, topics, LATEST), replica_sizes(target, topics), _moves(target, topics)
@@ -141,7 +143,7 @@ async def measure_topics(target: Target, topics: Sequence[Topic]) -> TopicMeasur
     return TopicMeasures(unused | starts.offsets, ends.offsets, rates, sizes.sizes, gaps, moves)
 
 
-async def _moves(target: Target, topics: Sequence[Topic]) -> dict[PartitionKey, PartitionMove]:
+async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[PartitionKey, PartitionMove]:
     """The reassignments, if a live broker has a replica out of sync. After a failure, all replicas count."""
     partitions = (each for topic in topics for each in topic.partitions if len(each.isr) < len(each.replicas))
     behind = {broker for each in partitions for broker in each.replicas if broker not in each.isr}
@@ -154,7 +156,7 @@ async def _moves(target: Target, topics: Sequence[Topic]) -> dict[PartitionKey, 
         return {}
 
 
-def _partitions(topic: Topic, measures: TopicMeasures) -> tuple[PartitionDetail, ...]:
+def _partitions(topic: CachedTopic, measures: TopicMeasures) -> tuple[PartitionDetail, ...]:
     def detail(partition: Partition) -> PartitionDetail:
         key = topic.name, partition.index
         start, end, sizes = measures.starts.get(key), measures.ends.get(key), measures.sizes.get(key)
@@ -175,7 +177,9 @@ def _partitions(topic: Topic, measures: TopicMeasures) -> tuple[PartitionDetail,
     return tuple(map(detail, topic.partitions))
 
 
-def _summary(topic: Topic, partitions: Sequence[PartitionDetail], measures: TopicMeasures) -> TopicSummary:
+def _summary(
+    topic: CachedTopic, partitions: Sequence[PartitionDetail], measures: TopicMeasures
+) -> TopicSummary:
     def factor(partition: PartitionDetail) -> int:
         move = measures.moves.get((topic.name, partition.partition))
         if move is not None and {*move.before, *move.after} == set(partition.replicas):

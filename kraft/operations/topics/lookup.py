@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.frequent.metadata_client import MetadataRequest, MetadataResponse
-from kraft.client.cluster import Topic, describe_topics
+from kraft.client.cluster import CachedTopic, describe_topics
 from kraft.operations.errors import FailureKind, OperationError, check, invalid, suggestion, translated
 from kraft.operations.requests import check_lengths, wait_until_visible
 from kraft.operations.target import Target
@@ -17,12 +17,12 @@ PartitionKey = tuple[str, int]
 """A topic's name and a partition's index."""
 
 
-async def fetch_topics(target: Target, names: Iterable[str] | None = None) -> list[Topic]:
+async def fetch_topics(target: Target, names: Iterable[str] | None = None) -> list[CachedTopic]:
     """All topics, or those of `names` that exist, sorted by name. Also renews the list of brokers."""
     return describe_topics(await _metadata(target, None if names is None else sorted(set(names))))
 
 
-async def require_topics(target: Target, names: Iterable[str]) -> list[Topic]:
+async def require_topics(target: Target, names: Iterable[str]) -> list[CachedTopic]:
     """The named topics, sorted by name. The error for an unknown topic suggests the nearest name."""
     response = await _metadata(target, sorted(set(names)))
     for topic in response.topics:
@@ -35,13 +35,13 @@ async def require_topics(target: Target, names: Iterable[str]) -> list[Topic]:
     return describe_topics(response)
 
 
-async def require_topic(target: Target, name: str) -> Topic:
+async def require_topic(target: Target, name: str) -> CachedTopic:
     """One topic, as in `require_topics`."""
     (topic,) = await require_topics(target, [name])
     return topic
 
 
-def refuse_internal(topic: Topic) -> None:
+def refuse_internal(topic: CachedTopic) -> None:
     """Raise OperationError for an internal topic.
 
     Apache Kafka deletes or grows such a topic on request. Groups then lose their offsets.
@@ -51,7 +51,7 @@ def refuse_internal(topic: Topic) -> None:
         raise invalid(reason, "Use `kraft groups` or `kraft transactions`.")
 
 
-def select_partitions(topic: Topic, indexes: Iterable[int] | None = None) -> list[PartitionKey]:
+def select_partitions(topic: CachedTopic, indexes: Iterable[int] | None = None) -> list[PartitionKey]:
     """The chosen partitions, or all if none is chosen. Raises OperationError for an unknown index."""
     existing = range(len(topic.partitions))
     chosen = sorted(set(indexes or ())) or existing
@@ -62,12 +62,12 @@ def select_partitions(topic: Topic, indexes: Iterable[int] | None = None) -> lis
     return [(topic.name, index) for index in chosen]
 
 
-def topic_id_of(topic: Topic) -> str:
+def topic_id_of(topic: CachedTopic) -> str:
     """The topic's id as Kafka's tools print it."""
     return urlsafe_b64encode(topic.topic_id).decode().rstrip("=")
 
 
-async def require_planned_topic(target: Target, name: str, topic_id: str) -> Topic:
+async def require_planned_topic(target: Target, name: str, topic_id: str) -> CachedTopic:
     """The topic of a plan. Raises OperationError if another topic has taken the name since."""
     topic = await require_topic(target, name)
     if topic_id_of(topic) != topic_id:
@@ -77,7 +77,7 @@ async def require_planned_topic(target: Target, name: str, topic_id: str) -> Top
     return topic
 
 
-async def wait_for_topic(target: Target, name: str, shows: Callable[[Topic | None], bool]) -> None:
+async def wait_for_topic(target: Target, name: str, shows: Callable[[CachedTopic | None], bool]) -> None:
     """Wait, within the timeout, until each broker `shows` a change of a topic. None is a missing topic."""
 
     def is_shown(response: MetadataResponse) -> bool:

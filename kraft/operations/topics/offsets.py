@@ -11,7 +11,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kafkawire.versions.offset_positions import MAX_TIMESTAMP
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import FailureKind, OperationError, refusal
 from kraft.operations.requests import ask_brokers, repeat_until, timeout_ms
 from kraft.operations.target import Target
@@ -49,7 +49,9 @@ class FoundOffsets(msgspec.Struct, frozen=True):
         return self.offsets
 
 
-def by_leader(topics: Iterable[Topic], partitions: Iterable[PartitionKey]) -> dict[int, dict[str, list[int]]]:
+def by_leader(
+    topics: Iterable[CachedTopic], partitions: Iterable[PartitionKey]
+) -> dict[int, dict[str, list[int]]]:
     """Partition indexes by leader and topic. Partitions that are unknown or have no leader are under -1."""
     known = {topic.name: topic.partitions for topic in topics}
     grouped: dict[int, dict[str, list[int]]] = {}
@@ -61,7 +63,7 @@ def by_leader(topics: Iterable[Topic], partitions: Iterable[PartitionKey]) -> di
 
 async def list_offsets(
     target: Target,
-    topics: Sequence[Topic],
+    topics: Sequence[CachedTopic],
     timestamp: int,
     *,
     partitions: Iterable[PartitionKey] | None = None,
@@ -88,7 +90,7 @@ async def list_offsets(
 
 
 async def checked_offsets(
-    target: Target, topics: Sequence[Topic], timestamp: int, partitions: Iterable[PartitionKey]
+    target: Target, topics: Sequence[CachedTopic], timestamp: int, partitions: Iterable[PartitionKey]
 ) -> dict[PartitionKey, int]:
     """Like `list_offsets`, but raises OperationError for a failure, or for a -1 that may be wrong.
 

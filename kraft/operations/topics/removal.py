@@ -11,7 +11,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import OperationError, check, invalid, refusal
 from kraft.operations.requests import ask_brokers, ask_controller, outlast_outage, timeout_ms
 from kraft.operations.target import Target
@@ -140,7 +140,7 @@ async def apply_truncation(target: Target, plan: TruncationPlan) -> TruncationPl
 
 
 async def _delete_records(
-    target: Target, topic: Topic, offsets: Mapping[int, int]
+    target: Target, topic: CachedTopic, offsets: Mapping[int, int]
 ) -> dict[int, OperationError]:
     """Returns the failures by partition."""
 

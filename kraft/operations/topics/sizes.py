@@ -8,7 +8,7 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.topics.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import refusal
 from kraft.operations.requests import BrokerResponses, ask_all
 from kraft.operations.target import Target
@@ -23,7 +23,7 @@ class ReplicaSizes(msgspec.Struct, frozen=True):
 
 
 async def ask_log_dirs(
-    target: Target, topics: Iterable[Topic] | None = None
+    target: Target, topics: Iterable[CachedTopic] | None = None
 ) -> BrokerResponses[DescribeLogDirsResponse]:
     """Each broker's directories, with the replicas of `topics` or of all topics. A refusal is a failure."""
     topic_class = DescribeLogDirsRequest.DescribableLogDirTopic
@@ -39,7 +39,7 @@ async def ask_log_dirs(
     return asked
 
 
-async def replica_sizes(target: Target, topics: Iterable[Topic] | None = None) -> ReplicaSizes:
+async def replica_sizes(target: Target, topics: Iterable[CachedTopic] | None = None) -> ReplicaSizes:
     """The sizes of the replicas of `topics`, or of all topics."""
     asked = await ask_log_dirs(target, topics)
     sizes: dict[PartitionKey, dict[int, int]] = {}

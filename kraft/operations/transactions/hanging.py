@@ -18,7 +18,7 @@ from kafkawire.protocol.transactions.describe_producers import (
     DescribeProducersRequest,
     DescribeProducersResponse,
 )
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import refusal
 from kraft.operations.requests import ask_brokers, repeat_until
 from kraft.operations.target import Target
@@ -63,7 +63,9 @@ async def find_hanging(
     return await hanging_in(target, described, older_than_ms)
 
 
-async def hanging_in(target: Target, topics: Sequence[Topic], older_than_ms: int) -> PartitionTransactions:
+async def hanging_in(
+    target: Target, topics: Sequence[CachedTopic], older_than_ms: int
+) -> PartitionTransactions:
     """The hanging transactions of topics that are already described."""
     partitions = [key for topic in topics for key in select_partitions(topic)]
     found = await open_transactions(target, partitions, topics)
@@ -101,7 +103,7 @@ def abandoned(
 
 
 async def open_transactions(
-    target: Target, partitions: Collection[PartitionKey], described: Sequence[Topic] = ()
+    target: Target, partitions: Collection[PartitionKey], described: Sequence[CachedTopic] = ()
 ) -> PartitionTransactions:
     """The open transactions of partitions, from one request for each leader. A moved leader is followed."""
     found: list[PartitionTransaction] = []

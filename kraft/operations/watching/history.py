@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.groups.listing import GroupList
 from kraft.operations.topics.listing import TopicMeasures
 
@@ -43,7 +43,9 @@ class TrafficHistory:
         self._topic_ids: dict[str, bytes] = {}
         self._measured_at: float | None = None
 
-    def take_topics(self, topics: Sequence[Topic], measures: TopicMeasures, now: float, now_ms: int) -> None:
+    def take_topics(
+        self, topics: Sequence[CachedTopic], measures: TopicMeasures, now: float, now_ms: int
+    ) -> None:
         """Add the rates since the previous measurement. `now` is monotonic; `now_ms` labels the points."""
         if self._measured_at is not None and now > self._measured_at:
             known = [each for each in topics if self._topic_ids.get(each.name) == each.topic_id]
@@ -60,7 +62,7 @@ class TrafficHistory:
                 points.append(LagPoint(now_ms, group.lag))
 
     def _add_rates(
-        self, topics: Sequence[Topic], measures: TopicMeasures, seconds: float, now_ms: int
+        self, topics: Sequence[CachedTopic], measures: TopicMeasures, seconds: float, now_ms: int
     ) -> None:
         def point(records: int, size: int) -> RatePoint:
             return RatePoint(now_ms, round(records / seconds, 2), round(size / seconds, 2))
@@ -77,7 +79,7 @@ class TrafficHistory:
         self.broker_rates = {each: point(led_records[each], led_bytes[each]) for each in sorted(led_records)}
         self.rates.append(point(led_records.total(), led_bytes.total()))
 
-    def _growth(self, topic: Topic, after: TopicMeasures) -> tuple[Counter[int], Counter[int]]:
+    def _growth(self, topic: CachedTopic, after: TopicMeasures) -> tuple[Counter[int], Counter[int]]:
         """New records and bytes by leader. Only partitions count that were measured both times."""
         before, records, sizes = self.measures, Counter[int](), Counter[int]()
         for partition in topic.partitions:

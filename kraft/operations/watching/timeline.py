@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from kraft.client.cluster import Partition, Topic
+from kraft.client.cluster import CachedTopic, Partition
 from kraft.operations.cluster.overview import ClusterOverview
 from kraft.operations.cluster.quorum import QuorumOverview
 from kraft.operations.cluster.survey import Survey, Unknown
@@ -88,7 +88,7 @@ class Timeline:
             yield ClusterEvent(now_ms, "controller", text, False, quorum.leader_id, previous)
         self._quorum, self._lacks_quorum = quorum or self._quorum, survey.lacks_quorum
 
-    def _of_leaders(self, topics: Sequence[Topic], now_ms: int) -> list[ClusterEvent]:
+    def _of_leaders(self, topics: Sequence[CachedTopic], now_ms: int) -> list[ClusterEvent]:
         moves: dict[tuple[int, int], list[ElectedPartition]] = {}
         known, self._leaders = self._leaders, {}
         for topic in topics:

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.clock import SystemClock
 from kraft.operations.cluster.overview import ClusterOverview, overview_of, quorum_of
 from kraft.operations.cluster.survey import Survey, Surveyor, Unknown
@@ -74,7 +74,7 @@ class ClusterWatcher:
         self._change = asyncio.Event()
         self._survey: Survey | None = None
         self._overview: ClusterOverview | None = None
-        self._listed: Sequence[Topic] = ()
+        self._listed: Sequence[CachedTopic] = ()
         self._surveyed_ms = 0
         self._measured_ms: int | None = None
         self._unsettled_until = 0.0
@@ -180,7 +180,7 @@ class ClusterWatcher:
         if not isinstance(survey.topics, Unknown) and survey.topics != self._listed:
             self._list(survey.topics)
 
-    def _list(self, topics: Sequence[Topic]) -> None:
+    def _list(self, topics: Sequence[CachedTopic]) -> None:
         self._listed, self.topics = topics, topic_list(topics, self.history.measures)
 
     async def _measure(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import traceback
 
-from kraft.client.producing.outbox import Headers
+from kraft.client.producing.outbox import HeaderList
 from kraft.sdk.errors import UsageError
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.records import ConsumerRecord
@@ -51,5 +51,5 @@ def revived(letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
     return EncodedRecord(topic.decode(), *fields, int(partition))
 
 
-def _own_headers(record: ConsumerRecord[K, V]) -> Headers:
+def _own_headers(record: ConsumerRecord[K, V]) -> HeaderList:
     return [(name, content) for name, content in record.headers if not name.startswith(_PREFIX)]

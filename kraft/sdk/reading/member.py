@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Generic
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.watched_topics import TopicSelection
@@ -41,7 +41,7 @@ class ReadingMember(Generic[K, V]):
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: ClusterClient,
         topics: TopicSelection,
         settings: ClientSettings,
         topic_named: Callable[[str], TypedTopic[K, V]],

@@ -13,8 +13,8 @@ _INT32_MAX = 2**31 - 1
 Count = Annotated[int, Meta(gt=0, le=_INT32_MAX)]
 Timeout = Annotated[float, Meta(gt=0, le=_INT32_MAX)]
 Delay = Annotated[float, Meta(ge=0, le=_INT32_MAX)]
-Name = Annotated[str, Meta(min_length=1, max_length=8000)]
-File = str | PathLike[str]
+Identifier = Annotated[str, Meta(min_length=1, max_length=8000)]
+FilePath = str | PathLike[str]
 
 
 class ProducerSettings(TypedDict, total=False):
@@ -28,15 +28,15 @@ class ProducerSettings(TypedDict, total=False):
     allow_auto_create_topics: bool
     max_block_ms: Delay
     max_request_size: Count
-    transactional_id: Name
+    transactional_id: Identifier
     transaction_timeout_ms: Timeout
 
 
 class ConsumerSettings(TypedDict, total=False):
     """Settings for reading. Each reader can override the client's values."""
 
-    group_id: Name
-    group_instance_id: Name
+    group_id: Identifier
+    group_instance_id: Identifier
     group_protocol: Literal["classic", "consumer"]
     auto_offset_reset: Literal["earliest", "latest", "none"]
     enable_auto_commit: bool
@@ -57,19 +57,19 @@ class SecuritySettings(TypedDict, total=False):
 
     security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     ssl_context: SSLContext
-    ssl_truststore_location: File
+    ssl_truststore_location: FilePath
     ssl_truststore_password: str
     ssl_truststore_certificates: str
-    ssl_keystore_location: File
+    ssl_keystore_location: FilePath
     ssl_keystore_password: str
     ssl_keystore_certificate_chain: str
     ssl_keystore_key: str
-    ssl_key_location: File
+    ssl_key_location: FilePath
     ssl_key_password: str
     ssl_check_hostname: bool
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
-    sasl_username: Name
-    sasl_password: Name
+    sasl_username: Identifier
+    sasl_password: Identifier
     sasl_jaas_config: str
     sasl_oauth_token_provider: TokenFunction
     sasl_extensions: dict[str, str]

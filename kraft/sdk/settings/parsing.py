@@ -16,7 +16,7 @@ from kraft.client.errors import SettingsError
 from kraft.client.security.options import TokenFunction
 from kraft.client.setting_files import read_setting_file
 from kraft.sdk.settings import dialects
-from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, File
+from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings, FilePath
 
 SettingsSource = str | Sequence[str] | Mapping[str, object] | os.PathLike[str]
 """Bootstrap servers, a dictionary of settings, or the `Path` of a Java properties file."""
@@ -103,7 +103,7 @@ def _converted(written: str, value: object, kind: object) -> object:
         valid, expected = False, f"one of {', '.join(get_args(kind))}"
     elif kind is SSLContext:
         valid, expected = isinstance(value, SSLContext), "an ssl.SSLContext"
-    elif kind == File:
+    elif kind == FilePath:
         valid, expected = isinstance(value, str | os.PathLike), "a path"
     elif kind == TokenFunction:
         valid, expected = callable(value), "a function that returns a token"

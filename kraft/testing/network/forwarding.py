@@ -17,14 +17,14 @@ from typing import cast
 CUT = math.inf
 MAX_QUEUED_BYTES = 1024 * 1024
 
-Delay = Callable[[], float]
+CurrentDelay = Callable[[], float]
 """The current delay of a direction in seconds: 0.0 for none, CUT for blocked."""
 
 
 class Direction:
     """Forwards bytes one way: at once, after a delay, or after a cut is healed."""
 
-    def __init__(self, source: End, target: End, delay: Delay) -> None:
+    def __init__(self, source: End, target: End, delay: CurrentDelay) -> None:
         self._source = source
         self._target = target
         self._delay = delay
@@ -168,7 +168,7 @@ class End(asyncio.Protocol):
             self._transport.abort()
 
 
-def join(one: End, other: End, there: Delay, back: Delay) -> tuple[Direction, Direction]:
+def join(one: End, other: End, there: CurrentDelay, back: CurrentDelay) -> tuple[Direction, Direction]:
     """Forward between two open ends; `there` is the delay from `one` to `other`."""
     forth = Direction(one, other, there)
     home = Direction(other, one, back)

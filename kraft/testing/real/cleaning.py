@@ -15,7 +15,7 @@ from kafkawire.protocol.groups.list_groups import ListGroupsRequest, ListGroupsR
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest
 from kafkawire.protocol.transactions.init_producer_id import InitProducerIdRequest
 from kafkawire.protocol.transactions.list_transactions import ListTransactionsRequest
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.processes import concurrently
 from kraft.testing.observer import Observer
 from kraft.testing.real.errors import ClusterError
@@ -34,7 +34,7 @@ async def clean(observer: Observer, brokers: Sequence[int]) -> None:
     await observer.until(partial(_delete_topics, observer, brokers))
 
 
-async def _abort_transactions(client: Cluster, broker: int) -> bool:
+async def _abort_transactions(client: ClusterClient, broker: int) -> bool:
     """Fence the producer of each unfinished transaction; returns whether there was none."""
     listed = await client.call(
         broker, ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=_UNFINISHED)
@@ -45,7 +45,7 @@ async def _abort_transactions(client: Cluster, broker: int) -> bool:
     return not listed.error_code and not listed.transaction_states
 
 
-async def _delete_groups(client: Cluster, broker: int) -> bool:
+async def _delete_groups(client: ClusterClient, broker: int) -> bool:
     """Try to delete the groups of one coordinator; returns whether all are gone."""
     listed: ListGroupsResponse = await client.call(broker, ApiKey.LIST_GROUPS, ListGroupsRequest())
     for group in listed.groups:
@@ -58,7 +58,7 @@ async def _delete_groups(client: Cluster, broker: int) -> bool:
     return not listed.error_code and not any(each.error_code for each in deleted.results)
 
 
-async def _remove_members(client: Cluster, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
+async def _remove_members(client: ClusterClient, broker: int, group: ListGroupsResponse.ListedGroup) -> None:
     name = group.group_id
     if group.group_type.lower() == "consumer":
         request = ConsumerGroupDescribeRequest(group_ids=[name])

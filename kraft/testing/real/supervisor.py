@@ -13,7 +13,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Final
 
-from kraft.client.cluster import Cluster, ClusterOptions, describe_topics
+from kraft.client.cluster import ClusterClient, ClusterOptions, describe_topics
 from kraft.client.connections import Connection, dial_tcp
 from kraft.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.processes import ManagedProcess, concurrently, limit_files
@@ -79,7 +79,9 @@ class ClusterSupervisor:
         self._observer = self._new_observer()
 
     def _new_observer(self) -> Observer:
-        return Observer(Cluster(self.plan.bootstrap, ClusterOptions("kraft-testing"), self._dial), TIMEOUT)
+        return Observer(
+            ClusterClient(self.plan.bootstrap, ClusterOptions("kraft-testing"), self._dial), TIMEOUT
+        )
 
     async def _dial(self, make: Callable[[], Connection], _host: str, port: int) -> None:
         """Connect past the proxy, and only to brokers whose metadata are current."""

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.local_cluster import HOST, ClusterPlan, NodePlan
 from kraft.processes import reserve_port
 from tests.admin.support import PATIENCE, CommandRunner, until
@@ -52,7 +52,7 @@ class OwnCluster:
         async def is_known_everywhere() -> bool:
             for node_id in self._nodes:
                 address = f"{HOST}:{self._plans[node_id].kafka_port}"
-                async with Cluster(
+                async with ClusterClient(
                     address, ClusterOptions(connect_timeout=PATIENCE, metadata_timeout=PATIENCE)
                 ) as client:
                     if {each.node_id for each in await Admin(client).brokers() if not each.fenced} != set(

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from kraft.client.admin import Quorum, RegisteredBroker, Voter
-from kraft.client.cluster import Partition, Topic
+from kraft.client.cluster import CachedTopic, Partition
 from kraft.operations.cluster.survey import Survey, Unknown
 
 NOW = 5_000_000
@@ -25,9 +25,9 @@ def quorum(leader: int = 101, epoch: int = 1, down: int = 0, size: int = 3) -> Q
     return Quorum(leader, epoch, 50, voters, ())
 
 
-def orders(replicas: tuple[int, ...] = (1, 2, 3), count: int = 1, **changes: Any) -> list[Topic]:
+def orders(replicas: tuple[int, ...] = (1, 2, 3), count: int = 1, **changes: Any) -> list[CachedTopic]:
     partitions = (Partition(index, replicas[0], 0, replicas, replicas, ()) for index in range(count))
-    return [Topic("orders", False, tuple(replace(each, **changes) for each in partitions))]
+    return [CachedTopic("orders", False, tuple(replace(each, **changes) for each in partitions))]
 
 
 def survey(**changes: Any) -> Survey:

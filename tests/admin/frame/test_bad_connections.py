@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import plan_cluster
 from kraft.operations.errors import FailureKind, OperationError
 from kraft.operations.target import Target
@@ -45,7 +45,7 @@ async def test_an_unknown_host_is_named_as_the_cause() -> None:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     address = f"127.0.0.1:{reserve_port()}"
-    async with Cluster(address, dial=dial) as cluster:
+    async with ClusterClient(address, dial=dial) as cluster:
         with pytest.raises(OSError) as failure:
             await cluster.refresh()
     error = await explain_unreachable(address, cluster.options, failure.value)

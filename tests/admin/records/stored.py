@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.client.consuming.consumer import EARLIEST, LATEST, Consumer, ConsumerOptions, TopicPartition
 from kraft.operations.records.producing import RecordDraft, produce_records
 from kraft.operations.target import Target
@@ -64,10 +64,10 @@ async def transactions_ended(target: Target, name: str) -> None:
     await until(is_stable)
 
 
-async def stored(target: Target, name: str) -> list[list[Record]]:
+async def stored(target: Target, name: str) -> list[list[DecodedRecord]]:
     """The committed records of each partition."""
     places = [TopicPartition(name, each.index) for each in (await require_topic(target, name)).partitions]
-    records: list[list[Record]] = [[] for _ in places]
+    records: list[list[DecodedRecord]] = [[] for _ in places]
     async with (
         asyncio.timeout(PATIENCE),
         Consumer(target.cluster, ConsumerOptions(committed_only=True, max_wait=0.01)) as consumer,

@@ -15,7 +15,7 @@ import kraft
 from cli.commands.records.options import decoding_of
 from cli.commands.records.rendering import RecordLayout
 from cli.terminal.documents import OutputFormat
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.operations.errors import OperationError
 from kraft.operations.records.decoding import decoders
 from kraft.operations.records.decoding.decoders import MAX_UNKNOWN_SCHEMAS, RecordDecoder, ValueDecoder
@@ -69,7 +69,7 @@ async def check_round_trip(form: str, data: bytes | None) -> None:
     decoder = await RecordDecoder.load(
         Target("never-opened:1"), RecordQuery("t", value_decoding=decoding_of(form))
     )
-    record = Record(5, -1, data, data, [("\x1b", data), ("\x1b", None)])
+    record = DecodedRecord(5, -1, data, data, [("\x1b", data), ("\x1b", None)])
     (found,) = await decoder.decode([(2, record)])
     line = format_line(found, record)
     assert b"\n" not in line

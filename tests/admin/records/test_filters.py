@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kafkawire.records import Record, build_batch
+from kafkawire.records import DecodedRecord, build_batch
 from kraft.client.consuming.decoding import split_batches
 from kraft.operations.errors import OperationError
 from kraft.operations.records.decoding.decoders import RecordDecoder
@@ -27,7 +27,7 @@ async def passes(
     wanted: RecordFilter, value: bytes | None = None, key: bytes | None = None, headers=()
 ) -> bool:
     decoder = await RecordDecoder.load(Target("never-opened:1"), RecordQuery("t", filter=wanted))
-    return bool(await RecordMatcher(decoder).matches([Record(0, 0, key, value, list(headers))]))
+    return bool(await RecordMatcher(decoder).matches([DecodedRecord(0, 0, key, value, list(headers))]))
 
 
 async def test_conditions_on_fields():
@@ -110,7 +110,7 @@ def test_the_merge_keeps_each_partition_in_order_and_its_rest_in_the_cursor(logs
         if unread := [each for each, offsets in merge.unread.items() if offsets]:
             each = random.choice(unread)
             offset = merge.unread[each][-backward]
-            record = Record(offset, logs[each][offset], None, None, [])
+            record = DecodedRecord(offset, logs[each][offset], None, None, [])
             merge.add(each, range(offset, offset + 1), [record], record.timestamp)
         for each, record in merge.release(2):
             assert left[each].pop(-backward) == record.offset

@@ -12,8 +12,8 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType, build_batch, headers
 from kraft.broker.coordination.runtime import (
     FOREVER,
-    Answer,
     CoordinatorRuntime,
+    DeferredReply,
     LogRecord,
     RuntimeWorld,
     ShardDecision,
@@ -83,7 +83,7 @@ class Counters:
     def call(self, name: bytes) -> ShardDecision[int]:
         """Count, and answer all parked requests."""
         decision = self.count(name)
-        answers = tuple(Answer(ticket, f"called by {name.decode()}") for ticket in self.parked)
+        answers = tuple(DeferredReply(ticket, f"called by {name.decode()}") for ticket in self.parked)
         self.parked = []
         return ShardDecision(decision.records, decision.reply, answers)
 

@@ -15,7 +15,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.messages import decode_response, encode_request, request_class
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import HOST, plan_cluster
 from tests.own_nodes import OwnNodes
 
@@ -36,7 +36,7 @@ async def call(tmp_path: Path) -> AsyncIterator[Any]:
             size = int.from_bytes(await reader.readexactly(4))
             return decode_response(key, version, await reader.readexactly(size))
 
-    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+    async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         await OwnNodes(plan, stack, tmp_path, SETTINGS).start(plan.nodes)
         await Admin(client).create_topic("t", partitions=1)
         reader, writer = await asyncio.open_connection(HOST, plan.nodes[0].kafka_port)

@@ -9,7 +9,7 @@ from pathlib import Path
 from aiokafka import AIOKafkaProducer
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import HOST, plan_cluster
 from tests.own_nodes import OwnNodes
 
@@ -47,7 +47,7 @@ async def test_large_records_are_replicated_while_a_proxy_drains(tmp_path: Path)
         for broker, proxy in zip(brokers, proxies, strict=True):
             settings = {"advertised.node.listener": f"{HOST}:{proxy.sockets[0].getsockname()[1]}"}
             await OwnNodes(plan, stack, tmp_path, settings).start([broker])
-        async with Cluster(plan.bootstrap) as cluster:
+        async with ClusterClient(plan.bootstrap) as cluster:
             await Admin(cluster).create_topic("t", replication_factor=2)
         async with AIOKafkaProducer(bootstrap_servers=plan.bootstrap, acks="all") as producer:
             await producer.send_and_wait("t", b"the link is open")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import plan_cluster
 from kraft.testing.observer import Observer
@@ -17,7 +17,7 @@ from tests.own_nodes import OwnNodes
 TIMEOUT = 30.0
 
 
-async def append(client: Cluster) -> list[int]:
+async def append(client: ClusterClient) -> list[int]:
     """The offsets of a new record in each of the two partitions."""
     async with asyncio.timeout(TIMEOUT), IdempotentProducer(client) as producer:
         return [await (await producer.send("t", b"value", partition=index)) for index in (0, 1)]
@@ -27,7 +27,7 @@ async def test_records_in_the_remaining_directory_survive(tmp_path: Path) -> Non
     plan = plan_cluster(1, 2, tmp_path)
     controller, stale, last = plan.nodes
     kept, lost = tmp_path / "kept", tmp_path / "lost"
-    async with AsyncExitStack() as stack, Cluster(plan.bootstrap) as client:
+    async with AsyncExitStack() as stack, ClusterClient(plan.bootstrap) as client:
         nodes = OwnNodes(plan, stack, tmp_path)
         before = OwnNodes(plan, stack, tmp_path, {"log.dirs": f"{kept},{lost}"})
         await asyncio.gather(nodes.start([controller, stale]), before.start([last]))

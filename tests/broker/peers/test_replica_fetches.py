@@ -8,7 +8,7 @@ import random
 import pytest
 
 from kafkawire.records import build_batch
-from kraft.broker.peers.replica_fetch_answers import FetchServer
+from kraft.broker.peers.replica_fetch_replies import FetchServer
 from kraft.clock import SystemClock
 from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.messages import CallResult

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from kafkawire.records import headers
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.producing.producer import IdempotentProducer
 from kraft.local_cluster import NodePlan, plan_cluster
 from kraft.testing.observer import Observer
@@ -24,7 +24,7 @@ async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path)
     metadata, backup = tmp_path / controller.name, tmp_path / "backup"
 
     async def append(value: bytes) -> None:
-        async with Cluster(plan.bootstrap) as client, IdempotentProducer(client) as producer:
+        async with ClusterClient(plan.bootstrap) as client, IdempotentProducer(client) as producer:
             await (await producer.send("t", value, partition=0))
 
     async def stop(*stopped: NodePlan) -> None:
@@ -40,7 +40,7 @@ async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path)
     async with asyncio.timeout(TIMEOUT), AsyncExitStack() as stack:
         nodes = OwnNodes(plan, stack, tmp_path, {"controlled.shutdown.enable": "true"})
         await nodes.start(plan.nodes)
-        async with Cluster(plan.bootstrap) as client:
+        async with ClusterClient(plan.bootstrap) as client:
             await Observer(client, TIMEOUT).admin.create_topic(
                 "t", partitions=1, replication_factor=2, configs=CONFIGS
             )
@@ -58,6 +58,6 @@ async def test_a_late_broker_drops_its_records_of_a_reused_epoch(tmp_path: Path)
         await append(b"other history")
         assert epochs_of(early) == epochs_of(late)
         await nodes.start([late])
-        async with Cluster(plan.bootstrap) as client:
+        async with ClusterClient(plan.bootstrap) as client:
             await Observer(client, TIMEOUT).until_in_sync("t")
         assert log_of(late) == log_of(early)

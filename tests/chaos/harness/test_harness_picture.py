@@ -23,7 +23,7 @@ from chaos.judge.anomalies import check
 from chaos.judge.history import Event, Outcome, Polled, Read, ReadBack, Sent, Settled
 from chaos.judge.history_file import read_history
 from chaos.report.report import Verdict, verdict_of
-from kraft.client.cluster import Cluster, Partition
+from kraft.client.cluster import ClusterClient, Partition
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def scene() -> Scene:
         "P 100.9 1 1 -1 t,0,0,0,10",
     ):
         observations.take("producer-kraft", parse_line(line))
-    watcher = RunWatcher(Cluster("127.0.0.1:1"))
+    watcher = RunWatcher(ClusterClient("127.0.0.1:1"))
     watcher.controller = 101
     watcher.partitions = {("t", 0): Partition(0, 2, 5, (1, 2, 3), (2, 3), ())}
     watcher.elections = [

@@ -16,13 +16,13 @@ from coordinator.transaction.states import (
     Ongoing,
     PrepareAbort,
     PrepareCommit,
-    Transaction,
+    TransactionMetadata,
     TransactionStatus,
 )
 from kafkawire.errors import ErrorCode, KafkaError
 
-SIMPLE = Transaction("pay", 4001, 7, 60_000, NotBegun(), 0x0123456789)
-OPEN = Transaction(
+SIMPLE = TransactionMetadata("pay", 4001, 7, 60_000, NotBegun(), 0x0123456789)
+OPEN = TransactionMetadata(
     "pay",
     4001,
     7,
@@ -60,7 +60,7 @@ def test_a_key_of_a_later_version_is_skipped() -> None:
 
 
 @pytest.mark.parametrize(("transaction", "expected"), [(SIMPLE, SIMPLE_V1), (OPEN, OPEN_V1)])
-def test_values_are_written_in_version_1(transaction: Transaction, expected: str) -> None:
+def test_values_are_written_in_version_1(transaction: TransactionMetadata, expected: str) -> None:
     assert encode_value(transaction) == bytes.fromhex(expected)
     assert decode_value("pay", bytes.fromhex(expected)) == transaction
 
@@ -110,7 +110,7 @@ closed_states = st.one_of(
     st.builds(NotBegun), st.builds(CompleteCommit, int64), st.builds(CompleteAbort, int64)
 )
 transactions = st.builds(
-    Transaction,
+    TransactionMetadata,
     st.just("pay"),
     int64,
     st.integers(-1, 2**15 - 1),
@@ -124,12 +124,12 @@ transactions = st.builds(
 
 
 @given(transactions)
-def test_every_value_comes_back(transaction: Transaction) -> None:
+def test_every_value_comes_back(transaction: TransactionMetadata) -> None:
     assert decode_value("pay", encode_value(transaction)) == transaction
 
 
 @given(transactions, st.data())
-def test_a_value_that_was_cut_off_is_refused(transaction: Transaction, data: st.DataObject) -> None:
+def test_a_value_that_was_cut_off_is_refused(transaction: TransactionMetadata, data: st.DataObject) -> None:
     value = encode_value(transaction)
     cut = value[: data.draw(st.integers(0, len(value) - 1))]
     with pytest.raises(KafkaError) as caught:

@@ -29,7 +29,7 @@ from coordinator.transaction.commands import (
 )
 from coordinator.transaction.formats import encode_key, encode_value
 from coordinator.transaction.shard import TransactionShard
-from coordinator.transaction.states import TRANSACTION_V2, NotBegun, Transaction, TransactionStatus
+from coordinator.transaction.states import TRANSACTION_V2, NotBegun, TransactionMetadata, TransactionStatus
 from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import ControlType
@@ -69,7 +69,9 @@ class Transactions(RuleBasedStateMachine):
         if epoch is not None:
             # Nearly all epochs of these producers are used up.
             for number, transactional_id in enumerate(IDS):
-                used = Transaction(transactional_id, number, epoch, TIMEOUT_MS, NotBegun(), self.now_ms)
+                used = TransactionMetadata(
+                    transactional_id, number, epoch, TIMEOUT_MS, NotBegun(), self.now_ms
+                )
                 self.log.append(LogRecord(encode_key(transactional_id), encode_value(used)))
                 self.shard.replay(self.log[-1])
         self.shard.loaded(self.now, self.now_ms)

@@ -26,7 +26,7 @@ from coordinator.transaction.states import (
     MAX_EPOCH,
     TRANSACTION_V2,
     NotBegun,
-    Transaction,
+    TransactionMetadata,
     TransactionStatus,
 )
 from kafkawire.errors import ErrorCode, KafkaError
@@ -385,7 +385,7 @@ def test_a_producer_of_version_2_that_took_too_long_can_abort_and_go_on(desk: De
 
 
 def test_the_last_epoch_of_version_2_is_fenced_when_it_takes_too_long(desk: Desk) -> None:
-    used = Transaction("pay", 9, MAX_EPOCH - 1, 5_000, NotBegun(), desk.now_ms)
+    used = TransactionMetadata("pay", 9, MAX_EPOCH - 1, 5_000, NotBegun(), desk.now_ms)
     desk.shard.replay(LogRecord(encode_key("pay"), encode_value(used)))
     last = TransactionOwner(9, MAX_EPOCH - 1)
     command = AddPartitions("pay", last, frozenset({P0}), TRANSACTION_V2)

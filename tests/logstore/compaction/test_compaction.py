@@ -18,7 +18,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import (
     BatchHeader,
     ControlType,
-    Record,
+    DecodedRecord,
     build_batch,
     build_control_batch,
     check_crc,
@@ -80,7 +80,7 @@ def cleaning(log: Log, now: int = NOW_MS, **options: Any) -> LogSteps[None]:
     return log.compaction.clean(stable, now, memory=options.pop("memory", MEMORY), **options)
 
 
-def stored(log: Log) -> list[tuple[BatchHeader, list[Record]]]:
+def stored(log: Log) -> list[tuple[BatchHeader, list[DecodedRecord]]]:
     found = []
     offset = log.start_offset
     while offset < log.end_offset:
@@ -241,7 +241,7 @@ def test_what_is_left_of_a_batch_keeps_its_compression_and_its_place(
     append_prepared(log, build_batch([(NOW_MS, b"last", b"z" * 150_000)]), 6, NOW_MS)
     do_all(cleaning(log))
     header, batch = stored(log)[0]
-    assert batch == [Record(1, NOW_MS + 2, b"big", big, headed)]
+    assert batch == [DecodedRecord(1, NOW_MS + 2, b"big", big, headed)]
     assert header.compression is kind
     assert (header.base_offset, header.last_offset, header.record_count) == (0, 2, 1)
     assert (header.producer_id, header.producer_epoch, header.base_sequence) == (4, 2, 7)

@@ -16,7 +16,7 @@ from kafkawire.compression import Compression
 from kafkawire.records import (
     BatchHeader,
     ControlType,
-    Record,
+    DecodedRecord,
     build_batch,
     build_control_batch,
     headers,
@@ -52,7 +52,7 @@ class Written:
     """One appended batch. A marker has no records, and `ends` holds its outcome."""
 
     base: int
-    records: tuple[Record, ...]
+    records: tuple[DecodedRecord, ...]
     producer: tuple[int, int] = (-1, -1)  # id, last sequence
     transactional: bool = False
     ends: ControlType | None = None
@@ -62,7 +62,7 @@ class Written:
         return self.base + max(1, len(self.records))
 
 
-def read_committed(log: Log, offset: int, up_to: int) -> Iterator[tuple[BatchHeader, Record]]:
+def read_committed(log: Log, offset: int, up_to: int) -> Iterator[tuple[BatchHeader, DecodedRecord]]:
     """The log as seen by a consumer with `isolation.level=read_committed`."""
     while offset < up_to:
         found = log.read(offset, 500, up_to=up_to)
@@ -159,7 +159,7 @@ class CompactionModel(RuleBasedStateMachine):
         base = self.log.append_as_leader(data, 1, self.now, origin=origin).first_offset
         assert base == self.end
         kept = tuple(
-            Record(base + number, self.now + number, key, value, [])
+            DecodedRecord(base + number, self.now + number, key, value, [])
             for number, (key, value) in enumerate(writes)
         )
         last = sequence + len(writes) - 1 if producer_id >= 0 else -1
@@ -230,7 +230,7 @@ class CompactionModel(RuleBasedStateMachine):
         self.touched = max(self.touched, end)
         return self.log.compaction.clean(self.stable, self.now, memory=memory, chunk=chunk)
 
-    def replaced_before(self, end: int) -> list[Record]:
+    def replaced_before(self, end: int) -> list[DecodedRecord]:
         """Records superseded by a later committed record, both before `end`."""
         newest = {record.key: record.offset for record in self.committed() if record.offset < end}
         found = read_committed(self.log, 0, end)
@@ -325,7 +325,7 @@ class CompactionModel(RuleBasedStateMachine):
 
     # Invariants.
 
-    def committed(self) -> list[Record]:
+    def committed(self) -> list[DecodedRecord]:
         """Every committed record in the order of offsets."""
         aborted: set[int] = set()
         ended: dict[int, ControlType] = {}

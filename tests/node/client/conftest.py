@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.local_cluster import LocalCluster, plan_cluster
 
 NODE_SETTINGS = {
@@ -36,9 +36,9 @@ def real_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.fixture
-async def cluster(real_node: str) -> AsyncIterator[Cluster]:
+async def cluster(real_node: str) -> AsyncIterator[ClusterClient]:
     """A client's view of the node."""
-    async with Cluster(real_node) as cluster, asyncio.timeout(30):
+    async with ClusterClient(real_node) as cluster, asyncio.timeout(30):
         yield cluster
 
 
@@ -46,7 +46,7 @@ _names = itertools.count(1)
 
 
 @pytest.fixture
-def make_topic(cluster: Cluster) -> Callable[..., Awaitable[str]]:
+def make_topic(cluster: ClusterClient) -> Callable[..., Awaitable[str]]:
     """Creates a uniquely named topic."""
 
     async def make(partitions: int = 1) -> str:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from kafkawire.errors import KafkaError
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.group_consumer import GroupConsumer, Partitions
 from kraft.client.consuming.membership import GroupOptions
@@ -20,12 +20,12 @@ from kraft.client.producing.producer import IdempotentProducer
 from kraft.client.producing.transactions import TransactionalProducer, TransactionOptions
 
 
-async def write(cluster: Cluster, topic: str) -> None:
+async def write(cluster: ClusterClient, topic: str) -> None:
     async with IdempotentProducer(cluster) as producer:
         await producer.send(topic, b"0", partition=0)
 
 
-async def test_partition_resumes_after_a_failure(cluster: Cluster, make_topic: Any) -> None:
+async def test_partition_resumes_after_a_failure(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with IdempotentProducer(cluster) as producer:
         await (await producer.send(topic, b"0"))
@@ -35,7 +35,7 @@ async def test_partition_resumes_after_a_failure(cluster: Cluster, make_topic: A
         assert await (await producer.send(topic, b"1")) == 1
 
 
-async def test_abort_keeps_sequence_numbers(cluster: Cluster, make_topic: Any) -> None:
+async def test_abort_keeps_sequence_numbers(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with TransactionalProducer(cluster, topic, None, TransactionOptions(version=1)) as producer:
         await producer.init()
@@ -45,7 +45,7 @@ async def test_abort_keeps_sequence_numbers(cluster: Cluster, make_topic: Any) -
             await producer.abort()
 
 
-async def test_callback_survives_a_cancelled_poll(cluster: Cluster, make_topic: Any) -> None:
+async def test_callback_survives_a_cancelled_poll(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     await write(cluster, topic)
     cancelled = asyncio.Event()
@@ -66,7 +66,7 @@ async def test_callback_survives_a_cancelled_poll(cluster: Cluster, make_topic: 
         assert await second.committed([TopicPartition(topic, 0)])
 
 
-async def test_long_poll_keeps_the_membership(cluster: Cluster, make_topic: Any) -> None:
+async def test_long_poll_keeps_the_membership(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     revoked: list[Partitions] = []
     options = GroupOptions(topic, heartbeat_interval=0.05, rebalance_timeout=0.5)
@@ -75,17 +75,17 @@ async def test_long_poll_keeps_the_membership(cluster: Cluster, make_topic: Any)
         assert not revoked
 
 
-async def test_late_topic_is_read_from_its_start(cluster: Cluster, real_node: str) -> None:
+async def test_late_topic_is_read_from_its_start(cluster: ClusterClient, real_node: str) -> None:
     async with GroupConsumer(cluster, ["late"], GroupOptions("late")) as consumer:
         while not consumer.group_metadata.member_id:
             await consumer.poll(0.05)
-        async with Cluster(real_node) as other:
+        async with ClusterClient(real_node) as other:
             await Admin(other).create_topic("late", partitions=1, replication_factor=1)
             await write(other, "late")
         assert await consumer.poll(10)
 
 
-async def test_leaderless_partition_blocks_no_other(cluster: Cluster, make_topic: Any) -> None:
+async def test_leaderless_partition_blocks_no_other(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic(2)
     await write(cluster, topic)
     known = cluster.topics[topic]
@@ -100,7 +100,7 @@ async def test_leaderless_partition_blocks_no_other(cluster: Cluster, make_topic
             await consumer.poll(0.05)
 
 
-async def test_coordinator_address_is_updated(cluster: Cluster) -> None:
+async def test_coordinator_address_is_updated(cluster: ClusterClient) -> None:
     await cluster.refresh()
     (broker,) = cluster.brokers.values()
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0) as old:

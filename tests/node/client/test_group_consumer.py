@@ -12,7 +12,7 @@ from confluent_kafka import Consumer as ConfluentConsumer
 from kafkawire import messages
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.fetcher import FetchOptions
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions
@@ -28,11 +28,11 @@ def options(group: str, **changes: Any) -> GroupOptions:
     return GroupOptions(group, **settings)
 
 
-def member(cluster: Cluster, topic: str, group: str, **changes: Any) -> GroupConsumer:
+def member(cluster: ClusterClient, topic: str, group: str, **changes: Any) -> GroupConsumer:
     return GroupConsumer(cluster, [topic], options(group, **changes), QUICK)
 
 
-async def write(cluster: Cluster, topic: str, count: int, partitions: int = 1) -> None:
+async def write(cluster: ClusterClient, topic: str, count: int, partitions: int = 1) -> None:
     async with IdempotentProducer(cluster, ProducerOptions(linger=0.0)) as producer:
         for number in range(count):
             await producer.send(topic, b"%d" % number, partition=number % partitions)
@@ -55,7 +55,7 @@ async def until_assigned(consumers: Sequence[GroupConsumer], partitions: int) ->
         await asyncio.gather(*(each.poll(0.05) for each in consumers))
 
 
-async def members(cluster: Cluster, group: str) -> int:
+async def members(cluster: ClusterClient, group: str) -> int:
     request_class = messages.request_class(ApiKey.DESCRIBE_GROUPS)
     request = request_class(groups=[group], include_authorized_operations=False)
     response = await cluster.call_any(ApiKey.DESCRIBE_GROUPS, request)
@@ -63,7 +63,7 @@ async def members(cluster: Cluster, group: str) -> int:
 
 
 async def test_a_member_that_is_closed_while_it_joins_leaves_nothing_in_the_group(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic(2)
     async with member(cluster, topic, "hasty") as first:
@@ -76,7 +76,7 @@ async def test_a_member_that_is_closed_while_it_joins_leaves_nothing_in_the_grou
 
 
 async def test_a_member_reads_everything_and_the_next_one_goes_on_where_it_committed(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic(3)
     await write(cluster, topic, 60, partitions=3)
@@ -105,7 +105,7 @@ async def test_a_member_reads_everything_and_the_next_one_goes_on_where_it_commi
 
 
 async def test_two_members_share_and_one_that_leaves_is_replaced_at_once(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic(4)
     async with member(cluster, topic, "shared") as first:
@@ -120,12 +120,12 @@ async def test_two_members_share_and_one_that_leaves_is_replaced_at_once(
 
 
 async def test_a_member_that_is_gone_without_a_word_is_replaced_after_its_session(
-    cluster: Cluster, make_topic: Any, real_node: str
+    cluster: ClusterClient, make_topic: Any, real_node: str
 ) -> None:
     topic = await make_topic(2)
     quick = {"session_timeout": 0.5, "rebalance_timeout": 1.0}
     async with member(cluster, topic, "deserted", **quick) as first:
-        async with Cluster(real_node) as other:
+        async with ClusterClient(real_node) as other:
             second = member(other, topic, "deserted", **quick)
             await until_assigned([first, second], 2)
             await second.close(leave=False)
@@ -133,7 +133,7 @@ async def test_a_member_that_is_gone_without_a_word_is_replaced_after_its_sessio
 
 
 async def test_a_member_that_was_away_too_long_commits_nothing_and_joins_again(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic(2)
     quick = {"session_timeout": 0.5, "rebalance_timeout": 1.0}
@@ -153,7 +153,7 @@ async def test_a_member_that_was_away_too_long_commits_nothing_and_joins_again(
         assert (held,) in revoked
 
 
-async def test_a_static_member_comes_back_to_its_partitions(cluster: Cluster, make_topic: Any) -> None:
+async def test_a_static_member_comes_back_to_its_partitions(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic(2)
     async with member(cluster, topic, "static", instance_id="a") as first:
         second = member(cluster, topic, "static", instance_id="b")
@@ -174,7 +174,7 @@ async def test_a_static_member_comes_back_to_its_partitions(cluster: Cluster, ma
 
 @pytest.mark.parametrize(("instance_id", "stays"), [(None, False), ("a", True)])
 async def test_who_does_not_poll_leaves_unless_its_place_is_kept(
-    cluster: Cluster, make_topic: Any, instance_id: str | None, stays: bool
+    cluster: ClusterClient, make_topic: Any, instance_id: str | None, stays: bool
 ) -> None:
     group = f"polls too late {instance_id}"
     consumer = member(cluster, await make_topic(), group, instance_id=instance_id, rebalance_timeout=0.3)
@@ -192,7 +192,7 @@ async def test_who_does_not_poll_leaves_unless_its_place_is_kept(
 
 
 async def test_polls_hand_out_no_more_than_asked_and_positions_follow(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic()
     await write(cluster, topic, 20)
@@ -209,7 +209,7 @@ async def test_polls_hand_out_no_more_than_asked_and_positions_follow(
 
 
 async def test_without_a_committed_offset_it_begins_where_it_is_told_to(
-    cluster: Cluster, make_topic: Any
+    cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic()
     await write(cluster, topic, 10)
@@ -221,7 +221,7 @@ async def test_without_a_committed_offset_it_begins_where_it_is_told_to(
             assert await consumer.poll(0.2) == []
 
 
-async def test_partitions_that_are_added_are_found(cluster: Cluster, make_topic: Any) -> None:
+async def test_partitions_that_are_added_are_found(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic(1)
     async with member(cluster, topic, "growing", metadata_max_age=0.1) as consumer:
         await until_assigned([consumer], 1)
@@ -233,7 +233,7 @@ async def test_partitions_that_are_added_are_found(cluster: Cluster, make_topic:
             await consumer.poll(0.1)
 
 
-async def test_who_is_no_member_commits_nothing(cluster: Cluster, make_topic: Any) -> None:
+async def test_who_is_no_member_commits_nothing(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with member(cluster, topic, "nobody") as consumer:
         with pytest.raises(KafkaError) as refused:
@@ -243,7 +243,9 @@ async def test_who_is_no_member_commits_nothing(cluster: Cluster, make_topic: An
             consumer.seek(TopicPartition(topic, 0), 1)
 
 
-async def test_it_shares_a_group_with_librdkafka(cluster: Cluster, make_topic: Any, real_node: str) -> None:
+async def test_it_shares_a_group_with_librdkafka(
+    cluster: ClusterClient, make_topic: Any, real_node: str
+) -> None:
     topic = await make_topic(4)
     theirs = ConfluentConsumer(
         {

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.connections import Connection, dial_tcp
 from kraft.client.consuming.consumer import Consumer, ConsumerOptions
 from kraft.client.consuming.fetcher import FetchOptions
@@ -25,7 +25,7 @@ SMALL = ProducerOptions(linger=0.0, batch_size=200)
 LEVELS = pytest.mark.parametrize("level", [1, 2])
 
 
-async def started(cluster: Cluster, name: str, level: int = 2) -> TransactionalProducer:
+async def started(cluster: ClusterClient, name: str, level: int = 2) -> TransactionalProducer:
     """A started producer that uses this `transaction.version`."""
     options = TransactionOptions(step_timeout=10.0, version=level)
     producer = TransactionalProducer(cluster, f"{name}-{level}", SMALL, options)
@@ -33,7 +33,7 @@ async def started(cluster: Cluster, name: str, level: int = 2) -> TransactionalP
     return producer
 
 
-async def values(cluster: Cluster, topic: str, *, committed_only: bool = True) -> list[bytes]:
+async def values(cluster: ClusterClient, topic: str, *, committed_only: bool = True) -> list[bytes]:
     """All values in partition 0 that are visible at this isolation level."""
     partition = TopicPartition(topic, 0)
     found: list[bytes] = []
@@ -53,7 +53,7 @@ async def send(producer: TransactionalProducer, topic: str, numbers: Sequence[in
 
 @LEVELS
 async def test_what_is_committed_is_seen_and_what_is_aborted_is_not(
-    cluster: Cluster, make_topic: Any, level: int
+    cluster: ClusterClient, make_topic: Any, level: int
 ) -> None:
     topic = await make_topic()
     async with await started(cluster, "some", level) as producer:
@@ -70,7 +70,7 @@ async def test_what_is_committed_is_seen_and_what_is_aborted_is_not(
 
 
 @LEVELS
-async def test_leaving_aborts_what_is_open(cluster: Cluster, make_topic: Any, level: int) -> None:
+async def test_leaving_aborts_what_is_open(cluster: ClusterClient, make_topic: Any, level: int) -> None:
     topic = await make_topic()
     async with await started(cluster, "left", level) as producer:
         producer.begin()
@@ -85,7 +85,7 @@ async def test_leaving_aborts_what_is_open(cluster: Cluster, make_topic: Any, le
 
 
 @LEVELS
-async def test_a_zombie_is_fenced(cluster: Cluster, make_topic: Any, level: int) -> None:
+async def test_a_zombie_is_fenced(cluster: ClusterClient, make_topic: Any, level: int) -> None:
     topic = await make_topic()
     zombie = await started(cluster, "fenced", level)
     zombie.begin()
@@ -109,7 +109,9 @@ async def test_a_zombie_is_fenced(cluster: Cluster, make_topic: Any, level: int)
 
 
 @LEVELS
-async def test_a_group_copies_exactly_once_over_aborts(cluster: Cluster, make_topic: Any, level: int) -> None:
+async def test_a_group_copies_exactly_once_over_aborts(
+    cluster: ClusterClient, make_topic: Any, level: int
+) -> None:
     source, target = await make_topic(2), await make_topic()
     async with await started(cluster, "filled", level) as producer:
         producer.begin()
@@ -145,7 +147,7 @@ async def test_a_group_copies_exactly_once_over_aborts(cluster: Cluster, make_to
 
 @LEVELS
 async def test_offsets_of_a_member_that_lost_its_place_break_the_transaction(
-    cluster: Cluster, make_topic: Any, level: int
+    cluster: ClusterClient, make_topic: Any, level: int
 ) -> None:
     topic = await make_topic()
     group = GroupOptions(f"lost-{level}", reset=EARLIEST)
@@ -172,7 +174,7 @@ async def test_offsets_of_a_member_that_lost_its_place_break_the_transaction(
 
 @LEVELS
 async def test_a_record_that_is_refused_breaks_one_transaction_alone(
-    cluster: Cluster, make_topic: Any, level: int
+    cluster: ClusterClient, make_topic: Any, level: int
 ) -> None:
     topic = await make_topic()
     async with await started(cluster, "refused", level) as producer:
@@ -193,7 +195,7 @@ async def test_a_record_that_is_refused_breaks_one_transaction_alone(
 
 
 async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
-    real_node: str, cluster: Cluster, make_topic: Any
+    real_node: str, cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic()
     reachable = True
@@ -203,7 +205,10 @@ async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
             raise ConnectionRefusedError
         await dial_tcp(make, host, port)
 
-    async with Cluster(real_node, dial=dial) as fragile, await started(fragile, "unanswered") as producer:
+    async with (
+        ClusterClient(real_node, dial=dial) as fragile,
+        await started(fragile, "unanswered") as producer,
+    ):
         producer.begin()
         assert await (await producer.send(topic, b"perhaps", partition=0)) == 0
         producer.transactions = TransactionOptions(step_timeout=0.2)
@@ -224,7 +229,7 @@ async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
     assert await values(cluster, topic) in ([b"surely"], [b"perhaps", b"surely"])
 
 
-async def test_calls_out_of_turn_are_refused(cluster: Cluster, make_topic: Any) -> None:
+async def test_calls_out_of_turn_are_refused(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with await started(cluster, "turns") as producer:
         for call in (producer.commit(), producer.abort(), producer.send(topic, b"")):

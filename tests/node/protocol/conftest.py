@@ -26,7 +26,7 @@ from kafkawire.frequent.fetch_client import FetchResponse, decode_fetch_response
 from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.messages import decode_response, encode_request, request_class
 from kafkawire.produce import ProducePartition, ProduceRequest, ProduceResult
-from kafkawire.records import Record, build_batch, headers, records
+from kafkawire.records import DecodedRecord, build_batch, headers, records
 from kraft.local_cluster import LocalCluster, plan_cluster
 
 TIMEOUT = 15.0
@@ -233,14 +233,14 @@ class Wire:
         (result,) = self.fetch((topic, 0, offset), **options).results
         return result
 
-    def read(self, topic: str | bytes, offset: int = 0, **options: Any) -> list[Record]:
+    def read(self, topic: str | bytes, offset: int = 0, **options: Any) -> list[DecodedRecord]:
         """The records of one fetch from partition 0."""
         result = self.fetch_one(topic, offset, **options)
         assert result.error_code == ErrorCode.NONE
         return self.records_of(result)
 
     @staticmethod
-    def records_of(result: FetchResult) -> list[Record]:
+    def records_of(result: FetchResult) -> list[DecodedRecord]:
         """The decoded records of a result."""
         view = result.records.view  # type: ignore[attr-defined]
         return [record for position, _ in headers(view) for record in records(view, position)]

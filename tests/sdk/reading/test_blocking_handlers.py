@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import kraft
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.membership import GroupOptions, Joining, Member
 from kraft.local_cluster import LocalCluster, plan_cluster
@@ -74,7 +74,7 @@ async def test_blocking_handler_gets_no_records_during_a_classic_join(numbers: N
 async def outlast_a_session(bootstrap: str) -> None:
     """Return when the coordinator has expired a member that joins after this call."""
     options = GroupOptions("witness", session_timeout=2.5, heartbeat_interval=0.1)
-    async with Cluster(bootstrap) as cluster, asyncio.timeout(PATIENCE):
+    async with ClusterClient(bootstrap) as cluster, asyncio.timeout(PATIENCE):
         for _ in range(2):
             member = GroupConsumer(cluster, ["numbers"], options)
             while not member.assignment:

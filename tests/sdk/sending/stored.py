@@ -2,15 +2,15 @@
 
 import asyncio
 
-from kafkawire.records import Record
-from kraft.client.cluster import Cluster
+from kafkawire.records import DecodedRecord
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.consumer import Consumer, TopicPartition
 
 
-async def stored(bootstrap: str, topic: str, count: int) -> list[list[Record]]:
+async def stored(bootstrap: str, topic: str, count: int) -> list[list[DecodedRecord]]:
     """The records of each partition, as soon as `count` records were read in all."""
-    async with Cluster(bootstrap) as cluster, Consumer(cluster) as consumer, asyncio.timeout(30):
-        found: list[list[Record]] = [[] for _ in range(await cluster.partition_count(topic))]
+    async with ClusterClient(bootstrap) as cluster, Consumer(cluster) as consumer, asyncio.timeout(30):
+        found: list[list[DecodedRecord]] = [[] for _ in range(await cluster.partition_count(topic))]
         consumer.assign({TopicPartition(topic, index): 0 for index in range(len(found))})
         while sum(map(len, found)) < count:
             for fetched in await consumer.poll(1):

@@ -17,7 +17,7 @@ from interop.targets import SETTINGS
 from kafkawire.apis import ApiKey
 from kafkawire.protocol.security.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from kafkawire.protocol.security.create_acls import CreateAclsRequest
-from kraft.client.cluster import Cluster, ClusterOptions
+from kraft.client.cluster import ClusterClient, ClusterOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 from kraft.processes import reserve_port
 
@@ -177,7 +177,7 @@ async def prepare(bootstrap: str) -> None:
         for mechanism, digest in ((1, "sha256"), (2, "sha512"))
     ]
     options = ClusterOptions(connect_timeout=60, metadata_timeout=60)
-    async with asyncio.timeout(120), Cluster(bootstrap, options) as cluster:
+    async with asyncio.timeout(120), ClusterClient(bootstrap, options) as cluster:
         await Coordinator(cluster, CoordinatorType.GROUP, "first").connection()
         topic, group, transactional_id, every_operation, deny = 2, 3, 5, 2, 2
         denial = {"principal": "User:*", "host": "*", "operation": every_operation, "permission_type": deny}

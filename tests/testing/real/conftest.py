@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Cluster as ClientView
+from kraft.client.cluster import ClusterClient
 from kraft.testing import Cluster
 
 
 @pytest.fixture
 async def admin(kafka: Cluster) -> AsyncIterator[Admin]:
-    async with ClientView(kafka.bootstrap_servers) as view:
+    async with ClusterClient(kafka.bootstrap_servers) as view:
         yield Admin(view, timeout=60)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coordinator.transaction.formats import by_topic
-from coordinator.transaction.states import Transaction
+from coordinator.transaction.states import TransactionMetadata
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.transactions.describe_transactions import (
     DescribeTransactionsRequest,
@@ -47,7 +47,7 @@ class DescribeTransactionsHandler:
             topics=[],
         )
 
-    def _known(self, found: Transaction) -> _State:
+    def _known(self, found: TransactionMetadata) -> _State:
         return _State(
             error_code=ErrorCode.NONE,
             transactional_id=found.transactional_id,

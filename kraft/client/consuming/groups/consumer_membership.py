@@ -18,7 +18,7 @@ from kafkawire.protocol.groups.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatResponse,
 )
 from kraft.client.bell import Bell
-from kraft.client.cluster import Backoff, Cluster
+from kraft.client.cluster import Backoff, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
 from kraft.client.consuming.membership import Fenced, GroupOptions, Joining, Member, Membership, Summoned
 from kraft.client.consuming.offset_lookup import TopicPartition
@@ -39,7 +39,9 @@ class ConsumerMembership(Membership):
 
     _heartbeat_api = ApiKey.CONSUMER_GROUP_HEARTBEAT
 
-    def __init__(self, cluster: Cluster, options: GroupOptions, topics: Sequence[str], bell: Bell) -> None:
+    def __init__(
+        self, cluster: ClusterClient, options: GroupOptions, topics: Sequence[str], bell: Bell
+    ) -> None:
         super().__init__(cluster, options, topics, bell)
         self._id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
         self._target: frozenset[tuple[uuid.UUID, int]] = frozenset()

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable
 
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.client.consuming.groups.requests import SessionOptions
 from kraft.client.coordinators import Coordinator, CoordinatorType
 
@@ -22,7 +22,10 @@ class HeartbeatThread:
     """
 
     def __init__(
-        self, cluster: Cluster, options: SessionOptions, beat: Callable[[Coordinator], Awaitable[object]]
+        self,
+        cluster: ClusterClient,
+        options: SessionOptions,
+        beat: Callable[[Coordinator], Awaitable[object]],
     ) -> None:
         self._cluster = cluster
         self._options = options

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import NO_EPOCH
 from kraft.operations.errors import FailureKind, OperationError
 from kraft.operations.records.query import RecordFilter, RecordPosition, RecordQuery
@@ -51,7 +51,7 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """Leader epochs of the source that end at or behind the positions, unless the source is truncated."""
 
 
-def copy_id(source: Topic, destination: Topic, query: RecordQuery) -> str:
+def copy_id(source: CachedTopic, destination: CachedTopic, query: RecordQuery) -> str:
     """The key of a copy's entries, and its transactional id. A recreated topic makes another copy."""
     topics = [(each.name, each.topic_id.hex()) for each in (source, destination)]
     wanted = query.filter

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kraft.client.admin import Admin
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.offset_lookup import NO_EPOCH, OffsetLookup, TopicPartition
 from kraft.client.producing.outbox import wall_clock_ms
 from kraft.operations.errors import FailureKind, OperationError, invalid, translated
@@ -126,7 +126,7 @@ class _Planner(msgspec.Struct, frozen=True):
     journal: CopyJournal
     options: CopyOptions
 
-    async def plan(self, query: RecordQuery, name: str, existing: Topic | None) -> TopicCopy:
+    async def plan(self, query: RecordQuery, name: str, existing: CachedTopic | None) -> TopicCopy:
         if query.is_backward or query.follow or query.limit or query.max_seconds is not None:
             raise invalid("a copy reads whole ranges, and forwards", "Use a replay for the last records.")
         topic, ranges, ends, offline, unread = (await TopicScan.prepare(self.source, query)).resolved
@@ -163,7 +163,7 @@ class _Planner(msgspec.Struct, frozen=True):
         )
 
     async def _widened(
-        self, topic: Topic, ranges: Mapping[int, range], positions: Mapping[int, int]
+        self, topic: CachedTopic, ranges: Mapping[int, range], positions: Mapping[int, int]
     ) -> dict[int, range]:
         """Extend the ranges back to the positions, because a start like "2h ago" moves on between runs."""
         firsts = await offsets_at(self.source, topic, ranges, EARLIEST)
@@ -221,7 +221,7 @@ class _Planner(msgspec.Struct, frozen=True):
                 continue
             yield f"offsets {gap[0]} to {gap[-1]} of partition {each} are not copied: {cause}"
 
-    async def _new_topic(self, topic: Topic) -> tuple[NewTopicCopy, list[str]]:
+    async def _new_topic(self, topic: CachedTopic) -> tuple[NewTopicCopy, list[str]]:
         admin, before = Admin(self.source.cluster), len(topic.partitions[0].replicas)
         replicas = self.options.replication_factor or min(before, len(self.receiver.cluster.brokers))
         own = await admin.effective_configs(topic.name, PINNED_KEYS) | await admin.topic_configs(topic.name)
@@ -230,7 +230,7 @@ class _Planner(msgspec.Struct, frozen=True):
             notes.append(f"the replication factor becomes {replicas}, the number of brokers")
         return NewTopicCopy(replicas, configs), notes
 
-    async def _check_existing(self, topic: Topic, held: TopicRanges, *, resumes: bool) -> list[str]:
+    async def _check_existing(self, topic: CachedTopic, held: TopicRanges, *, resumes: bool) -> list[str]:
         existing = held.topic
         name, partitions = existing.name, len(topic.partitions)
         if (name, existing.topic_id, self.receiver.cluster.cluster_id) == (

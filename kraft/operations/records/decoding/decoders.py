@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, Self
 
 import msgspec
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.operations.errors import invalid, translated
 from kraft.operations.records.decoding import values
 from kraft.operations.records.decoding.values import MALFORMED, NULL, DecodedValue, plain_value
@@ -168,7 +168,7 @@ class RecordDecoder(NamedTuple):
             f"the filter may miss records: {each.doubt}" for each in (self.keys, self.values) if each.doubt
         )
 
-    async def decode(self, records: Sequence[tuple[int, Record]]) -> tuple[FoundRecord, ...]:
+    async def decode(self, records: Sequence[tuple[int, DecodedRecord]]) -> tuple[FoundRecord, ...]:
         """Decode records, each given with its partition."""
         await self.keys.prepare(record.key for _, record in records)
         await self.values.prepare(record.value for _, record in records)

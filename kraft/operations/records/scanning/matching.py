@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.operations.records.decoding.decoders import RecordDecoder
 from kraft.operations.records.decoding.values import MALFORMED, plain_value
@@ -45,7 +45,7 @@ class RecordMatcher:
         keys = [key for columns in records.columns() for key in columns.keys if key is not None]
         return not any(map(self._key, keys)) and self._decoder.keys.are_searchable(keys)
 
-    async def matches(self, records: list[Record]) -> list[Record]:
+    async def matches(self, records: list[DecodedRecord]) -> list[DecodedRecord]:
         """The records that pass the filter."""
         _, keys, values = self._decoder
         if self._headers:
@@ -69,7 +69,7 @@ class RecordMatcher:
             ]
         return records
 
-    def _has_headers(self, record: Record) -> bool:
+    def _has_headers(self, record: DecodedRecord) -> bool:
         return all(
             any(
                 name == wanted and (fits is None or (value is not None and fits(value)))

@@ -7,9 +7,9 @@ import math
 from collections import deque
 from collections.abc import Mapping, Sequence
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 
-Match = tuple[int, Record]
+Match = tuple[int, DecodedRecord]
 """A partition and its record."""
 
 
@@ -18,7 +18,7 @@ class TimestampMerge:
 
     def __init__(self, ranges: Mapping[int, range], *, backward: bool) -> None:
         self.unread = dict(ranges)
-        self.waiting: dict[int, deque[Record]] = {partition: deque() for partition in ranges}
+        self.waiting: dict[int, deque[DecodedRecord]] = {partition: deque() for partition in ranges}
         self._backward = backward
         self._sign = -1 if backward else 1
         self._reached = dict.fromkeys(ranges, -math.inf)
@@ -35,7 +35,9 @@ class TimestampMerge:
                 )
         return {partition: offsets for partition, offsets in ranges.items() if offsets}
 
-    def add(self, partition: int, covered: range, matches: Sequence[Record], reached: int | None) -> None:
+    def add(
+        self, partition: int, covered: range, matches: Sequence[DecodedRecord], reached: int | None
+    ) -> None:
         """Take the ascending matches of the next offsets. `reached` is the farthest record's timestamp."""
         unread = self.unread[partition]
         self.unread[partition] = (

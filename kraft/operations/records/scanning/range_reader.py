@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from kraft.client.bell import Bell
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.client.consuming.fetcher import Fetcher, FetchOptions
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.client.consuming.offset_lookup import EARLIEST, LATEST, NO_EPOCH, Found, TopicPartition
@@ -68,7 +68,7 @@ class RangeReader:
     """Reads one incarnation of a topic. `unread` has the rest of each range. Use `contextlib.aclosing`."""
 
     def __init__(
-        self, target: Target, topic: Topic, size: int, trail: ReadTrail, *, uncommitted: bool = False
+        self, target: Target, topic: CachedTopic, size: int, trail: ReadTrail, *, uncommitted: bool = False
     ) -> None:
         self.unread: dict[int, range] = {}
         self._target = target

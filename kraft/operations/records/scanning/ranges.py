@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from kraft.client.cluster import Topic
+from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import FailureKind, OperationError, invalid
 from kraft.operations.records.known_topics import known_topic
 from kraft.operations.records.query import END, RecordPosition, RecordQuery
@@ -18,7 +18,7 @@ from kraft.operations.topics.offsets import EARLIEST, LATEST, checked_offsets, l
 class TopicRanges(NamedTuple):
     """The offsets to read by partition. Partitions without a responding leader are `offline`."""
 
-    topic: Topic
+    topic: CachedTopic
     ranges: dict[int, range]
     ends: dict[int, int]
     offline: tuple[int, ...]
@@ -63,7 +63,7 @@ async def resolve_ranges(target: Target, query: RecordQuery) -> TopicRanges:
 
 
 async def offsets_at(
-    target: Target, topic: Topic, partitions: Iterable[int], timestamp: int, *, stable: bool = False
+    target: Target, topic: CachedTopic, partitions: Iterable[int], timestamp: int, *, stable: bool = False
 ) -> dict[int, int]:
     """The offsets of all the partitions. With `stable`, LATEST is the last stable offset."""
     keys = [(topic.name, each) for each in partitions]

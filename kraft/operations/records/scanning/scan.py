@@ -15,7 +15,7 @@ from typing import Final, Self
 
 import msgspec
 
-from kafkawire.records import Record
+from kafkawire.records import DecodedRecord
 from kraft.client.consuming.lazy_records import LazyRecords
 from kraft.operations.errors import invalid, translated
 from kraft.operations.records.decoding.decoders import RecordDecoder
@@ -48,7 +48,7 @@ class _Window(msgspec.Struct):
     """Offsets that are being read. `matches` keeps only the newest matches."""
 
     offsets: range
-    matches: deque[Record]
+    matches: deque[DecodedRecord]
     first_timestamp: int | None = None
     size: int = 0
 
@@ -225,7 +225,7 @@ class TopicScan:
             covered, reached = range(matches[0].offset, covered.stop), matches[0].timestamp
         self._merge.add(part.partition, covered, matches, reached)
 
-    async def _filtered(self, records: LazyRecords) -> list[Record]:
+    async def _filtered(self, records: LazyRecords) -> list[DecodedRecord]:
         await asyncio.sleep(0)
         self.scanned += len(records)
         return [] if self._matcher.lacks_key(records) else await self._matcher.matches(list(records))

@@ -12,7 +12,7 @@ import pytest
 from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.protocol.configs.incremental_alter_configs import IncrementalAlterConfigsRequest
-from kraft.client.cluster import Cluster
+from kraft.client.cluster import ClusterClient
 from kraft.operations.cluster.diagnosis import diagnose
 from kraft.operations.cluster.survey import take_survey
 from kraft.operations.target import Target
@@ -34,7 +34,7 @@ async def alter(
         resource.AlterableConfig("listeners", op, listeners),
         resource.AlterableConfig("listener.security.protocol.map", SET, protocols),
     ]
-    async with Cluster(nodes.plan.bootstrap) as client:
+    async with ClusterClient(nodes.plan.bootstrap) as client:
         request = IncrementalAlterConfigsRequest([resource(4, broker, configs)])
         (result,) = (await client.call_any(ApiKey.INCREMENTAL_ALTER_CONFIGS, request)).responses
     assert result.error_code in {ErrorCode.NONE, ErrorCode.INVALID_REQUEST}

@@ -8,7 +8,7 @@ from typing import Any
 
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
-from kafkawire.records import Record, build_batch
+from kafkawire.records import DecodedRecord, build_batch
 
 TIMEOUT = 15.0
 EARLIER_MS = time.time_ns() // 1_000_000 - 1_000_000
@@ -21,9 +21,9 @@ def put(wire: Any, topic: str, number: int, *pairs: tuple[bytes, bytes | None], 
     assert result.error_code == ErrorCode.NONE, result
 
 
-def read_all(wire: Any, topic: str, end: int) -> list[Record]:
+def read_all(wire: Any, topic: str, end: int) -> list[DecodedRecord]:
     """Read from offset 0 like a consumer, continuing after the last batch despite gaps."""
-    found: list[Record] = []
+    found: list[DecodedRecord] = []
     while not found or found[-1].offset < end - 1:
         found += wire.read(topic, found[-1].offset + 1 if found else 0)
     return found

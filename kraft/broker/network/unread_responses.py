@@ -27,7 +27,7 @@ class SlowClient(Protocol):
     def abort(self) -> None: ...
 
 
-class UnreadAnswers:
+class UnreadResponses:
     """Tracks the clients with unread responses. `at_most` is in bytes."""
 
     def __init__(self, at_most: int = UNREAD_AT_MOST) -> None:

@@ -16,7 +16,7 @@ from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import PIECE, ResponsePart
-from kraft.broker.network.unread_answers import READ_AT_LEAST, UnreadAnswers
+from kraft.broker.network.unread_responses import READ_AT_LEAST, UnreadResponses
 from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
@@ -127,7 +127,7 @@ class Slow:
 
 
 async def test_all_unread_answers_together_are_bounded() -> None:
-    unread = UnreadAnswers(at_most=10_000_000)
+    unread = UnreadResponses(at_most=10_000_000)
     reads, stuck, smaller, last = Slow(6_000_000), Slow(5_000_000), Slow(4_000_000), Slow(1_000_000)
     for each in (reads, stuck, smaller, last):
         unread.begin(each)
