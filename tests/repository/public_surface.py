@@ -1,6 +1,6 @@
-"""Lists the public API: `python -m tests.repository.public_surface` prints it as JSON.
+"""Lists the public API: `python -m tests.repository.public_surface` adds it to the released list.
 
-`public_surface.json` holds the released version's list; `test_public_surface.py` compares the two.
+`public_surface.json` holds the released list; `test_public_surface.py` compares the two.
 """
 
 from __future__ import annotations
@@ -27,8 +27,11 @@ from chaos.__main__ import app as chaos_app
 from cli.app import app
 from kafkawire.apis import APIS
 from kafkawire.messages import request_class, response_class
+from kraft.metrics.catalogue import SECTIONS, metrics_of
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.records import RECORD_TYPES
+from tests.released.command_outputs import command_fields
+from tests.released.json_fields import console_routes
 from tests.sdk.api.reference_page import CONSTRUCTED
 
 RELEASED = Path(__file__).with_name("public_surface.json")
@@ -43,11 +46,14 @@ EXPORTS = {"kraft": kraft._EXPORTS, "kraft.sync": kraft.sync.__all__, "kraft.tes
 
 
 def surface() -> dict[str, Any]:
-    """Names and parameters of the SDK and the wire format, commands, keys, log events, stored fields."""
+    """Python names, commands with their output, routes, metrics, keys, log events, and stored fields."""
     return {
         "python": dict(_python()) | dict(_exported()),
         "commands": dict(_commands(typer.main.get_command(app), "kraft"))
         | dict(_commands(typer.main.get_command(chaos_app), "chaos")),
+        "outputs": command_fields(),
+        "routes": console_routes(),
+        "metrics": dict(_metrics()),
         "events": _events(),
         "messages": dict(
             each
@@ -58,6 +64,15 @@ def surface() -> dict[str, Any]:
         "stored": {f"record {number}": list(_stored(record)) for number, record in RECORD_TYPES.items()},
         "keys": {"topic": sorted(TOPIC_KEYS), "broker": sorted(BROKER_KEYS), "group": sorted(GROUP_KEYS)},
     }
+
+
+def _metrics() -> Iterator[tuple[str, list[str]]]:
+    """The type and labels of each metric, for both values of `metrics.names`."""
+    for section in SECTIONS:
+        for metric in metrics_of(section).values():
+            for family in ("strimzi", "confluent"):
+                spelling = metric.spelling(family)
+                yield f"{spelling.name} ({family})", [f"is {spelling.type}", *spelling.labels]
 
 
 def _stored(declared: Any, path: str = "") -> Iterator[str]:
@@ -174,5 +189,57 @@ def _commands(command: Any, name: str) -> Iterator[tuple[str, list[str]]]:
         yield from _commands(child, f"{name} {child_name}")
 
 
+def taken_away(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
+    """Parts of the old API that the new API lacks."""
+    for name, parameters in old["python"].items():
+        if name not in new["python"]:
+            yield name
+        elif isinstance(parameters, dict):
+            members = new["python"][name]
+            for member, of_member in parameters.items():
+                if not isinstance(members, dict) or member not in members:
+                    yield f"{name}.{member}"
+                else:
+                    yield from _broken_calls(f"{name}.{member}", of_member, members[member])
+        else:
+            yield from _broken_calls(name, parameters, new["python"][name])
+    for kind in (each for each in old if each != "python"):
+        for name, words in old[kind].items():
+            if not words and name not in new[kind]:
+                yield name
+            yield from (f"{name} {word}" for word in words if word not in new[kind].get(name, ()))
+
+
+def _broken_calls(name: str, old: list[str] | None, new: Any) -> Iterator[str]:
+    """Parameters that were removed, renamed, moved or made required."""
+    if old is None:
+        return
+    if not isinstance(new, list):
+        yield f"{name}()"
+        return
+    for place, parameter in enumerate(old):
+        bare, may_be_left_out = parameter.strip("*?"), parameter.endswith("?")
+        places = [index for index, each in enumerate(new) if each.strip("*?") == bare]
+        moved = not parameter.startswith("*") and places != [place]
+        if not places or moved or (may_be_left_out and not new[places[0]].endswith("?")):
+            yield f"{name}({bare})"
+    known = {parameter.strip("*?") for parameter in old}
+    yield from (
+        f"{name}(… {each})" for each in new if not each.endswith("?") and each.strip("*?") not in known
+    )
+
+
+def _renew() -> None:
+    """Add today's entries to the released list, one entry a line."""
+    released, today = json.loads(RELEASED.read_text()), surface()
+    if missing := list(taken_away(released, today)):
+        raise SystemExit("released, and missing:\n" + "\n".join(missing))
+    sections = []
+    for kind, entries in sorted(today.items()):
+        lines = (json.dumps({name: entries[name]}, sort_keys=True)[1:-1] for name in sorted(entries))
+        sections.append(f'"{kind}": {{\n' + ",\n".join(lines) + "\n}")
+    RELEASED.write_text("{" + ",\n".join(sections) + "}\n")
+
+
 if __name__ == "__main__":
-    print(json.dumps(surface(), sort_keys=True).replace(', "k', ',\n"k').replace('"], "', '"],\n"'))
+    _renew()

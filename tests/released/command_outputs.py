@@ -1,0 +1,135 @@
+"""Runs every command with `--output json`, and lists the fields that each command prints."""
+
+from __future__ import annotations
+
+import io
+import json
+import shlex
+from collections import defaultdict
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import get_type_hints
+
+import pytest
+
+from cli.embedded import run
+from cli.frame.invocation import Invocation
+from cli.terminal.streams import Terminal
+from kraft.operations.access.acls import list_acls
+from tests.admin.support import PATIENCE, isolate
+from tests.docs.command_lines import need_of
+from tests.docs.stage import new_stage
+from tests.released.json_fields import type_fields, value_fields
+from tests.sdk.servers.entering import entered
+
+LINES = """\
+topics list:
+topics describe: orders
+topics create: drafts --partitions 1 --replication-factor 1
+topics alter: drafts --config retention.ms=7d
+produce: drafts --file binary.jsonl --input records
+consume: drafts --exit --format json --key-format json
+replay: drafts --last 1
+replay: drafts --last 1 --execute
+copy: drafts --as backup
+copy: drafts --as backup --execute
+topics truncate: drafts
+topics delete: drafts
+bench: --records 1 --samples 1
+groups list:
+groups describe: billing
+groups reset: trial --topic orders --to end --execute
+groups delete: trial
+groups remove-member: billing worker-1  # needs a member with this instance id
+groups delete-offsets: billing orders
+transactions list:  # needs an ongoing transaction
+transactions describe: checkout-1
+transactions hanging:
+transactions abort: checkout-1
+quotas set: --user shop producer_byte_rate=1MiB
+quotas list:
+quotas delete: --user shop
+users set: shop
+users list:
+users delete: shop
+cluster:
+doctor:
+quorum:
+log-dirs:
+elect:
+configs get: --topic orders
+configs set: --topic orders retention.ms=30d
+configs unset: --topic orders retention.ms
+configs diff:
+reassign plan: --topic orders --replication-factor 3 --save plan.json
+reassign apply: plan.json --dry-run
+reassign status:
+reassign wait:
+reassign cancel: --topic orders
+features list:
+features upgrade: group.version
+features downgrade: group.version --to 1
+brokers list:
+brokers describe: 1
+brokers unregister: 4  # needs a stopped broker
+console: --port 0
+context add: local --bootstrap-server {bootstrap}
+context alter: local --colour green
+context describe: local
+context list:
+context use: local
+context delete: local
+context import: client.properties --name staging
+"""
+ACL_COMMANDS = ("acls list", "acls create", "acls delete")
+BINARY_RECORD = {
+    "key_base64": "/w==",
+    "value_base64": "/w==",
+    "headers": [{"name": "trace", "value_base64": "/w=="}],
+}
+"""A record for which `kraft consume` prints every optional field."""
+
+
+def command_fields() -> dict[str, list[str]]:
+    """The fields by command. The ACL commands need Apache Kafka, so their fields come from a declaration."""
+    fields = defaultdict(set)
+    for command in ACL_COMMANDS:
+        fields[f"kraft {command}"].update(type_fields(get_type_hints(list_acls)["return"], ".acls"))
+    with (
+        TemporaryDirectory() as directory,
+        pytest.MonkeyPatch.context() as patch,
+        entered(new_stage(Path(directory), with_orders=True)) as stage,
+    ):
+        isolate(patch, Path(directory))
+        patch.chdir(directory)
+        patch.setenv("KRAFT_BOOTSTRAP", stage.plan.bootstrap)
+        patch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
+        Path("binary.jsonl").write_text(json.dumps(BINARY_RECORD))
+        Path("client.properties").write_text(f"bootstrap.servers={stage.plan.bootstrap}")
+        for line in LINES.format(bootstrap=stage.plan.bootstrap).splitlines():
+            command, _, arguments = line.partition(":")
+            if need := need_of(line):
+                stage.prepare(need)
+            result = _result_of(shlex.split(command + arguments, comments=True))
+            fields[f"kraft {command}"].update(value_fields(result))
+    return {command: sorted(names) for command, names in fields.items()}
+
+
+def _result_of(words: list[str]) -> object:
+    """The value that a command prints, with its structs if it has any."""
+    terminal = Terminal(stdin=io.StringIO("s3cret\n"), out=io.StringIO(), err=io.StringIO())
+    shown = []
+    show = Invocation.show
+
+    def noted_show(invocation: Invocation, value: object, *views, **named) -> None:
+        shown.append(value)
+        show(invocation, value, *views, **named)
+        if words[0] == "console":
+            terminal.interrupt()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Invocation, "show", noted_show)
+        run([*words, "--output", "json"], terminal)
+    assert terminal.out.getvalue(), f"{words}: {terminal.err.getvalue()}"
+    printed = json.loads(terminal.out.getvalue())
+    return shown[0] if shown else printed
