@@ -33,7 +33,7 @@ def delete_records(partition: LocalReplica, offset: int) -> int:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
     if wanted > log.start_offset:
         log.advance_start(wanted)
-        _tell(partition)
+        partition.notify_watchers()
     return wanted
 
 
@@ -48,16 +48,11 @@ def low_watermark(partition: LocalReplica) -> int:
     return min(partition.log.start_offset, *starts) if starts else partition.log.start_offset
 
 
-def heard_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:
+def record_log_start(partition: LocalReplica, follower_id: int, log_start: int) -> None:
     """Record a follower's log start offset."""
     leader = partition.role
     progress = leader.followers.get(follower_id) if isinstance(leader, LeaderRole) else None
     if progress is None or log_start == progress.log_start:
         return
     progress.log_start = log_start
-    _tell(partition)
-
-
-def _tell(partition: LocalReplica) -> None:
-    for watcher in tuple(partition.watchers):
-        watcher.notify(partition)
+    partition.notify_watchers()

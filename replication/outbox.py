@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 P = TypeVar("P")
 
 
-def _nobody(partition: object) -> None:
+def _ignore(partition: object) -> None:
     """Ignore a truncation; the default for logs without checkpoints."""
 
 
@@ -16,16 +16,16 @@ class PendingWork(Generic[P]):
     """ISR changes to send and logs to sync.
 
     `awake` has the partitions with running deadlines or recent appends. `wake` is called when new work
-    arrives. `was_cut` is called right after a truncation, before the next append.
+    arrives. `on_truncated` is called right after a truncation, before the next append.
     """
 
-    def __init__(self, wake: Callable[[], None], was_cut: Callable[[P], None] = _nobody) -> None:
+    def __init__(self, wake: Callable[[], None], on_truncated: Callable[[P], None] = _ignore) -> None:
         self.isr_changes: dict[P, None] = {}
         self.unsynced: dict[P, None] = {}
         self.awake: dict[P, bool | None] = {}
         """True marks a partition without an event since its last idle check."""
         self._wake = wake
-        self.was_cut = was_cut
+        self.on_truncated = on_truncated
 
     def want_isr_change(self, partition: P) -> None:
         self.isr_changes[partition] = None

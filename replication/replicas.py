@@ -57,7 +57,7 @@ class TopicSettings(Protocol):
 
 
 class Replicas:
-    """The partitions, by their topic's name or id, and one fetcher for each broker that we follow."""
+    """The partitions, by their topic's name or id, and one fetcher for each broker that is followed."""
 
     def __init__(
         self,
@@ -212,10 +212,10 @@ class Replicas:
                 self._change(key)
                 changed += 1
                 if changed % CHANGED_TOGETHER == 0:
-                    self._tell_fetchers()
+                    self._notify_fetchers()
                 yield None
         finally:
-            self._tell_fetchers()
+            self._notify_fetchers()
         while self._to_reconsider:
             self._to_reconsider.popleft().reconsider_isr(self._now)
             yield None
@@ -227,7 +227,7 @@ class Replicas:
             logs = yield from together([self._open(change) for change in begun])
             for change, (log, high_watermark) in zip(begun, logs, strict=True):
                 self._add(change, log, high_watermark)
-            self._tell_fetchers()
+            self._notify_fetchers()
             yield None
 
     def _open(self, change: PartitionDelta) -> LogSteps[tuple[Log, int]]:
@@ -263,12 +263,12 @@ class Replicas:
 
     @staticmethod
     def _urgency(partition: LocalReplica) -> Urgency:
-        is_used = partition.attention.is_in_use or partition.topic in INTERNAL_TOPICS
+        is_used = partition.activity.is_in_use or partition.topic in INTERNAL_TOPICS
         return Urgency.IN_USE if is_used else Urgency.IDLE
 
     def _catch_up(self, key: TopicIdPartition) -> None:
         self._change(key)
-        self._tell_fetchers()
+        self._notify_fetchers()
 
     def _change(self, key: TopicIdPartition) -> None:
         """Apply a replica's pending change."""
@@ -285,7 +285,7 @@ class Replicas:
         if due.image is not None:
             self._give_role(partition, due.image, self._now)
 
-    def _tell_fetchers(self) -> None:
+    def _notify_fetchers(self) -> None:
         changed, self._fetchers_changed = self._fetchers_changed, {}
         for leader_id in changed:
             self._on_fetcher(self.fetchers[leader_id])
@@ -341,7 +341,7 @@ class Replicas:
         awake = self.outbox.awake
         for partition in tuple(awake):
             if awake.get(partition):
-                partition.attention.nothing_to_do(partition)
+                partition.activity.note_idle_check(partition)
             else:
                 partition.tick(now)
             yield None

@@ -42,7 +42,7 @@ class SyncSchedule:
         return True
 
     @property
-    def has_something_due(self) -> bool:
+    def has_deadline(self) -> bool:
         """Whether the `flush.ms` timer is running."""
         return self._due is not None
 

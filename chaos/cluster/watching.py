@@ -28,7 +28,7 @@ CHANGING = (
     "restart_at",
 )
 """The methods of `LocalReplica` after which an invariant may be broken."""
-WATCHED = (*CHANGING, "_advance", "latest_offset")
+WATCHED = (*CHANGING, "_advance_high_watermark", "latest_offset")
 
 
 class Watch:
@@ -48,13 +48,13 @@ class Watch:
     @contextmanager
     def watching(self) -> Iterator[None]:
         """Check every partition change inside the block."""
-        originals: dict[str, Callable[..., Any]] = {name: LocalReplica.__dict__[name] for name in WATCHED}
+        originals: dict[str, Callable[..., Any]] = {name: getattr(LocalReplica, name) for name in WATCHED}
         for name in CHANGING:
             setattr(LocalReplica, name, self._noting(originals[name]))
         others = (
             ("append", self._appending),
             ("latest_offset", self._telling),
-            ("_advance", self._advancing),
+            ("_advance_high_watermark", self._advancing),
         )
         for name, watch in others:
             setattr(LocalReplica, name, watch(getattr(LocalReplica, name)))

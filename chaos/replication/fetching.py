@@ -63,7 +63,7 @@ class ModelFollowerLoops:
 
     def _ask(self, loop: _Loop) -> None:
         fetcher = loop.fetcher
-        if loop.waiting or loop.resting or not (fetcher.partitions or fetcher.has_news):
+        if loop.waiting or loop.resting or not (fetcher.partitions or fetcher.has_changes):
             return
         process = self._process
         cluster = process.cluster
@@ -157,7 +157,7 @@ class ModelFetchServer:
         except KafkaError as error:
             answer(error)
             return
-        collected = session.collect(request.max_bytes, patient=request.wait_ms > 0)
+        collected = session.collect(request.max_bytes, may_wait=request.wait_ms > 0)
         if collected is not None:
             answer(collected)
             return
@@ -203,13 +203,13 @@ class _Wait:
 
     def _look(self) -> None:
         self._scheduled = False
-        self._try(patient=True)
+        self._try(may_wait=True)
 
     def finish(self) -> None:
         """Respond now with the available records."""
-        self._try(patient=False)
+        self._try(may_wait=False)
 
-    def _try(self, *, patient: bool) -> None:
+    def _try(self, *, may_wait: bool) -> None:
         answer = self._answer
         if answer is None:
             return
@@ -217,8 +217,8 @@ class _Wait:
             self._done()
             answer(KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
             return
-        collected = self._session.collect(self._max_bytes, patient=patient)
-        if collected is None and patient:
+        collected = self._session.collect(self._max_bytes, may_wait=may_wait)
+        if collected is None and may_wait:
             return
         self._done()
         answer(collected or (ReplicaFetchReply(ErrorCode.NONE, self._session.session_id, ()), ()))

@@ -46,7 +46,7 @@ def _fall_back(self: LocalReplica, change: IsrChange, error: ErrorCode, now: flo
     leader = self.role
     if isinstance(leader, LeaderRole) and leader.epoch == change.leader_epoch:
         leader.isr = leader.isr.committed
-        self._advance(leader, now)
+        self._advance_high_watermark(leader, now)
 
 
 def _fetched_in_any_epoch(
@@ -156,7 +156,7 @@ def _take_any_answer(
     if partition_epoch > leader.isr.committed.partition_epoch:
         leader.isr = CommittedIsr(isr, partition_epoch)
         self.partition_epoch = max(self.partition_epoch, partition_epoch)
-        self._advance(leader, now)
+        self._advance_high_watermark(leader, now)
 
 
 def _keep_settings(self: LocalReplica, settings: ReplicationSettings) -> None:
@@ -246,7 +246,7 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "acknowledge-before-sync": Mutant(
         "what is not synced counts as held (flush.messages=1)",
-        ((LocalReplica, "held_end", _held_without_sync),),
+        ((LocalReplica, "durable_end", _held_without_sync),),
         BLACKOUTS,
     ),
     "latest-offset-at-once": Mutant(

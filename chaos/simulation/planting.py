@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from inspect import getattr_static
 from typing import Any
 
 from chaos.simulation.scenario import RANDOM, Scenario
@@ -36,7 +37,7 @@ class Mutant:
     @contextmanager
     def applied(self) -> Iterator[None]:
         """Plant the bug inside the block."""
-        originals = [(owner, name, owner.__dict__[name]) for owner, name, _ in self.replacements]
+        originals = [(owner, name, getattr_static(owner, name)) for owner, name, _ in self.replacements]
         for owner, name, value in self.replacements:
             setattr(owner, name, value)
         try:

@@ -103,7 +103,7 @@ class ReplicaFetch(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 
 class ReplicaFetchReply(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """The leader's answer; `error` concerns the whole session."""
+    """The leader's reply; `error` concerns the whole session."""
 
     error: int
     session_id: int

@@ -27,9 +27,9 @@ FIRST_RETRY_AFTER = 0.02
 """Initial backoff in seconds for a partition that the leader rejected; doubles up to `LAST_RETRY_AFTER`.
 Usually one of the two brokers has older metadata."""
 LAST_RETRY_AFTER = 0.5
-MOST_CHANGES = 500
+MAX_CHANGES = 500
 """Partitions that one request adds or drops; each costs the leader up to 10 µs. The rest follow at once."""
-MOST_COMPARED = 8
+MAX_COMPARED = 8
 """Logs that are compared before one request. Each costs both brokers a disk read, while the request waits."""
 BATCHES_A_STEP = 500
 _FEW_BATCHES = BATCHES_A_STEP * BATCH_OVERHEAD
@@ -64,14 +64,14 @@ class LeaderFetcher:
         self._unsynced: dict[TopicIdPartition, None] = {}
 
     @property
-    def has_news(self) -> bool:
+    def has_changes(self) -> bool:
         """Whether the next request would differ from the request in flight."""
         return bool(self._changed or self._dropped or self._to_compare)
 
     def follow(self, partition: LocalReplica) -> None:
         """Start fetching a partition, or restart under a new leader epoch."""
         self.partitions[partition.key] = partition
-        self._ask_when_held(partition)
+        self._fetch_when_durable(partition)
         self._retry_at.pop(partition.key, None)
         self._retry_after.pop(partition.key, None)
 
@@ -104,7 +104,7 @@ class LeaderFetcher:
         self._dropped.clear()
         self._to_compare.clear()
         wanted = [partition for key, partition in self.partitions.items() if key not in self._unsynced]
-        wanted.sort(key=lambda partition: partition.attention.quiet_looks)
+        wanted.sort(key=lambda partition: partition.activity.idle_checks)
         self._changed = {partition.key: None for partition in wanted}
         self._retry_at.clear()
 
@@ -120,7 +120,7 @@ class LeaderFetcher:
                 self._pause_if_throttled(self.partitions[key], now)
         changed: list[FetchFrom] = []
         self.uncompared.clear()
-        for key in _taken(self._changed):
+        for key in _pop_first(self._changed):
             partition = self.partitions.get(key)
             if partition is None:
                 continue
@@ -129,11 +129,11 @@ class LeaderFetcher:
             elif partition.settings.follower_throttle is None or not self._pause_if_throttled(partition, now):
                 self._ask(partition, changed)
         if self._to_compare:
-            self.uncompared = [self.partitions[key] for key in _taken(self._to_compare, MOST_COMPARED)]
+            self.uncompared = [self.partitions[key] for key in _pop_first(self._to_compare, MAX_COMPARED)]
             for partition in self.uncompared:
                 self._ask(partition, changed)
-        dropped = [key for key in _taken(self._dropped) if key not in self._asked]
-        if self.has_news:
+        dropped = [key for key in _pop_first(self._dropped) if key not in self._asked]
+        if self.has_changes:
             wait_ms = 0
         elif self._retry_at:
             wait_ms = min(wait_ms, max(1, round((min(self._retry_at.values()) - now) * 1000)))
@@ -282,11 +282,11 @@ class LeaderFetcher:
             return
         if len(records) or partition.log.start_offset != start:
             # Report the new log start too: a DeleteRecords request may be waiting for it.
-            self._ask_when_held(partition)
+            self._fetch_when_durable(partition)
 
-    def _ask_when_held(self, partition: LocalReplica) -> None:
+    def _fetch_when_durable(self, partition: LocalReplica) -> None:
         # The next request acknowledges these records, so it waits for a required sync.
-        if partition.held_end() < partition.log.end_offset:
+        if partition.durable_end() < partition.log.end_offset:
             self._unsynced[partition.key] = None
             self._changed.pop(partition.key, None)  # an earlier piece of the reply may have been synced
         else:
@@ -295,10 +295,10 @@ class LeaderFetcher:
     def synced(self, partitions: Sequence[LocalReplica]) -> bool:
         """Note that logs were synced; return whether the fetcher can continue."""
         for partition in partitions:
-            if partition.key in self._unsynced and partition.held_end() >= partition.log.end_offset:
+            if partition.key in self._unsynced and partition.durable_end() >= partition.log.end_offset:
                 del self._unsynced[partition.key]
                 self._changed[partition.key] = None
-        return self.has_news
+        return self.has_changes
 
     def _recover_range(self, partition: LocalReplica, fetched: FetchedPartition, now: float) -> None:
         log = partition.log
@@ -319,7 +319,7 @@ class LeaderFetcher:
         self._retry_after[key] = min(after * 2, LAST_RETRY_AFTER)
 
 
-def _taken(keys: dict[TopicIdPartition, None], most: int = MOST_CHANGES) -> tuple[TopicIdPartition, ...]:
+def _pop_first(keys: dict[TopicIdPartition, None], most: int = MAX_CHANGES) -> tuple[TopicIdPartition, ...]:
     """Remove and return the first `most` entries."""
     if len(keys) <= most:
         taken = tuple(keys)

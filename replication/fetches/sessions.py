@@ -24,17 +24,17 @@ from replication.fetches.fetch_messages import (
 )
 from replication.fetches.throttles import THROTTLE_PAUSE, ByteBudget
 from replication.leader import LeaderRole
-from replication.log_starts import heard_log_start
+from replication.log_starts import record_log_start
 from replication.partition import LocalReplica
 
 Lookup = Callable[[TopicIdPartition], LocalReplica | None]
 
-MOST_PARTITIONS = 200
-"""Partitions read for one response. The follower appends to all of them in one turn of its event loop."""
-MOST_MISFITS = 8
-"""A response counts as full after this many partitions whose next batch did not fit."""
-MOST_VERIFIED = 8 * MAX_VERIFIED_BATCHES
-"""A response counts as full after this many batches whose checksums the leader may have had to verify."""
+MAX_PARTITIONS = 200
+"""Partitions read for one reply. The follower appends to all of them in one turn of its event loop."""
+MAX_MISFITS = 8
+"""A reply counts as full after this many partitions whose next batch did not fit."""
+MAX_VERIFIED = 8 * MAX_VERIFIED_BATCHES
+"""A reply counts as full after this many batches whose checksums the leader may have had to verify."""
 
 
 class _Fetching(msgspec.Struct):
@@ -44,7 +44,7 @@ class _Fetching(msgspec.Struct):
     asked: FetchFrom
     sent_high_watermark: int = -1
     sent_log_start: int = -1
-    unanswered: bool = False
+    in_flight: bool = False
     """Records are in flight. No more are sent until the follower's fetch offset advances."""
 
 
@@ -57,10 +57,10 @@ class ReplicaSession:
         self.epoch = 0
         self.wake: Callable[[], None] | None = None
         self._fetching: dict[TopicIdPartition, _Fetching] = {}
-        self._news: dict[TopicIdPartition, None] = {}
+        self._changed: dict[TopicIdPartition, None] = {}
         self._backlog: dict[TopicIdPartition, None] = {}
         """Partitions in which the follower lacks committed records. No producer waits for them, so they queue
-        apart from `_news`."""
+        apart from `_changed`."""
         self._backlog_first = False
         self._errors: list[FetchedPartition] = []
         self._budget = budget
@@ -71,7 +71,7 @@ class ReplicaSession:
     def notify(self, partition: LocalReplica) -> None:
         """Note that `partition` may have new records or a new role (see `Watcher`)."""
         if partition.key not in self._backlog:
-            self._news[partition.key] = None
+            self._changed[partition.key] = None
         if self.wake is not None:
             self.wake()
 
@@ -81,7 +81,7 @@ class ReplicaSession:
             fetching.partition.watchers.pop(self, None)
             self._note_pause(fetching.partition)
         self._fetching.clear()
-        self._news.clear()
+        self._changed.clear()
         self._backlog.clear()
 
     def receive(self, request: ReplicaFetch, lookup: Lookup, now: float) -> None:
@@ -124,7 +124,7 @@ class ReplicaSession:
             )
             self._forget(key)
             return
-        heard_log_start(partition, self.replica_id, asked.log_start)
+        record_log_start(partition, self.replica_id, asked.log_start)
         known = self._fetching.get(key)
         if (
             known is not None
@@ -132,7 +132,7 @@ class ReplicaSession:
             and known.asked.leader_epoch == asked.leader_epoch
         ):
             known.asked = asked
-            known.unanswered = False
+            known.in_flight = False
         else:
             # The follower may have ignored replies of another epoch, so everything is sent again.
             self._forget(key)
@@ -143,17 +143,17 @@ class ReplicaSession:
         self._enqueue(key, known)
 
     def _enqueue(self, key: TopicIdPartition, known: _Fetching) -> None:
-        """Queue a partition for the next responses if the follower lacks anything."""
+        """Queue a partition for the next replies if the follower lacks anything."""
         partition, asked = known.partition, known.asked
         if asked.offset < partition.high_watermark:
-            self._news.pop(key, None)
+            self._changed.pop(key, None)
             self._backlog[key] = None
         elif key not in self._backlog and (
             partition.log.end_offset > asked.offset
             or partition.high_watermark != known.sent_high_watermark
             or partition.log.start_offset != known.sent_log_start
         ):
-            self._news[key] = None
+            self._changed[key] = None
 
     def _refuse(self, asked: FetchFrom, code: ErrorCode, partition: LocalReplica | None) -> None:
         log = partition.log if partition is not None else None
@@ -185,64 +185,68 @@ class ReplicaSession:
             role.followers[self.replica_id].keeps_pace = False
 
     def _dequeue(self, key: TopicIdPartition) -> None:
-        self._news.pop(key, None)
+        self._changed.pop(key, None)
         self._backlog.pop(key, None)
 
     def _next_keys(self) -> tuple[TopicIdPartition, ...]:
-        """The partitions to read for one response. The two queues take turns at going first."""
+        """The partitions to read for one reply. The two queues take turns at going first."""
         if not self._backlog:
-            return tuple(islice(self._news, MOST_PARTITIONS))
+            return tuple(islice(self._changed, MAX_PARTITIONS))
         self._backlog_first = not self._backlog_first
-        keys = chain(self._backlog, self._news) if self._backlog_first else chain(self._news, self._backlog)
-        return tuple(islice(keys, MOST_PARTITIONS))
+        keys = (
+            chain(self._backlog, self._changed)
+            if self._backlog_first
+            else chain(self._changed, self._backlog)
+        )
+        return tuple(islice(keys, MAX_PARTITIONS))
 
-    def collect(self, max_bytes: int, *, patient: bool) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
+    def collect(self, max_bytes: int, *, may_wait: bool) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """Build the reply, or return None if nothing has changed.
 
         The reply has up to `max_bytes` of records, or one larger batch. Partitions that did not fit come
-        first next time. With `patient`, a new high watermark alone is no reason to reply: it travels with the
-        next records, or at the end of the fetch wait.
+        first next time. With `may_wait`, a new high watermark alone is no reason to reply: it travels with
+        the next records, or at the end of the fetch wait.
         """
         entries = self._errors
-        told: list[tuple[_Fetching, FetchedPartition]] = []
+        collected: list[tuple[_Fetching, FetchedPartition]] = []
         slices: list[LogSlice] = []
         room = max(max_bytes, 1)
         keys = self._next_keys()
         misfits = verified = 0
         for key in keys:
-            if room <= 0 or misfits == MOST_MISFITS or verified >= MOST_VERIFIED:
+            if room <= 0 or misfits == MAX_MISFITS or verified >= MAX_VERIFIED:
                 break
             fetching = self._fetching.get(key)
-            if fetching is None or fetching.unanswered:
+            if fetching is None or fetching.in_flight:
                 self._dequeue(key)
                 continue
             if fetching.partition.settings.leader_throttle is not None and self._pause_if_throttled(fetching):
                 continue
             try:
-                entry, records = self._look_at(fetching, room, at_least_one=not slices)
+                entry, records = self._read(fetching, room, at_least_one=not slices)
             except KafkaError as error:
                 entries.append(self._failed(fetching, error.code))
                 continue
             if not records.size and slices and fetching.partition.log.end_offset > fetching.asked.offset:
                 misfits += 1
                 continue
-            told.append((fetching, entry))
+            collected.append((fetching, entry))
             if records.size:
                 slices.append(records)
                 room -= records.size
                 if fetching.partition.log.integrity.doubts:
                     verified += min(records.next_offset - fetching.asked.offset, MAX_VERIFIED_BATCHES)
-        is_due = entries or slices or len(keys) == MOST_PARTITIONS  # records may be queued behind these keys
-        if not is_due and (patient or not any(self._is_news(*each) for each in told)):
+        is_due = entries or slices or len(keys) == MAX_PARTITIONS  # records may be queued behind these keys
+        if not is_due and (may_wait or not any(self._has_new_offsets(*each) for each in collected)):
             return None
         self._errors = []
-        for fetching, entry in told:
+        for fetching, entry in collected:
             self._dequeue(entry.key)
-            if entry.size or self._is_news(fetching, entry):
+            if entry.size or self._has_new_offsets(fetching, entry):
                 entries.append(entry)
                 fetching.sent_high_watermark = entry.high_watermark
                 fetching.sent_log_start = entry.log_start
-                fetching.unanswered = entry.size > 0
+                fetching.in_flight = entry.size > 0
         return ReplicaFetchReply(ErrorCode.NONE, self.session_id, entries), slices
 
     def _throttled_rate(self, fetching: _Fetching) -> int | None:
@@ -265,7 +269,7 @@ class ReplicaSession:
         self._dequeue(fetching.asked.key)
         return True
 
-    def _look_at(
+    def _read(
         self, fetching: _Fetching, room: int, *, at_least_one: bool
     ) -> tuple[FetchedPartition, LogSlice]:
         """Read one partition's changes. Raises KafkaError if this broker has lost the leadership."""
@@ -285,7 +289,7 @@ class ReplicaSession:
         ), records
 
     @staticmethod
-    def _is_news(fetching: _Fetching, entry: FetchedPartition) -> bool:
+    def _has_new_offsets(fetching: _Fetching, entry: FetchedPartition) -> bool:
         return (
             fetching.sent_high_watermark != entry.high_watermark or fetching.sent_log_start != entry.log_start
         )

@@ -1,7 +1,7 @@
-"""Keeps what a cluster of this checkout stores: `python -m tests.formats.make_sample 2` writes format 2.
+"""Saves a sample of this checkout's stored data: `python -m tests.formats.make_sample 2` writes format 2.
 
 `format-2.tar.xz` has the directories of a controller and two brokers, the second of which was killed, and
-`expected.json` with what clients saw of them. The controller was restored from an older copy, and a third
+`expected.json` with the client-visible state. The controller was restored from an older copy, and a third
 broker was unregistered.
 """
 

@@ -319,7 +319,7 @@ class Bench:
     # Replica fetches.
 
     def ask(self, follower: int, leader: int, max_bytes: int = 1 << 20) -> Exchange:
-        """Let the leader handle the follower's next request, without delivering the response."""
+        """Let the leader handle the follower's next request, without delivering the reply."""
         asking, asked = self.brokers[follower], self.brokers[leader]
         request = asking.replicas.fetchers[leader].next_request(asking.epoch, self.now, 500, max_bytes)
         return self.serve(leader, ReplicaFetch.from_wire(_through_cbor(request.to_wire())), asked)
@@ -327,7 +327,7 @@ class Bench:
     def serve(self, leader: int, request: ReplicaFetch, asked: Broker | None = None) -> Exchange:
         asked = asked or self.brokers[leader]
         session = asked.sessions.receive(request, asked.replicas.up_to_date, self.now)
-        collected = session.collect(request.max_bytes, patient=False)
+        collected = session.collect(request.max_bytes, may_wait=False)
         if collected is None:
             return Exchange(request, ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()))
         reply, slices = collected
@@ -359,7 +359,7 @@ class Bench:
         return [(partition, change) for partition, change in changes if change is not None]
 
     def decide(self, number: int, change: IsrChange) -> AlterPartitionResult:
-        """Let the controller decide; the answer is not delivered."""
+        """Let the controller decide; the reply is not delivered."""
         item = AlterPartitionItem(
             UUID(bytes=change.topic_id),
             change.partition,
@@ -371,18 +371,20 @@ class Bench:
         assert isinstance(reply, AlterPartitionReply)
         return reply.partitions[0]
 
-    def answer(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
+    def deliver_result(
+        self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult
+    ) -> None:
         if result.error_code is ErrorCode.NONE:
             partition.isr_changed(change, frozenset(result.isr), result.partition_epoch, self.now)
         else:
             partition.isr_change_refused(change, result.error_code, self.now)
 
     def alter(self, number: int) -> list[ErrorCode]:
-        """Send the pending proposals and deliver the responses; return the errors."""
+        """Send the pending proposals and deliver the replies; return the errors."""
         errors = []
         for partition, change in self.proposals(number):
             result = self.decide(number, change)
-            self.answer(partition, change, result)
+            self.deliver_result(partition, change, result)
             errors.append(result.error_code)
         return errors
 

@@ -55,7 +55,7 @@ def test_a_follower_keeps_what_lies_above_its_high_watermark(make_bench: Callabl
 
 
 def test_a_deposed_leader_gives_up_its_uncommitted_tail(bench: Any) -> None:
-    """KIP-595: the fetch carries the follower's last epoch, and the response that epoch's end offset."""
+    """KIP-595: the fetch carries the follower's last epoch, and the reply that epoch's end offset."""
     bench.produce(1, b"a")
     bench.fetch(2, 1, times=2)
     bench.fetch(3, 1, times=2)
@@ -63,8 +63,8 @@ def test_a_deposed_leader_gives_up_its_uncommitted_tail(bench: Any) -> None:
     fail_over(bench, 2)
     bench.produce(2, b"b")
     exchange = bench.fetch(1, 2)
-    (answer,) = exchange.reply.partitions
-    assert (answer.diverging_epoch, answer.end_offset, answer.size) == (0, 1, 0)
+    (reply,) = exchange.reply.partitions
+    assert (reply.diverging_epoch, reply.end_offset, reply.size) == (0, 1, 0)
     assert bench.log_of(1) == [(0, 0)]
     assert bench.leader(2).followers[1].end_offset == -1
     bench.fetch(1, 2)
@@ -96,21 +96,21 @@ def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Ca
     led_by_2 = replace(bench.state(), leader=2, isr=(2,), leader_epoch=4, partition_epoch=4)
     for partition in (leader, follower):
         partition.update(led_by_2, lambda broker: bench.brokers[broker].epoch, bench.now)
-    answers = []
+    replies = []
     log = follower.log
     while True:
         asked = (1, bench.brokers[1].epoch, 4, log.end_offset, log.latest_epoch, bench.now)
         diverging = leader.fetched_by(*asked)
         if diverging is None:
             break
-        answers.append(diverging)
+        replies.append(diverging)
         follower.truncate_to_agreement(diverging)
-    assert answers == [EpochEnd(2, 5), EpochEnd(0, 2)]
+    assert replies == [EpochEnd(2, 5), EpochEnd(0, 2)]
     assert bench.log_of(1) == [(0, 0), (1, 0)]
 
 
 @pytest.mark.parametrize(
-    ("answer", "kept"),
+    ("reply", "kept"),
     [
         (EpochEnd(2, 4), 4),
         (EpochEnd(2, 9), 6),
@@ -119,7 +119,7 @@ def test_an_epoch_that_the_leader_lacks_is_looked_up_step_by_step(make_bench: Ca
         (EpochEnd(0, 1), 0),
     ],
 )
-def test_what_is_kept_for_each_answer(bench: Any, answer: EpochEnd, kept: int) -> None:
+def test_what_is_kept_for_each_reply(bench: Any, reply: EpochEnd, kept: int) -> None:
     """The log has epoch 1 up to 2 and epoch 2 up to 6.
 
     For a shared epoch, the lower end applies. For an epoch that the follower lacks, the end of its previous
@@ -129,7 +129,7 @@ def test_what_is_kept_for_each_answer(bench: Any, answer: EpochEnd, kept: int) -
     for epoch, count in ((1, 2), (2, 4)):
         for _ in range(count):
             log.append_as_leader(_batch(), epoch, 1_700_000_000_000)
-    bench.partition(1).truncate_to_agreement(answer)
+    bench.partition(1).truncate_to_agreement(reply)
     assert log.end_offset == kept
     assert bench.partition(1).high_watermark <= kept
 
@@ -193,7 +193,7 @@ def test_the_log_start_follows_the_leaders(bench: Any) -> None:
     assert bench.partition(3).log.start_offset == 2
 
 
-def test_an_answer_from_the_leader_before_is_ignored(bench: Any) -> None:
+def test_a_reply_from_the_leader_before_is_ignored(bench: Any) -> None:
     bench.produce(1, b"a")
     exchange = bench.ask(3, 1)
     bench.fence(1)
@@ -202,8 +202,8 @@ def test_an_answer_from_the_leader_before_is_ignored(bench: Any) -> None:
     assert bench.log_of(3) == []
 
 
-def test_an_answer_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) -> None:
-    """The same leader has a newer epoch, so the follower ignores the response and fetches again."""
+def test_a_reply_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) -> None:
+    """The same leader has a newer epoch, so the follower ignores the reply and fetches again."""
     fail_over(bench, 1)
     all_in_sync(bench, 1)
     bench.produce(1, b"a")
@@ -221,7 +221,7 @@ def test_an_answer_to_what_was_asked_in_an_older_epoch_is_ignored(bench: Any) ->
     assert bench.log_of(3) == bench.log_of(1)
 
 
-def test_an_answer_of_a_later_epoch_is_asked_for_again_after_a_pause(bench: Any) -> None:
+def test_a_reply_of_a_later_epoch_is_asked_for_again_after_a_pause(bench: Any) -> None:
     bench.produce(1)
     exchange = bench.ask(2, 1)
     later = bytearray(exchange.content)

@@ -13,7 +13,7 @@ from replication.fetches.fetcher import BATCHES_A_STEP
 
 @pytest.fixture
 def durable(make_bench: Callable[..., Any]) -> Any:
-    """Two brokers, and a partition that is led by 1; both replicas are in sync and have been heard of."""
+    """Two brokers, and a partition that is led by 1; the follower is in sync and has fetched."""
     bench = make_bench(2)
     bench.create((1, 2), flush_messages=1, min_insync_replicas=2)
     bench.fetch(2, 1)
@@ -51,9 +51,9 @@ def test_a_sync_covers_what_was_there_when_it_began(durable: Any) -> None:
     for file in files:
         file.sync()
     partition.synced(end, durable.now)
-    assert partition.held_end() == 1
+    assert partition.durable_end() == 1
     durable.sync(1)
-    assert partition.held_end() == 2
+    assert partition.durable_end() == 2
 
 
 def test_a_lost_connection_does_not_acknowledge_what_is_not_synced(durable: Any) -> None:
@@ -137,7 +137,7 @@ def test_a_truncated_log_holds_what_is_left(make_bench: Callable[..., Any]) -> N
     bench.unfence(1)
     bench.hear()
     bench.fetch(1, 2, times=2)
-    assert bench.partition(1).held_end() == bench.partition(1).log.end_offset == 1
+    assert bench.partition(1).durable_end() == bench.partition(1).log.end_offset == 1
 
 
 def test_acknowledged_records_survive_a_power_cut_of_everybody(durable: Any) -> None:

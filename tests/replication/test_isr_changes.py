@@ -9,7 +9,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
-from replication.attention import QUIET
+from replication.activity import MAX_IDLE_CHECKS
 from replication.isr import CommittedIsr, PendingExpand, PendingShrink
 from tests.replication.conftest import LAG
 
@@ -188,7 +188,7 @@ def test_a_lost_request_is_sent_again(bench: Any) -> None:
     assert members(bench) == ALL
 
 
-def test_a_lost_answer_leaves_the_maximal_isr(bench: Any) -> None:
+def test_a_lost_reply_leaves_the_maximal_isr(bench: Any) -> None:
     """KIP-497: the retry is rejected because the first request succeeded.
 
     The leader must not revert to an ISR that the controller has replaced.
@@ -201,7 +201,7 @@ def test_a_lost_answer_leaves_the_maximal_isr(bench: Any) -> None:
     assert set(bench.state().isr) == ALL
     result = bench.decide(1, change)
     assert result.error_code is ErrorCode.INVALID_UPDATE_VERSION
-    bench.answer(partition, change, result)
+    bench.deliver_result(partition, change, result)
     assert bench.leader(1).isr.maximal == ALL
     waiter = bench.awaiting(1, bench.produce(1))
     bench.fetch(2, 1, times=2)
@@ -262,7 +262,7 @@ def test_an_ineligible_replica_is_refused_and_asked_for_again(bench: Any) -> Non
     bench.fence(3)
     result = bench.decide(1, change)
     assert result.error_code is ErrorCode.INELIGIBLE_REPLICA
-    bench.answer(partition, change, result)
+    bench.deliver_result(partition, change, result)
     assert bench.leader(1).isr == CommittedIsr(frozenset({1, 2}), bench.state().partition_epoch)
     partition.tick(bench.now)
     assert bench.proposals(1) == []
@@ -321,7 +321,7 @@ def test_a_proposal_names_the_process_that_caught_up(bench: Any) -> None:
     assert dict(change.members)[3] == caught_up
     result = bench.decide(1, change)
     assert result.error_code is ErrorCode.INELIGIBLE_REPLICA
-    bench.answer(partition, change, result)
+    bench.deliver_result(partition, change, result)
     assert 3 not in bench.leader(1).isr.maximal
 
 
@@ -364,7 +364,7 @@ def test_a_zombie_leader_changes_no_isr(bench: Any) -> None:
     assert bench.state() is before
 
 
-def test_answers_of_an_earlier_leadership_change_nothing(bench: Any) -> None:
+def test_replies_of_an_earlier_leadership_change_nothing(bench: Any) -> None:
     out_of_sync(bench)
     bench.fetch(3, 1)
     ((partition, change),) = bench.proposals(1)
@@ -377,7 +377,7 @@ def test_answers_of_an_earlier_leadership_change_nothing(bench: Any) -> None:
     assert partition.isr_change(1) is None
 
 
-def test_metadata_that_overtakes_the_answer_wins(bench: Any) -> None:
+def test_metadata_that_overtakes_the_reply_wins(bench: Any) -> None:
     out_of_sync(bench)
     bench.fetch(3, 1)
     ((partition, change),) = bench.proposals(1)
@@ -385,7 +385,7 @@ def test_metadata_that_overtakes_the_answer_wins(bench: Any) -> None:
     bench.fence(2)
     bench.hear(1)
     assert members(bench) == {1, 3}
-    bench.answer(partition, change, result)
+    bench.deliver_result(partition, change, result)
     assert members(bench) == {1, 3}
 
 
@@ -490,7 +490,9 @@ def test_a_partition_at_rest_takes_no_work_as_time_passes(bench: Any) -> None:
     for _ in range(2):
         bench.fetch(2, 1)
         bench.fetch(3, 1)
-    assert [looks() for _ in range(QUIET + 3)][-2:] == [1, 0], "of thousands of partitions most are at rest"
+    assert [looks() for _ in range(MAX_IDLE_CHECKS + 3)][-2:] == [1, 0], (
+        "of thousands of partitions most are at rest"
+    )
     bench.produce(1)
     assert looks() == 1
     bench.now += LAG

@@ -98,7 +98,7 @@ def test_the_last_in_sync_replica_loses_its_tail_and_nothing_acknowledged_goes(
     assert bench.log_of(1) == [(0, 0)]
 
 
-def test_a_timeout_answers_but_does_not_take_back(bench: Any) -> None:
+def test_a_timeout_responds_but_does_not_take_back(bench: Any) -> None:
     bench.fetch(2, 1)
     bench.fetch(3, 1)
     waiter = bench.awaiting(1, bench.produce(1), timeout=1.0)

@@ -107,7 +107,7 @@ def test_a_follower_that_lacks_what_is_deleted_starts_where_the_leader_does(repl
     assert replicated.log_of(3) == [(5, 0)]
 
 
-def test_an_answer_that_was_lost_is_made_good(replicated: Any) -> None:
+def test_a_reply_that_was_lost_is_made_good(replicated: Any) -> None:
     leader = replicated.partition(1)
     delete_records(leader, 2)
     replicated.ask(2, 1)

@@ -16,18 +16,18 @@ def test_a_request_asks_for_a_bounded_number_of_partitions_and_the_rest_follows(
     make_bench: Callable[..., Any],
 ) -> None:
     bench = make_bench()
-    count = fetcher.MOST_CHANGES + 2
+    count = fetcher.MAX_CHANGES + 2
     bench.create(*[(1, 2, 3)] * count)
     sizes, waits = [], []
     for _ in range(3):
         request = bench.fetch(2, 1).request
         sizes.append(len(request.changed))
         waits.append(request.wait_ms)
-    assert (sizes, waits) == ([fetcher.MOST_CHANGES, 2, 0], [0, 500, 500])
+    assert (sizes, waits) == ([fetcher.MAX_CHANGES, 2, 0], [0, 500, 500])
     assert all(bench.leader(1, index).followers[2].end_offset == 0 for index in range(count))
     bench.delete_topic()
     bench.hear()
-    assert [len(bench.fetch(2, 1).request.dropped) for _ in range(3)] == [fetcher.MOST_CHANGES, 2, 0]
+    assert [len(bench.fetch(2, 1).request.dropped) for _ in range(3)] == [fetcher.MAX_CHANGES, 2, 0]
 
 
 def test_when_a_link_is_back_what_is_in_use_is_asked_for_first(make_bench: Callable[..., Any]) -> None:
@@ -72,7 +72,7 @@ def test_busy_partitions_do_not_starve_those_that_catch_up(make_bench: Callable[
     assert [bench.partition(2, index).log.end_offset for index in range(5)] == [2] * 5
 
 
-def test_a_full_response_costs_the_same_however_many_partitions_lag(make_bench: Callable[..., Any]) -> None:
+def test_a_full_reply_costs_the_same_however_many_partitions_lag(make_bench: Callable[..., Any]) -> None:
     def calls(count: int) -> int:
         bench = make_bench()
         lagging(bench, count)
@@ -81,14 +81,14 @@ def test_a_full_response_costs_the_same_however_many_partitions_lag(make_bench: 
     assert calls(200) < 1.5 * calls(20)
 
 
-def test_a_response_has_a_bounded_number_of_partitions(make_bench: Callable[..., Any]) -> None:
+def test_a_reply_has_a_bounded_number_of_partitions(make_bench: Callable[..., Any]) -> None:
     bench = make_bench()
-    count = sessions.MOST_PARTITIONS + 2
+    count = sessions.MAX_PARTITIONS + 2
     bench.create(*[(1, 2, 3)] * count)
     bench.fetch(2, 1, times=3)
     for index in range(count):
         bench.produce(1, index=index)
-    assert [len(bench.fetch(2, 1).reply.partitions) for _ in range(3)] == [sessions.MOST_PARTITIONS, 2, 0]
+    assert [len(bench.fetch(2, 1).reply.partitions) for _ in range(3)] == [sessions.MAX_PARTITIONS, 2, 0]
 
 
 def test_a_broker_that_is_being_fenced_is_not_proposed_again_at_once(bench: Any) -> None:

@@ -14,7 +14,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from logstore.recovery.integrity import MAX_VERIFIED_BATCHES
 from replication.fetches.fetch_messages import NEW_SESSION, FetchFrom, ReplicaFetch
 from replication.fetches.fetcher import BATCHES_A_STEP, FIRST_RETRY_AFTER, LAST_RETRY_AFTER
-from replication.fetches.sessions import MOST_VERIFIED
+from replication.fetches.sessions import MAX_VERIFIED
 
 Refused = Callable[..., ErrorCode]
 
@@ -23,7 +23,7 @@ def asked(exchange: Any) -> list[int]:
     return [each.partition for each in exchange.request.changed]
 
 
-def answered(exchange: Any) -> list[int]:
+def in_reply(exchange: Any) -> list[int]:
     return [each.partition for each in exchange.reply.partitions]
 
 
@@ -39,7 +39,7 @@ def test_the_first_request_lists_all_and_the_next_ones_what_changed(many: Any) -
     assert asked(many.fetch(2, 1)) == list(range(10))
     assert asked(many.fetch(2, 1)) == []
     many.produce(1, index=4)
-    assert answered(many.fetch(2, 1)) == [4]
+    assert in_reply(many.fetch(2, 1)) == [4]
     exchange = many.fetch(2, 1)
     assert asked(exchange) == [4]
     assert exchange.request.changed[0].offset == 1
@@ -49,7 +49,7 @@ def test_idle_partitions_are_not_looked_at(many: Any) -> None:
     many.fetch(2, 1, times=2)
     many.produce(1, index=4)
     exchange = many.ask(2, 1)
-    assert answered(exchange) == [4]
+    assert in_reply(exchange) == [4]
 
 
 def test_a_new_session_tells_the_high_watermark_at_once(many: Any) -> None:
@@ -67,7 +67,7 @@ def test_a_new_session_tells_the_high_watermark_at_once(many: Any) -> None:
 
 
 def test_what_was_told_in_another_leader_epoch_is_told_again(many: Any) -> None:
-    """The follower ignores an answer that crosses a new leader epoch, though the session goes on."""
+    """The follower ignores a reply that crosses a new leader epoch, though the session goes on."""
     many.produce(1, index=3)
     many.fetch(2, 1)
     crossing = many.ask(2, 1)
@@ -95,28 +95,28 @@ def test_nothing_is_sent_again_while_it_is_unanswered(many: Any) -> None:
     assert exchange.content
     many.produce(1, b"b")
     session = many.brokers[1].sessions.of(2)
-    assert session.collect(1 << 20, patient=False) is None
+    assert session.collect(1 << 20, may_wait=False) is None
     many.deliver(2, 1, exchange)
     exchange = many.fetch(2, 1)
-    assert answered(exchange) == [0]
+    assert in_reply(exchange) == [0]
     assert many.log_of(2) == [(0, 0), (1, 0)]
 
 
-def test_a_patient_look_answers_for_records_but_not_for_high_watermarks_alone(many: Any) -> None:
+def test_a_waiting_fetch_replies_for_records_but_not_for_high_watermarks_alone(many: Any) -> None:
     many.fetch(2, 1, times=2)
     many.produce(1)
     many.fetch(2, 1)
     session = many.brokers[1].sessions.of(2)
     request = many.brokers[2].replicas.fetchers[1].next_request(many.brokers[2].epoch, many.now, 500, 1 << 20)
     many.brokers[1].sessions.receive(request, many.brokers[1].replicas.by_key, many.now)
-    assert session.collect(1 << 20, patient=True) is None
-    reply, slices = session.collect(1 << 20, patient=False)
+    assert session.collect(1 << 20, may_wait=True) is None
+    reply, slices = session.collect(1 << 20, may_wait=False)
     assert [(each.high_watermark, each.size) for each in reply.partitions] == [(1, 0)]
     assert slices == []
-    assert session.collect(1 << 20, patient=False) is None
+    assert session.collect(1 << 20, may_wait=False) is None
 
 
-def test_small_answers_take_the_partitions_in_turn(many: Any) -> None:
+def test_small_replies_take_the_partitions_in_turn(many: Any) -> None:
     """Partitions that did not fit go first next time, even if the earlier partitions always have more
     data."""
     many.fetch(2, 1)
@@ -130,7 +130,7 @@ def test_small_answers_take_the_partitions_in_turn(many: Any) -> None:
     assert sorted(seen) == list(range(10))
 
 
-def test_an_answer_is_about_as_large_as_was_asked(many: Any) -> None:
+def test_a_reply_is_about_as_large_as_was_asked(many: Any) -> None:
     many.fetch(2, 1)
     for index in range(10):
         many.produce(1, b"x" * 1000, index=index)
@@ -209,11 +209,11 @@ def test_a_partition_that_is_no_longer_followed_is_dropped(make_bench: Callable[
     fetcher = bench.brokers[2].replicas.fetchers[1]
     key = bench.partition(2, 1).key
     fetcher.unfollow(key)
-    assert fetcher.has_news
+    assert fetcher.has_changes
     exchange = bench.fetch(2, 1)
     assert exchange.request.dropped == [key]
     bench.produce(1, index=1)
-    assert answered(bench.fetch(2, 1)) == []
+    assert in_reply(bench.fetch(2, 1)) == []
     assert bench.partition(1, 1).watchers == {}
 
 
@@ -244,8 +244,8 @@ def test_a_refused_partition_is_asked_for_again_later_and_later(bench: Any) -> N
     bench.fence(1)
     bench.hear(3)
     exchange = bench.fetch(3, 2)
-    (answer,) = exchange.reply.partitions
-    assert answer.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.UNKNOWN_LEADER_EPOCH)
+    (reply,) = exchange.reply.partitions
+    assert reply.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.UNKNOWN_LEADER_EPOCH)
     after = FIRST_RETRY_AFTER
     for _ in range(8):
         assert asked(bench.fetch(3, 2)) == []
@@ -277,8 +277,8 @@ def test_a_partition_that_the_leader_does_not_have_is_refused_alone(many: Any) -
         changed=[FetchFrom(b"?" * 16, 0, 0, 0, -1), *exchange.request.changed[:1]],
     )
     many.produce(1, index=0)
-    answers = {each.topic_id: each.error for each in many.serve(1, request).reply.partitions}
-    assert answers == {b"?" * 16: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, many.partition(1).key[0]: 0}
+    replies = {each.topic_id: each.error for each in many.serve(1, request).reply.partitions}
+    assert replies == {b"?" * 16: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, many.partition(1).key[0]: 0}
 
 
 def test_a_leader_that_steps_down_tells_its_followers(bench: Any) -> None:
@@ -311,7 +311,7 @@ def test_damaged_bytes_are_not_appended_and_fetched_again(many: Any) -> None:
     assert many.log_of(2, 0) == [(0, 0)]
 
 
-def test_an_answer_that_is_shorter_than_it_says_is_corrupt(many: Any) -> None:
+def test_a_reply_that_is_shorter_than_it_says_is_corrupt(many: Any) -> None:
     many.fetch(2, 1)
     many.produce(1)
     exchange = many.ask(2, 1)
@@ -327,19 +327,19 @@ def test_a_request_travels_as_it_is(many: Any) -> None:
 
 
 def test_a_batch_that_does_not_fit_comes_first_the_next_time_and_alone(many: Any) -> None:
-    """A response holds at most `max_bytes` or a single batch; two large batches would exceed the limit."""
+    """A reply holds at most `max_bytes` or a single batch; two large batches would exceed the limit."""
     many.fetch(2, 1, times=2)
     many.produce(1, b"small", index=1)
     many.produce(1, b"x" * 5000, index=2)
     many.produce(1, b"y" * 5000, index=3)
-    seen = [answered(many.fetch(2, 1, max_bytes=1000)) for _ in range(3)]
+    seen = [in_reply(many.fetch(2, 1, max_bytes=1000)) for _ in range(3)]
     assert seen == [[1], [2], [3]]
 
 
 def test_a_follower_that_may_take_nothing_gets_the_first_batch_all_the_same(many: Any) -> None:
     many.fetch(2, 1, times=2)
     many.produce(1, b"value", index=1)
-    assert answered(many.fetch(2, 1, max_bytes=0)) == [1]
+    assert in_reply(many.fetch(2, 1, max_bytes=0)) == [1]
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
@@ -374,12 +374,12 @@ def test_no_step_appends_behind_a_batch_of_a_later_epoch(many: Any, offset: int)
     assert follower.log.end_offset == offset
 
 
-def test_a_response_verifies_a_bounded_number_of_batches(many: Any) -> None:
+def test_a_reply_verifies_a_bounded_number_of_batches(many: Any) -> None:
     for index in range(10):
         for _ in range(MAX_VERIFIED_BATCHES):
             many.produce(1, index=index)
         many.partition(1, index).log.integrity.doubt_all()
-    first = answered(many.fetch(2, 1))
-    assert len(first) == MOST_VERIFIED // MAX_VERIFIED_BATCHES < 10
+    first = in_reply(many.fetch(2, 1))
+    assert len(first) == MAX_VERIFIED // MAX_VERIFIED_BATCHES < 10
     many.fetch(2, 1, times=3)
     assert {many.partition(2, index).log.end_offset for index in range(10)} == {MAX_VERIFIED_BATCHES}

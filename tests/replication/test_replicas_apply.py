@@ -102,7 +102,7 @@ def test_a_topic_that_is_created_anew_under_its_name_is_another(bench: Any) -> N
     assert bench.log_of(1) == [(0, 0)]
 
 
-def test_an_answer_for_the_topic_before_does_not_reach_the_one_after(bench: Any) -> None:
+def test_a_reply_for_the_topic_before_does_not_reach_the_one_after(bench: Any) -> None:
     bench.fetch(3, 1)
     bench.produce(1, b"old")
     exchange = bench.ask(3, 1)

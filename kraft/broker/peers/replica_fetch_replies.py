@@ -49,7 +49,7 @@ class FetchServer:
         self.fetched_at = self._clock.monotonic()
         session = self._sessions.receive(request, self._replicas.up_to_date, self.fetched_at)
         may_wait = self._nudged.pop(link.peer_id, None) != request.session_epoch and request.wait_ms > 0
-        collected = self.collect(session, request.max_bytes, patient=may_wait)
+        collected = self.collect(session, request.max_bytes, may_wait=may_wait)
         if collected is not None:
             return _reply(*collected)
         if not may_wait:
@@ -62,13 +62,13 @@ class FetchServer:
         return wait.future
 
     def collect(
-        self, session: ReplicaSession, max_bytes: int, *, patient: bool
+        self, session: ReplicaSession, max_bytes: int, *, may_wait: bool
     ) -> tuple[ReplicaFetchReply, list[LogSlice]] | None:
         """See `ReplicaSession.collect`. Raises KafkaError for a session that has ended, StorageError."""
         if self._sessions.of(session.replica_id) is not session:
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         try:
-            return session.collect(max_bytes, patient=patient)
+            return session.collect(max_bytes, may_wait=may_wait)
         except StorageError as error:
             self._on_storage_failure(error)
             raise
@@ -131,7 +131,7 @@ class _Wait:
 
     def _answer(self, *, only_if_any: bool) -> None:
         try:
-            collected = self._server.collect(self._session, self._max_bytes, patient=only_if_any)
+            collected = self._server.collect(self._session, self._max_bytes, may_wait=only_if_any)
         except (KafkaError, StorageError) as error:
             self.future.set_exception(error)
             return

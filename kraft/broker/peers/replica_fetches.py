@@ -90,7 +90,7 @@ class FollowerLoops:
         leader_id = fetcher.leader_id
         catching_up, retry_bulk_at = False, self._clock.monotonic()
         while True:
-            if not fetcher.partitions and not fetcher.has_news:
+            if not fetcher.partitions and not fetcher.has_changes:
                 wake.clear()
                 await wake.wait()
             peer = self._peer_of(leader_id)

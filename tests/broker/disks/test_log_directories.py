@@ -196,7 +196,7 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
     place.checkpoint_recovery_points([partition])
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {("orders", 0): 5}
     log.truncate_to(2)
-    outbox.was_cut(partition)
+    outbox.on_truncated(partition)
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {("orders", 0): 2}
 
 

@@ -6,39 +6,39 @@ from typing import Final, Generic, TypeVar
 
 P = TypeVar("P")
 
-QUIET: Final = 100
+MAX_IDLE_CHECKS: Final = 100
 """Idle checks (ten seconds) after which a partition counts as unused and is not checked any more."""
 
 
-class Attention(Generic[P]):
+class PartitionActivity(Generic[P]):
     """The activity of one partition; `awake` has the broker's partitions that are checked.
 
     There is no reference to the partition: a cycle would keep a deleted partition in memory until the next
     garbage collection.
     """
 
-    __slots__ = ("_awake", "quiet_looks")
+    __slots__ = ("_awake", "idle_checks")
 
     def __init__(self, awake: dict[P, bool | None]) -> None:
         self._awake = awake
-        self.quiet_looks = QUIET
+        self.idle_checks = MAX_IDLE_CHECKS
         """Idle checks since the last append."""
 
     @property
     def is_in_use(self) -> bool:
         """Whether records were appended recently."""
-        return self.quiet_looks < QUIET
+        return self.idle_checks < MAX_IDLE_CHECKS
 
-    def records_came(self, partition: P) -> None:
+    def note_append(self, partition: P) -> None:
         """Mark the partition as in use. The call is only needed after idle checks."""
-        self.quiet_looks = 0
+        self.idle_checks = 0
         self._awake[partition] = None
 
-    def nothing_to_do(self, partition: P) -> None:
+    def note_idle_check(self, partition: P) -> None:
         """Count an idle check."""
-        self.quiet_looks += 1
-        if self.quiet_looks > QUIET:
-            self.quiet_looks = QUIET
+        self.idle_checks += 1
+        if self.idle_checks > MAX_IDLE_CHECKS:
+            self.idle_checks = MAX_IDLE_CHECKS
             self._awake.pop(partition, None)
         elif partition in self._awake:
             self._awake[partition] = True
