@@ -1,5 +1,6 @@
 """A produce request takes the path that ARCHITECTURE.md describes."""
 
+import asyncio
 import re
 import sys
 
@@ -26,6 +27,9 @@ async def test_a_request_passes_nine_different_files_in_order(start_nodes) -> No
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=2)
         await client.refresh([TOPIC])
         leader = (await client.leader(TOPIC, 0)).node_id
+        async with asyncio.timeout(30):
+            while await produce(client, leader) is not ErrorCode.NONE:
+                pass  # a broker may not have opened its log yet
         tracer = sys.gettrace()
         sys.settrace(follow)
         try:
