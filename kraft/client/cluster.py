@@ -19,6 +19,7 @@ from kafkawire.frequent.metadata_client import (
     TopicMetadata,
 )
 from kraft.client.broker_order import BrokerOrder
+from kraft.client.connection_pool import ConnectionPool
 from kraft.client.connections import (
     CONNECTION_FAILURES,
     Connection,
@@ -34,8 +35,6 @@ _T = TypeVar("_T")
 
 FIRST_BACKOFF = 0.02
 LAST_BACKOFF = 0.05
-_MIN_IDLE = 1.0
-"""Seconds that a new connection has for its first request, however small `max_idle` is."""
 
 _LOOKUPS = frozenset({ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID})
 """Requests of `call_any` that share the producers' connections. Admin requests may block for seconds."""
@@ -133,8 +132,7 @@ class ClusterClient:
         self._dial = dial
         self._seeds: Sequence[tuple[str, int]] = parse_bootstrap(bootstrap)
         self._wanted: set[str] = set()
-        self._connections: dict[tuple[str, int, str], Connection] = {}
-        self._opening: dict[tuple[str, int, str], asyncio.Task[Connection]] = {}
+        self._pool = ConnectionPool()
         self._refreshing: asyncio.Task[None] | None = None
         self._order = BrokerOrder(self.call)
         self._purposes = 0
@@ -156,18 +154,17 @@ class ClusterClient:
     async def close(self, refusal: Callable[[], KafkaError] | None = None) -> None:
         """Close all connections and cancel pending work. Calls then raise `refusal()`, or else reconnect."""
         self._refusal = refusal
-        tasks = [*self._opening.values(), *([self._refreshing] if self._refreshing else [])]
+        tasks = [*self._pool.opening.values(), *([self._refreshing] if self._refreshing else [])]
         tasks += self._order.checks.values()
         for task in tasks:
             task.cancel()
         try:
             await asyncio.gather(*tasks, return_exceptions=True)
-            if self._opening:  # since Python 3.12, a gather of finished tasks returns before `_opened` runs
+            # Since Python 3.12, a gather of finished tasks returns before their callbacks have run.
+            if self._pool.opening:
                 await asyncio.sleep(0)
         finally:
-            closed, self._connections = self._connections.values(), {}
-            for connection in closed:
-                connection.close()
+            closed = self._pool.close_connections()
         await asyncio.gather(*(each.renewal for each in closed if each.renewal), return_exceptions=True)
 
     def _refuse_if_closed(self) -> None:
@@ -203,10 +200,7 @@ class ClusterClient:
 
     def close_purpose(self, purpose: str) -> None:
         """Close all connections of a purpose."""
-        for place in [place for place in self._connections if place[2] == purpose]:
-            self._connections.pop(place).close()
-        for place in [place for place in self._opening if place[2] == purpose]:
-            self._opening[place].cancel()
+        self._pool.close_purpose(purpose)
 
     async def call_any(
         self, key: ApiKey, request: Any, timeout: float | None = None, *, first: int = -1
@@ -218,15 +212,15 @@ class ClusterClient:
         addresses = self._order.addresses(self.brokers.values(), self._seeds, first)
         attempts = [(address, usual) for address in addresses]
         while attempts:
-            (host, port), patience = attempts.pop(0)
+            (host, port), limit = attempts.pop(0)
             connection = None
             try:
                 connection = await self._connect(host, port, "" if key in _LOOKUPS else "admin")
-                response = await connection.call(key, request, patience)
+                response = await connection.call(key, request, limit)
             except CONNECTION_FAILURES as error:
                 self._order.unreachable.add((host, port))
                 failure = error
-                if connection is not None and isinstance(error, TimeoutError) and slow and slow > patience:
+                if connection is not None and isinstance(error, TimeoutError) and slow and slow > limit:
                     attempts.append(((host, port), slow))
             else:
                 self._order.answered((host, port), self.brokers.values() if connection.is_open else ())
@@ -245,38 +239,24 @@ class ClusterClient:
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
         """The open connection to a broker for a purpose, or None."""
         broker = self.brokers.get(node_id)
-        return None if broker is None else self._reusable((broker.host, broker.port, purpose))
-
-    def _reusable(self, place: tuple[str, int, str]) -> Connection | None:
-        connection, limit = self._connections.get(place), self.options.max_idle
-        if connection is None or not connection.is_open:
+        if broker is None:
             return None
-        if limit > 0 and connection.idle_time > max(limit, _MIN_IDLE):
-            connection.close()
-            return None
-        return connection
+        return self._pool.reusable((broker.host, broker.port, purpose), self.options.max_idle)
 
     async def _connect(self, host: str, port: int, purpose: str) -> Connection:
-        place = (host, port, purpose)
-        if (connection := self._reusable(place)) is not None:
+        key, options = (host, port, purpose), self.options
+        if (connection := self._pool.reusable(key, options.max_idle)) is not None:
             return connection
         self._refuse_if_closed()
-        opening = self._opening.get(place)
+        opening = self._pool.opening.get(key)
         if opening is None:
-            options = self.options
             opening = asyncio.create_task(
                 open_connection(
                     self._dial, host, port, options.client_id, options.connect_timeout, options.security
                 )
             )
-            self._opening[place] = opening
-            opening.add_done_callback(lambda task: self._opened(place, task))
+            self._pool.add(key, opening)
         return await self._shared(opening)
-
-    def _opened(self, place: tuple[str, int, str], task: asyncio.Task[Connection]) -> None:
-        del self._opening[place]
-        if not task.cancelled() and task.exception() is None:
-            self._connections[place] = task.result()
 
     async def refresh(self, topics: Iterable[str] = ()) -> None:
         """Fetch metadata of `topics` and of all topics requested earlier.

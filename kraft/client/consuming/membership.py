@@ -17,10 +17,10 @@ import msgspec
 
 from kafkawire.apis import ApiKey
 from kafkawire.consumer_protocol import (
-    MalformedProtocolError,
+    MalformedProtocolError,  # noqa: F401 - a released name of this module
     Subscription,
     read_assignment,
-    read_subscription,
+    read_subscription,  # noqa: F401 - a released name of this module
     write_assignment,
     write_subscription,
 )
@@ -30,7 +30,11 @@ from kafkawire.protocol.groups.join_group import JoinGroupResponse
 from kraft.client.bell import Bell
 from kraft.client.cluster import Backoff, CachedTopic, ClusterClient
 from kraft.client.connections import CONNECTION_FAILURES
-from kraft.client.consuming.assignor import PROTOCOL, Subscriber, assign_ranges
+from kraft.client.consuming.assignor import (
+    PROTOCOL,
+    Subscriber,  # noqa: F401 - a released name of this module
+    assign_ranges,
+)
 from kraft.client.consuming.groups.heartbeat_thread import HeartbeatThread
 from kraft.client.consuming.groups.requests import (
     SessionOptions,
@@ -40,11 +44,10 @@ from kraft.client.consuming.groups.requests import (
     sync_group,
 )
 from kraft.client.consuming.groups.sticky_assignor import COOPERATIVE_STICKY, assign_sticky
+from kraft.client.consuming.groups.subscriptions import subscriber_of, subscription_of
 from kraft.client.consuming.offset_lookup import LATEST, TopicPartition
 from kraft.client.coordinators import MOVED, Coordinator, CoordinatorType, top_error
 from kraft.client.errors import SecurityError
-
-_Joined = JoinGroupResponse.JoinGroupResponseMember
 
 NO_GENERATION = -1
 _SUBSCRIPTION_VERSION = 3
@@ -218,14 +221,14 @@ class Membership:
         backoff = Backoff()
         while True:
             try:
-                reply = await self._join_group(member_id)
-                member_id = reply.member_id
+                response = await self._join_group(member_id)
+                member_id = response.member_id
                 self.standing = Joining(member_id)
-                if reply.error_code == ErrorCode.MEMBER_ID_REQUIRED:
+                if response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
                     continue
-                self._last_generation = reply.generation_id
-                led = await self._partitions_of(reply) if reply.leader == member_id else None
-                assigned = await self._sync_group(reply, led)
+                self._last_generation = response.generation_id
+                led = await self._partitions_of(response) if response.leader == member_id else None
+                assigned = await self._sync_group(response, led)
             except KafkaError as error:
                 if error.code is ErrorCode.UNKNOWN_MEMBER_ID:
                     member_id = ""
@@ -237,30 +240,34 @@ class Membership:
                     return ()
                 await backoff.pause()
             else:
-                self.standing = Member(member_id, reply.generation_id, led)
+                self.standing = Member(member_id, response.generation_id, led)
                 self._start_heartbeats()
                 return assigned
 
     async def _join_group(self, member_id: str) -> JoinGroupResponse:
         generation = self._last_generation if self._owned else NO_GENERATION
-        wish = Subscription(_SUBSCRIPTION_VERSION, self._topics, by_topic(self._owned), None, generation)
+        subscription = Subscription(
+            _SUBSCRIPTION_VERSION, self._topics, by_topic(self._owned), None, generation
+        )
         protocol = self._options.protocols[0]
         return await join_group(
-            self.coordinator, self._options, member_id, protocol, write_subscription(wish)
+            self.coordinator, self._options, member_id, protocol, write_subscription(subscription)
         )
 
     async def _sync_group(
-        self, reply: JoinGroupResponse, led: Mapping[str, int] | None
+        self, response: JoinGroupResponse, led: Mapping[str, int] | None
     ) -> tuple[TopicPartition, ...]:
         assignments = {}
-        if led is not None and not reply.skip_assignment:
-            assignments = assign(reply.members, led, self._options.protocols[0])
-        owned = read_assignment(await sync_group(self.coordinator, self._options, reply, assignments)).owned
+        if led is not None and not response.skip_assignment:
+            assignments = assign(response.members, led, self._options.protocols[0])
+        owned = read_assignment(
+            await sync_group(self.coordinator, self._options, response, assignments)
+        ).owned
         return tuple(TopicPartition(topic, index) for topic, indexes in owned for index in indexes)
 
-    async def _partitions_of(self, reply: JoinGroupResponse) -> dict[str, int]:
+    async def _partitions_of(self, response: JoinGroupResponse) -> dict[str, int]:
         """The partition count of each topic that any member subscribes to."""
-        wanted = {topic for member in reply.members for topic in _subscriber(member).topics}
+        wanted = {topic for member in response.members for topic in subscriber_of(member).topics}
         backoff = Backoff()
         while True:
             try:
@@ -307,12 +314,12 @@ class Membership:
         """Send a heartbeat and return its error code. The heartbeat thread passes its own `coordinator`."""
         if coordinator is not self.coordinator:
             self.was_blocked.set()
-        patience = max(self._options.heartbeat_interval, self._options.session_timeout / 3)
+        timeout = max(self._options.heartbeat_interval, self._options.session_timeout / 3)
         try:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 connection = coordinator.connected() or await coordinator.connection()
-            reply = await coordinator.answer(
-                connection, self._heartbeat_api, self._heartbeat_request(), patience
+            response = await coordinator.answer(
+                connection, self._heartbeat_api, self._heartbeat_request(), timeout
             )
         except CONNECTION_FAILURES:
             coordinator.forget()
@@ -321,10 +328,10 @@ class Membership:
             if isinstance(error, SecurityError):
                 self._failure = error
             return error.code
-        if (code := top_error(reply)) in MOVED:
+        if (code := top_error(response)) in MOVED:
             coordinator.forget()
         elif code is ErrorCode.NONE:
-            self._answered(reply, coordinator)
+            self._answered(response, coordinator)
         return code
 
     def _heartbeat_request(self) -> object:
@@ -355,40 +362,31 @@ class Membership:
         await self._send_once(ApiKey.LEAVE_GROUP, leave_request(self._options, member_id))
 
     async def _send_once(self, key: ApiKey, request: object) -> None:
-        patience = self._cluster.options.metadata_timeout
+        timeout = self._cluster.options.metadata_timeout
         with suppress(KafkaError, *CONNECTION_FAILURES):
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 connection = self.coordinator.connected() or await self.coordinator.connection()
-            await connection.call(key, request, patience)
+            await connection.call(key, request, timeout)
 
 
 def assign(
-    members: Sequence[_Joined], partitions: Mapping[str, int], protocol: str = PROTOCOL
+    members: Sequence[JoinGroupResponse.JoinGroupResponseMember],
+    partitions: Mapping[str, int],
+    protocol: str = PROTOCOL,
 ) -> dict[str, bytes]:
     """Encode the SyncGroup assignment of each member that the JoinGroup response lists."""
-    wishes = {each.member_id: _subscription(each) for each in members}
+    subscriptions = {each.member_id: subscription_of(each) for each in members}
     if protocol == COOPERATIVE_STICKY:
-        assigned = assign_sticky(wishes, partitions)
+        assigned = assign_sticky(subscriptions, partitions)
     else:
-        assigned = assign_ranges([_subscriber(each) for each in members], partitions)
+        assigned = assign_ranges([subscriber_of(each) for each in members], partitions)
     return {
         member_id: write_assignment(
-            tuple((topic, tuple(indexes)) for topic, indexes in topics.items()), wishes[member_id].version
+            tuple((topic, tuple(indexes)) for topic, indexes in topics.items()),
+            subscriptions[member_id].version,
         )
         for member_id, topics in assigned.items()
     }
-
-
-def _subscriber(member: _Joined) -> Subscriber:
-    return Subscriber(member.member_id, member.group_instance_id, _subscription(member).topics)
-
-
-def _subscription(member: _Joined) -> Subscription:
-    """Parse a member's subscription. A malformed subscription counts as empty."""
-    try:
-        return read_subscription(bytes(member.metadata))
-    except MalformedProtocolError:
-        return Subscription(0, ())
 
 
 def _is_passing(error: KafkaError) -> bool:

@@ -105,5 +105,5 @@ async def test_calls_under_way_do_not_reconnect_a_closed_client(
     assert {type(each) for each in await calls if isinstance(each, BaseException)} <= {
         kraft.ClientClosedError
     }
-    assert not k.runtime.cluster._connections
+    assert not k.runtime.cluster._pool._connections
     assert asyncio.all_tasks() == tasks

@@ -1,0 +1,57 @@
+"""Keeps a client's connections for reuse, one for each address and purpose."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+
+from kraft.client.connections import Connection
+
+_MIN_IDLE = 1.0
+"""Seconds that a new connection has for its first request, however small `max_idle` is."""
+
+_PoolKey = tuple[str, int, str]
+"""A broker's host and port, and the connection's purpose."""
+
+
+class ConnectionPool:
+    """The connections of one `ClusterClient`."""
+
+    def __init__(self) -> None:
+        self._connections: dict[_PoolKey, Connection] = {}
+        self.opening: dict[_PoolKey, asyncio.Task[Connection]] = {}
+        """The tasks that are still connecting, for the owner to await or cancel."""
+
+    def reusable(self, key: _PoolKey, max_idle: float) -> Connection | None:
+        """The open connection, or None. A connection that was idle beyond a positive `max_idle` is closed."""
+        connection = self._connections.get(key)
+        if connection is None or not connection.is_open:
+            return None
+        if max_idle > 0 and connection.idle_time > max(max_idle, _MIN_IDLE):
+            connection.close()
+            return None
+        return connection
+
+    def add(self, key: _PoolKey, opening: asyncio.Task[Connection]) -> None:
+        """Keep the connection of `opening` once that task succeeds."""
+        self.opening[key] = opening
+        opening.add_done_callback(lambda task: self._opened(key, task))
+
+    def _opened(self, key: _PoolKey, task: asyncio.Task[Connection]) -> None:
+        del self.opening[key]
+        if not task.cancelled() and task.exception() is None:
+            self._connections[key] = task.result()
+
+    def close_purpose(self, purpose: str) -> None:
+        """Close the connections of a purpose, and cancel its attempts to connect."""
+        for key in [key for key in self._connections if key[2] == purpose]:
+            self._connections.pop(key).close()
+        for key in [key for key in self.opening if key[2] == purpose]:
+            self.opening[key].cancel()
+
+    def close_connections(self) -> Collection[Connection]:
+        """Close and return all established connections."""
+        closed, self._connections = self._connections.values(), {}
+        for connection in closed:
+            connection.close()
+        return closed
