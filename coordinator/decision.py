@@ -82,12 +82,13 @@ class ShardDecision(msgspec.Struct, Generic[R_co], frozen=True):
     """The records and the reply that result from a command.
 
     `reply` is sent when `records` and all earlier records are committed. A Ticket as reply is completed by
-    the `answers` of a later decision. With `producer`, the records form a separate transactional batch.
+    the `deferred_replies` of a later decision. With `producer`, the records form a separate transactional
+    batch.
     """
 
     records: tuple[LogRecord, ...]
     reply: R_co | Ticket
-    answers: tuple[DeferredReply, ...] = ()
+    deferred_replies: tuple[DeferredReply, ...] = ()
     producer: TransactionOwner | None = None
 
 

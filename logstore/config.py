@@ -63,7 +63,7 @@ class LogConfig(msgspec.Struct, frozen=True, dict=True):
         return "delete" in self.cleanup_policy
 
     @cached_property
-    def looks_into_records(self) -> bool:
+    def decodes_records(self) -> bool:
         """Whether the records of every produced batch are decoded."""
         # A batch header has the largest timestamp, but not the smallest.
         limits_age = (

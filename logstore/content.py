@@ -41,7 +41,6 @@ class LogContent:
         "_storage",
         "cleaned_to",
         "config",
-        "cuts",
         "durability",
         "end_offset",
         "epochs",
@@ -54,6 +53,7 @@ class LogContent:
         "segments",
         "snapshots",
         "start_offset",
+        "truncations",
     )
 
     def __init__(
@@ -86,7 +86,7 @@ class LogContent:
         """The last wall-clock time that was passed in."""
         self.cleaned_to = 0
         """The offset up to which the log is compacted."""
-        self.cuts = 0
+        self.truncations = 0
         """The number of truncations since the log was opened. Retention does not count."""
         self.replacements = 0
         """The number of segment replacements since the log was opened."""
@@ -182,7 +182,7 @@ class LogContent:
             self._noted = 0
             with contextlib.suppress(StorageError):  # then a truncation takes longer
                 self.snapshots.save(self.end_offset, self.producers)
-                self.snapshots.remove_strays(each.base_offset for each in self.segments.all)
+                self.snapshots.prune(each.base_offset for each in self.segments.all)
 
     def roll(self) -> None:
         """Start a new segment. After a StorageError the old segment stays active."""
@@ -233,7 +233,7 @@ class LogContent:
         """
         with self.all_or_failed():
             if offset < self.end_offset:
-                self.cuts += 1
+                self.truncations += 1
                 self.durability.lower(offset)
                 self.segments.truncate(offset)
                 self.end_offset = self.segments.active.next_offset
@@ -241,7 +241,7 @@ class LogContent:
                 self.cleaned_to = min(self.cleaned_to, self.end_offset)
                 self.start_offset = min(self.start_offset, self.end_offset)
                 self.snapshots.remove_after(self.end_offset)
-                if self.producers.reach(self.end_offset):
+                if self.producers.depends_on(self.end_offset):
                     self.producers = restore_producers(
                         self.snapshots, self.segments.all, self.end_offset, self.now_ms
                     )
@@ -254,7 +254,7 @@ class LogContent:
     def reset(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
         with self.all_or_failed():
-            self.cuts += 1
+            self.truncations += 1
             self.durability.lower(offset)
             self.segments.reset(offset, self.config, self.now_ms)
             self.snapshots.remove_after(-1)
@@ -336,7 +336,7 @@ class LogContent:
         """Close all files. If `clean`, first save the state that avoids a recovery. Raises StorageError."""
         try:
             # An empty log that never had records has nothing to save, and a broker may have thousands.
-            if clean and self.failure is None and (self.end_offset or self.cuts):
+            if clean and self.failure is None and (self.end_offset or self.truncations):
                 self.segments.active.save(durable=True)
                 self.snapshots.save(self.end_offset, self.producers)
                 if self.durability.epochs_changed:

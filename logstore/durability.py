@@ -44,7 +44,7 @@ class LogSyncState:
         self._syncs: list[_Sync] = []
         self._bounds: list[int] = []  # the highest offset that each running sync can confirm
 
-    def behind(self, segments: Segments) -> bool:
+    def has_unsynced_closed_segments(self, segments: Segments) -> bool:
         """Whether anything of a closed segment is not synced."""
         return bool(self.unsynced) or segments.active.base_offset > self.recovery_point
 

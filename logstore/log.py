@@ -171,7 +171,7 @@ class Log:
             raise no_batch(records, error) from None
         size = len(records)
         decodes = from_client and (
-            check_client_batch(records, header, config, now_ms) or config.looks_into_records
+            check_client_batch(records, header, config, now_ms) or config.decodes_records
         )
         if not from_client and header.size != size:
             raise KafkaError(ErrorCode.INVALID_RECORD, f"one batch of {header.size} in {size} bytes")
@@ -183,7 +183,7 @@ class Log:
             if control is not None:
                 content.producers.check_marker(header, control)
             elif from_client and (known := content.producers.check(header)) is not None:
-                return self._answer_again(known)
+                return self._duplicate_result(known)
         if (decodes and origin is not Origin.PREPARED) or origin is _SAMPLED:
             records, header = prepare_at_once(records, header, config, now_ms)
             size = header.size
@@ -208,7 +208,7 @@ class Log:
             content.note_producer(header, control, first_offset)
         return LogAppendInfo(first_offset, next_offset - 1, append_time, content.start_offset, False)
 
-    def _answer_again(self, known: RememberedBatch) -> LogAppendInfo:
+    def _duplicate_result(self, known: RememberedBatch) -> LogAppendInfo:
         append_time = known.timestamp if self.config.message_timestamp_type == LOG_APPEND_TIME else -1
         return LogAppendInfo(known.first_offset, known.last_offset, append_time, self.start_offset, True)
 
@@ -275,7 +275,7 @@ class Log:
                 found = content.segments.read_closed(offset, max_bytes, up_to, at_least_one)
         except KafkaError as error:
             raise self.integrity.unreadable(offset) from error
-        if self.integrity.doubts and (found.size or at_least_one):
+        if self.integrity.unverified and (found.size or at_least_one):
             return self.integrity.confirm(found, offset)
         return found
 
@@ -330,7 +330,7 @@ class Log:
             gap = self.producers.gap
             self._content.truncate(offset)
             if self.producers.gap not in (None, gap):
-                self.integrity.doubt_all()  # the next verification locates the damage
+                self.integrity.mark_all_unverified()  # the next verification locates the damage
 
     def reset_to(self, offset: int) -> None:
         """Drop everything and start empty at `offset`; raises StorageError."""
@@ -367,7 +367,7 @@ class Log:
     @property
     def has_unsynced_closed_segments(self) -> bool:
         """Whether a closed segment has unsynced data."""
-        return self._content.durability.behind(self._content.segments)
+        return self._content.durability.has_unsynced_closed_segments(self._content.segments)
 
     def files_to_sync(self) -> list[Syncable]:
         """The files to sync so that all current records are durable; raises StorageError."""

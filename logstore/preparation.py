@@ -2,7 +2,7 @@
 
 A batch is decoded and checked record by record if:
 
-- the configuration needs that (`LogConfig.looks_into_records`);
+- the configuration needs that (`LogConfig.decodes_records`);
 - its header is doubtful (`check_client_batch`), for example without a max timestamp;
 - the broker picked the batch as a sample (`Origin.SAMPLED`).
 
@@ -33,7 +33,7 @@ from logstore.validation import check_client_batch, check_size, writable
 
 AT_ONCE = 16 * 1024
 """Most bytes of a batch, and of its records when they are unpacked, that are worked on at once."""
-MOST = DEFAULT_LIMIT
+MAX_DECOMPRESSED_BYTES = DEFAULT_LIMIT
 """Most bytes that the records of one batch may unpack to."""
 _HIGHEST_QUICK_LEVEL = 9
 """Above this compression level even a small batch takes milliseconds."""
@@ -68,11 +68,11 @@ class LongPreparation(Exception):  # noqa: N818 - nothing is wrong
     def is_sample(self) -> bool:
         """Whether neither the configuration nor the header requires the preparation."""
         return not (
-            self.config.looks_into_records
+            self.config.decodes_records
             or check_client_batch(self.records, self.header, self.config, self._now_ms)
         )
 
-    def steps(self, limit: int = MOST) -> LogSteps[Buffer]:
+    def steps(self, limit: int = MAX_DECOMPRESSED_BYTES) -> LogSteps[Buffer]:
         """See `prepare`."""
         return prepare(self.records, self.header, self.config, self._now_ms, limit)
 
@@ -96,9 +96,9 @@ def prepare(
 
     Returns `records` itself if nothing was to be changed.
 
-    Raises MoreRoomNeededError if the records do not unpack to `limit` bytes, which is less than MOST.
-    Raises KafkaError: CORRUPT_MESSAGE where the records do not decompress, INVALID_RECORD, MESSAGE_TOO_LARGE,
-    RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP.
+    Raises MoreRoomNeededError if the records decompress to more than `limit` bytes, and `limit` is below
+    MAX_DECOMPRESSED_BYTES. Raises KafkaError: CORRUPT_MESSAGE where the records do not decompress,
+    INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, INVALID_TIMESTAMP.
     """
     kind = _KINDS.get(config.compression_type, header.compression)
     payload = memoryview(records)[BATCH_OVERHEAD : header.size]
@@ -127,7 +127,7 @@ def _decompress(kind: Compression, section: memoryview, limit: int) -> LogSteps[
     try:
         payload = unpacking.result
     except KafkaError as error:
-        if limit < MOST:
+        if limit < MAX_DECOMPRESSED_BYTES:
             raise MoreRoomNeededError from None
         if error.code is ErrorCode.CORRUPT_MESSAGE:
             raise InvalidRecordsError(error.code, [(0, error.message)]) from None

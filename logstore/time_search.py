@@ -46,7 +46,7 @@ def find_max_timestamp(content: LogContent, up_to: int) -> TimeSearch:
         # As in Kafka, a log emptied by DeleteRecords names its latest record until the segment is deleted.
         emptied = content.start_offset == content.end_offset
         start = content.segments.first_offset if emptied else content.start_offset
-        return _youngest(content.segments, start=start, up_to=up_to)
+        return _first_with_max_timestamp(content.segments, start=start, up_to=up_to)
 
     return _restarting(content, search)
 
@@ -55,7 +55,7 @@ def _restarting(content: LogContent, search: Callable[[], TimeSearch]) -> TimeSe
     """Run a search, and start it again if segments are truncated, replaced or deleted between two steps."""
 
     def layout() -> tuple[int, int, int]:
-        return content.cuts, content.replacements, content.segments.first_offset
+        return content.truncations, content.replacements, content.segments.first_offset
 
     while True:
         before = layout()
@@ -88,7 +88,7 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
 
 
 def _first_in(segment: Segment, timestamp: int, start: int) -> TimeSearch:
-    for position, header in segment.scan(_place_before(segment, timestamp, start)):
+    for position, header in segment.scan(_position_before(segment, timestamp, start)):
         if header.largest_timestamp >= timestamp:
             batch = segment.file.read_at(position, header.size)
             if found := (yield from _first_in_batch(header, batch, timestamp, start)):
@@ -114,7 +114,7 @@ def _timestamp_of(header: BatchHeader, record: RawRecord) -> int:
     return header.max_timestamp if header.log_append_time else record.timestamp
 
 
-def _place_before(segment: Segment, timestamp: int, start: int) -> int:
+def _position_before(segment: Segment, timestamp: int, start: int) -> int:
     """A batch position from `start` on that skips no batch with the timestamp.
 
     If timestamps increase, the match is near: both indexes have entries for the same batches.
@@ -126,7 +126,7 @@ def _place_before(segment: Segment, timestamp: int, start: int) -> int:
     return max(position, segment.locate(start)) if start > segment.base_offset else position
 
 
-def _youngest(segments: Segments, *, start: int, up_to: int) -> TimeSearch:
+def _first_with_max_timestamp(segments: Segments, *, start: int, up_to: int) -> TimeSearch:
     """The first of the records with the largest timestamp in [start, up_to); None if there is none.
 
     Raises StorageError, KafkaError.
@@ -158,7 +158,7 @@ def _largest_between(segment: Segment, start: int, up_to: int) -> LogSteps[int]:
 
 def _is_reached_from(segment: Segment, timestamp: int, start: int) -> bool:
     """Whether the first batch with the timestamp is at or after `start`, and so not deleted."""
-    for _, header in segment.scan(_place_before(segment, timestamp, segment.base_offset)):
+    for _, header in segment.scan(_position_before(segment, timestamp, segment.base_offset)):
         if header.largest_timestamp >= timestamp:
             return header.base_offset >= start
     return False

@@ -22,9 +22,9 @@ def image_violations(image: MetadataImage) -> list[str]:
     ]
 
 
-def step_violations(old: MetadataImage, new: MetadataImage) -> list[str]:
+def transition_violations(old: MetadataImage, new: MetadataImage) -> list[str]:
     """The invariants that the transition from `old` to `new` violates."""
-    return list(_step_problems(old, new))
+    return list(_transition_problems(old, new))
 
 
 def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iterator[str]:
@@ -51,7 +51,7 @@ def _partition_problems(image: MetadataImage, partition: PartitionImage) -> Iter
         yield "a leader that has not recovered has followers in sync"
 
 
-def _step_problems(old: MetadataImage, new: MetadataImage) -> Iterator[str]:
+def _transition_problems(old: MetadataImage, new: MetadataImage) -> Iterator[str]:
     if new.next_producer_id < old.next_producer_id:
         yield f"producer ids went back from {old.next_producer_id} to {new.next_producer_id}"
     delta = MetadataDelta(old, new)

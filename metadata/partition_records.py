@@ -37,21 +37,23 @@ def partitions_record(added: Sequence[AddedPartitions]) -> PartitionsRecord:
 
     The record does not depend on whether they share their images.
     """
-    places: dict[PartitionImage, int] = {}
+    state_indexes: dict[PartitionImage, int] = {}
     by_identity: dict[int, int] = {}
     numbers = []
     for topic in added:
         for partition in topic.partitions:
-            place = by_identity.get(id(partition))
-            if place is None:
-                place = by_identity[id(partition)] = places.setdefault(partition, len(places))
-            numbers.append(place)
+            state_index = by_identity.get(id(partition))
+            if state_index is None:
+                state_index = by_identity[id(partition)] = state_indexes.setdefault(
+                    partition, len(state_indexes)
+                )
+            numbers.append(state_index)
     return PartitionsRecord(
         topics=tuple(topic.topic_id for topic in added),
         firsts=tuple(topic.first for topic in added),
         counts=tuple(len(topic.partitions) for topic in added),
         partitions=tuple(numbers),
-        states=tuple(map(_state, places)),
+        states=tuple(map(_state, state_indexes)),
     )
 
 

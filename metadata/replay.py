@@ -301,7 +301,7 @@ class _Draft:
             present = self._partitions_of(topic_id)
             if first != len(present):
                 raise ValueError(f"partition {first} of topic {topic_id} is not the next one")
-            present += [states[place] for place in record.partitions[begin : begin + count]]
+            present += [states[state_index] for state_index in record.partitions[begin : begin + count]]
             begin += count
 
     def _change_partitions(self, record: PartitionsChangeRecord) -> None:

@@ -64,7 +64,7 @@ def append(log: Log, number: int, epoch: int) -> None:
     """The batch of this number: every fourth belongs to a transaction."""
     in_transaction = number % 4 == 1
     if in_transaction:
-        log.producers.verifications.grant(log.producers.verifications.ask(PRODUCER, 0))
+        log.producers.verifications.grant(log.producers.verifications.start(PRODUCER, 0))
     producer: dict[str, Any] = {"producer_id": PRODUCER, "producer_epoch": 0, "transactional": True}
     batch = build_batch(
         [(NOW_MS + number, b"%d" % (number % 5), b"x" * 40)],
@@ -109,7 +109,7 @@ def repair(damaged: Log, healthy: Log, do_all: DoAll, high_watermark: int | None
 
 
 def look_at_all(log: Log, do_all: DoAll) -> None:
-    while do_all(log.integrity.look(1000)):
+    while do_all(log.integrity.scrub(1000)):
         pass
 
 

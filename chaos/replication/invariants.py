@@ -17,7 +17,7 @@ from chaos.simulation.trace import Trace
 from kafkawire.aliases import TopicIdPartition
 from kafkawire.batches.header import headers
 from metadata.image import MetadataImage, PartitionImage
-from metadata.invariants import image_violations, step_violations
+from metadata.invariants import image_violations, transition_violations
 from replication.client_read import ClientRead
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
@@ -57,7 +57,7 @@ class ReplicationInvariants:
 
     def image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
         """The controller committed something."""
-        problems = step_violations(old, new) + image_violations(new)
+        problems = transition_violations(old, new) + image_violations(new)
         if problems:
             raise ViolationError(problems[0])
         for entry in new.topics.partitions():

@@ -120,12 +120,12 @@ class Truth:
 def peek(log: Log, offset: int, end: int) -> list[KnownBatch] | None:
     """Read batches from `offset` without side effects on the log; None if they are corrupt."""
     integrity = log.integrity
-    doubts = {file: copy(doubt) for file, doubt in integrity.doubts.items()}
+    unverified = {file: copy(span) for file, span in integrity.unverified.items()}
     damaged = dict(integrity.damaged)
     try:
         content = log.read(offset, 1 << 20, up_to=end).bytes()
     except KafkaError:
         return None
     finally:
-        integrity.doubts, integrity.damaged = doubts, damaged
+        integrity.unverified, integrity.damaged = unverified, damaged
     return [KnownBatch.of(header) for _, header in headers(content)]

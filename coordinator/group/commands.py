@@ -100,7 +100,7 @@ class MemberIdentity(NamedTuple):
     instance_id: str | None = None
 
 
-NOBODY = MemberIdentity(UNKNOWN_MEMBER)
+NO_MEMBER = MemberIdentity(UNKNOWN_MEMBER)
 """The identity of a client that is not a member."""
 
 

@@ -37,7 +37,7 @@ class Housekeeping:
         self._consumer = consumer
         self._offsets = offsets
         self._room = room
-        self._last_taken_back: OffsetKey | None = None
+        self._last_tombstoned: OffsetKey | None = None
         self._expires_at = 0.0
         self._expiring: list[str] = []
         """The groups left in the current expiry pass."""
@@ -67,14 +67,14 @@ class Housekeeping:
             if not self._searching:
                 self._searched, self._deleted = self._deleted, {}
                 self._searching = list(self._offsets.groups())
-                self._last_taken_back = None  # the offset may have been committed again
+                self._last_tombstoned = None  # the offset may have been committed again
             else:
                 yield self._search(self._searching[-1])
         if now >= self._expires_at:
             self._expires_at = now + self._config.retention_check_interval_ms / 1000
             every = (*self._offsets.groups(), *self._consumer.groups, *self._classic.groups)
             self._expiring = list(dict.fromkeys(every))
-            self._last_taken_back = None
+            self._last_tombstoned = None
         while self._expiring:
             yield self._expire(self._expiring[-1], now_ms)
 
@@ -84,17 +84,17 @@ class Housekeeping:
         keys, more = self._first(self._offsets.gone(group_id, self._searched))
         if not more:
             self._searching.pop()
-        return self._taken_back(keys)
+        return self._tombstones(keys)
 
     def _first(self, keys: Iterable[OffsetKey]) -> tuple[list[OffsetKey], bool]:
         """The keys whose tombstones fit into one decision, and whether more remain."""
         found, more = first_part(keys, lambda each: tombstone_size(each.group_id, each.topic), self._room())
-        if found and found[0] == self._last_taken_back:
+        if found and found[0] == self._last_tombstoned:
             return [], False  # the tombstone was rejected: the topic's size limit has shrunk
-        self._last_taken_back = found[0] if found else None
+        self._last_tombstoned = found[0] if found else None
         return found, more
 
-    def _taken_back(self, keys: Collection[OffsetKey]) -> HousekeepingStep:
+    def _tombstones(self, keys: Collection[OffsetKey]) -> HousekeepingStep:
         if not keys:
             return None
         out = Effects()
@@ -108,10 +108,10 @@ class Housekeeping:
         keys, more = self._first(self._expired(group_id, now_ms))
         is_empty = self._is_empty(group_id)
         if keys and (more or is_empty):
-            return self._taken_back(keys)  # the group is checked again
+            return self._tombstones(keys)  # the group is checked again
         self._expiring.pop()
         if keys or not is_empty or self._offsets.has(group_id):
-            return self._taken_back(keys)
+            return self._tombstones(keys)
         out = Effects()
         self.delete(group_id, out)
         return out.decision(None)

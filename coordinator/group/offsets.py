@@ -222,11 +222,13 @@ class Offsets:
             codes.append(ErrorCode.NONE)
         return tuple(codes)
 
-    def asked_of(self, group_id: str) -> tuple[tuple[str, tuple[int, ...]], ...]:
+    def partitions_of(self, group_id: str) -> tuple[tuple[str, tuple[int, ...]], ...]:
         """The topics and partitions for which the group has offsets."""
         found = []
         for topic, partitions in self._groups.get(group_id, {}).items():
-            present = tuple(each for each, it in partitions.items() if not self._is_other(topic, it))
+            present = tuple(
+                each for each, it in partitions.items() if not self._is_of_earlier_topic(topic, it)
+            )
             if present:
                 found.append((topic, present))
         return tuple(found)
@@ -234,7 +236,7 @@ class Offsets:
     def fetch(self, command: FetchOffsets) -> FetchedOffsets:
         """The committed offsets in request order; all offsets if the request names no topics."""
         held = self._groups.get(command.group_id, {})
-        asked = self.asked_of(command.group_id) if command.topics is None else command.topics
+        asked = self.partitions_of(command.group_id) if command.topics is None else command.topics
         return tuple(
             (topic, tuple(self._fetched(command, held, topic, partition) for partition in partitions))
             for topic, partitions in asked
@@ -247,13 +249,13 @@ class Offsets:
         if unstable and OffsetKey(command.group_id, topic, partition) in unstable:
             return FetchedOffset(partition, -1, -1, "", ErrorCode.UNSTABLE_OFFSET_COMMIT)
         committed = held.get(topic, {}).get(partition)
-        if committed is None or self._is_other(topic, committed):
+        if committed is None or self._is_of_earlier_topic(topic, committed):
             return FetchedOffset(partition, -1, -1, "", ErrorCode.NONE)
         return FetchedOffset(
             partition, committed.offset, committed.leader_epoch, committed.metadata, ErrorCode.NONE
         )
 
-    def _is_other(self, topic: str, committed: CommittedOffset) -> bool:
+    def _is_of_earlier_topic(self, topic: str, committed: CommittedOffset) -> bool:
         """Whether the offset is of an earlier topic of that name."""
         return committed.topic_id != NO_TOPIC_ID and not self._topics.has(topic, committed.topic_id)
 
@@ -270,12 +272,12 @@ class Offsets:
                 continue
             for partition, committed in partitions.items():
                 if (
-                    self._is_over(committed, now_ms, since_ms)
+                    self._is_expired(committed, now_ms, since_ms)
                     and (group_id, topic, partition) not in unstable
                 ):
                     yield OffsetKey(group_id, topic, partition)
 
-    def _is_over(self, committed: CommittedOffset, now_ms: int, since_ms: int | None) -> bool:
+    def _is_expired(self, committed: CommittedOffset, now_ms: int, since_ms: int | None) -> bool:
         if committed.expires_ms != NO_EXPIRY:
             return now_ms >= committed.expires_ms
         begin = committed.committed_ms if since_ms is None else max(committed.committed_ms, since_ms)

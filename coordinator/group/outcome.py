@@ -12,20 +12,20 @@ R = TypeVar("R")
 class Effects:
     """The records to write and the members to answer, so far."""
 
-    __slots__ = ("answers", "records")
+    __slots__ = ("deferred_replies", "records")
 
     def __init__(self) -> None:
         self.records: list[LogRecord] = []
-        self.answers: list[DeferredReply] = []
+        self.deferred_replies: list[DeferredReply] = []
 
     def write(self, key: bytes, value: bytes | None) -> None:
         """Write a record; without a value, a tombstone."""
         self.records.append(LogRecord(key, value))
 
-    def answer(self, ticket: Ticket, reply: Any) -> None:
+    def reply_to(self, ticket: Ticket, reply: Any) -> None:
         """Answer a waiting request."""
-        self.answers.append(DeferredReply(ticket, reply))
+        self.deferred_replies.append(DeferredReply(ticket, reply))
 
     def decision(self, reply: R | Ticket) -> ShardDecision[R]:
         """The collected effects, with the command's own reply."""
-        return ShardDecision(tuple(self.records), reply, tuple(self.answers))
+        return ShardDecision(tuple(self.records), reply, tuple(self.deferred_replies))

@@ -229,8 +229,8 @@ class GroupShard:
                     else ErrorCode.ILLEGAL_GENERATION
                 )
             return
-        who = MemberIdentity(command.member_id, command.instance_id)
-        member = group.check_commit(command.generation, who, transactional=command.producer is not None)
+        identity = MemberIdentity(command.member_id, command.instance_id)
+        member = group.check_commit(command.generation, identity, transactional=command.producer is not None)
         if member is not None:
             self.classic.committed(group, member, now)
 

@@ -38,7 +38,7 @@ class InitProducer(msgspec.Struct, frozen=True):
     spare_producer_id: int = -1
 
 
-class SpareWanted(msgspec.Struct, frozen=True):
+class ProducerIdNeeded(msgspec.Struct, frozen=True):
     """Nothing has changed: retry with a spare producer id."""
 
 

@@ -30,12 +30,12 @@ def may_bump(transaction: TransactionMetadata, producer: TransactionOwner, last:
 
 def next_epoch(transaction: TransactionMetadata, spare_producer_id: int) -> TransactionOwner | None:
     """The next epoch, or a new producer id if epochs are exhausted; None without a spare id."""
-    if not transaction.epochs_used_up:
+    if not transaction.epochs_exhausted:
         return TransactionOwner(transaction.producer_id, transaction.producer_epoch + 1)
     return None if spare_producer_id == NO_PRODUCER_ID else TransactionOwner(spare_producer_id, 0)
 
 
-def check_not_becoming(transaction: TransactionMetadata, producer: TransactionOwner | None) -> None:
+def check_not_successor(transaction: TransactionMetadata, producer: TransactionOwner | None) -> None:
     """Reject the successor producer id and epoch until the prepared transaction completes."""
     if isinstance(transaction.state, Prepared) and producer == transaction.successor:
         raise KafkaError(ErrorCode.CONCURRENT_TRANSACTIONS)

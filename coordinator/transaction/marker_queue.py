@@ -26,7 +26,7 @@ LeaderOf = Callable[[PartitionName], int | None]
 """The broker that leads a partition, NO_LEADER if none does now, None if this broker knows no such partition.
 """
 
-_TOLD: Final = frozenset(
+_ACKNOWLEDGING_CODES: Final = frozenset(
     {
         ErrorCode.NONE,
         # The partition's format has no transactions, so it needs no marker.
@@ -71,7 +71,7 @@ class OwedMarkers:
         )
 
 
-class Parcel(NamedTuple):
+class MarkerEntry(NamedTuple):
     """The markers of one transaction within one call to a broker."""
 
     delivery: OwedMarkers
@@ -83,12 +83,12 @@ Missing = Sequence[tuple[OwedMarkers, PartitionName]]
 
 
 class MarkerQueue:
-    """The queue of owed markers. Completed transactions wait for `take_told`."""
+    """The queue of owed markers. Completed transactions wait for `take_acknowledged`."""
 
     def __init__(self) -> None:
         self._deliveries: dict[tuple[int, Decided], OwedMarkers] = {}
         self._waiting: dict[OwedMarkers, None] = {}
-        self._told: list[OwedMarkers] = []
+        self._acknowledged: list[OwedMarkers] = []
         self._unknown: dict[tuple[OwedMarkers, PartitionName], None] = {}
 
     def __len__(self) -> int:
@@ -118,17 +118,19 @@ class MarkerQueue:
             if key[0] == index:
                 self._drop(delivery)
 
-    def take_told(self) -> list[OwedMarkers]:
+    def take_acknowledged(self) -> list[OwedMarkers]:
         """Take the transactions whose markers are all acknowledged."""
-        told, self._told = self._told, []
-        return told
+        acknowledged, self._acknowledged = self._acknowledged, []
+        return acknowledged
 
-    def take(self, leader_of: LeaderOf, may_send: Callable[[int], bool]) -> list[tuple[int, list[Parcel]]]:
+    def take(
+        self, leader_of: LeaderOf, may_send: Callable[[int], bool]
+    ) -> list[tuple[int, list[MarkerEntry]]]:
         """Take the next calls as (broker, parcels).
 
         Markers for busy brokers or leaderless partitions stay.
         """
-        calls: dict[int, list[Parcel]] = {}
+        calls: dict[int, list[MarkerEntry]] = {}
         sizes: dict[int, int] = {}
         for delivery in tuple(self._waiting):
             for broker, partitions in self._by_leader(delivery, leader_of).items():
@@ -137,7 +139,7 @@ class MarkerQueue:
                 taken = partitions[: MAX_PARTITIONS - sizes.get(broker, 0)]
                 sizes[broker] = sizes.get(broker, 0) + len(taken)
                 delivery.unsent.difference_update(taken)
-                calls.setdefault(broker, []).append(Parcel(delivery, delivery.marker(taken)))
+                calls.setdefault(broker, []).append(MarkerEntry(delivery, delivery.marker(taken)))
             if not delivery.unsent:
                 self._waiting.pop(delivery, None)
         return list(calls.items())
@@ -167,34 +169,34 @@ class MarkerQueue:
                 delivery.unsent.discard(partition)
                 self._acknowledge(delivery, partition)
 
-    def answered(self, parcel: Parcel, codes: Iterable[ErrorCode]) -> None:
+    def on_reply(self, entry: MarkerEntry, codes: Iterable[ErrorCode]) -> None:
         """Apply a broker's reply, which has one code for each partition of the parcel."""
-        for partition, code in zip(parcel.marker.partitions, codes, strict=True):
-            if code in _TOLD:
-                self._acknowledge(parcel.delivery, partition)
+        for partition, code in zip(entry.marker.partitions, codes, strict=True):
+            if code in _ACKNOWLEDGING_CODES:
+                self._acknowledge(entry.delivery, partition)
             elif code is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
-                self._drop(parcel.delivery)
+                self._drop(entry.delivery)
             else:
-                self._again(parcel.delivery, partition)
+                self._requeue(entry.delivery, partition)
 
-    def lost(self, parcel: Parcel) -> None:
+    def lost(self, entry: MarkerEntry) -> None:
         """Queue a parcel again after a lost reply."""
-        for partition in parcel.marker.partitions:
-            self._again(parcel.delivery, partition)
+        for partition in entry.marker.partitions:
+            self._requeue(entry.delivery, partition)
 
     def _acknowledge(self, delivery: OwedMarkers, partition: PartitionName) -> None:
         delivery.left.discard(partition)
         if not delivery.left and self._is_current(delivery):
             self._finish(delivery)
 
-    def _again(self, delivery: OwedMarkers, partition: PartitionName) -> None:
+    def _requeue(self, delivery: OwedMarkers, partition: PartitionName) -> None:
         if self._is_current(delivery) and partition in delivery.left:
             delivery.unsent.add(partition)
             self._waiting[delivery] = None
 
     def _finish(self, delivery: OwedMarkers) -> None:
         self._drop(delivery)
-        self._told.append(delivery)
+        self._acknowledged.append(delivery)
 
     def _drop(self, delivery: OwedMarkers) -> None:
         if self._is_current(delivery):

@@ -31,12 +31,12 @@ from coordinator.transaction.commands import (
     InitProducer,
     Listed,
     ListFilter,
-    SpareWanted,
+    ProducerIdNeeded,
     TransactionSettings,
     VerifyPartitions,
 )
 from coordinator.transaction.deadlines import Deadlines
-from coordinator.transaction.epochs import EpochBump, check_not_becoming, may_bump, next_epoch
+from coordinator.transaction.epochs import EpochBump, check_not_successor, may_bump, next_epoch
 from coordinator.transaction.formats import check_id, decode_key, decode_value, encode_key, encode_value
 from coordinator.transaction.states import (
     TRANSACTION_V2,
@@ -81,7 +81,7 @@ class TransactionShard:
         self._inherited: list[Decided] = []
         self._written: tuple[bytes, TransactionMetadata] | None = None
         """The value of the last decided record and its meaning, so that `replay` need not decode it."""
-        self._aging: list[str] = []
+        self._expiring: list[str] = []
         """The ids left in the current expiry pass."""
 
     # -- the log ----------------------------------------------------------------------------------
@@ -144,7 +144,7 @@ class TransactionShard:
 
     def next_deadline(self) -> float:
         """See `Shard`."""
-        return -FOREVER if self._inherited or self._aging else min(self._timeouts.next(), self._expires_at)
+        return -FOREVER if self._inherited or self._expiring else min(self._timeouts.next(), self._expires_at)
 
     def tick(self, now: float, now_ms: int) -> Iterator[ShardDecision[Any] | None]:
         """Abort timed-out transactions under the next epoch, and expire unused ids.
@@ -160,9 +160,9 @@ class TransactionShard:
                 yield self._abort_late(transaction, now_ms)
         if now >= self._expires_at:
             self._expires_at = now + self._settings.expiration_interval
-            self._aging = list(self._transactions)
-        while self._aging:
-            yield self._expire(self._aging.pop(), now_ms)
+            self._expiring = list(self._transactions)
+        while self._expiring:
+            yield self._expire(self._expiring.pop(), now_ms)
 
     def resumed(self, now: float) -> None:
         """See `Shard`. A timed-out transaction is still aborted, as in Kafka."""
@@ -181,7 +181,7 @@ class TransactionShard:
 
     def init_producer(
         self, command: InitProducer, now_ms: int
-    ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
+    ) -> ShardDecision[TransactionOwner | Decided | ProducerIdNeeded]:
         """Assign an exclusive epoch to a producer.
 
         The reply is the producer, or Decided if a predecessor's open transaction is aborted first; the client
@@ -195,7 +195,7 @@ class TransactionShard:
         if transaction is None:
             return self._first_epoch(command, now_ms)
         current, expected = transaction.producer, command.expected
-        check_not_becoming(transaction, expected)
+        check_not_successor(transaction, expected)
         bump = self._bumps.get(command.transactional_id)
         repeats = expected is not None and bump == EpochBump(expected, current)
         if expected is not None and not repeats and not may_bump(transaction, expected, bump):
@@ -213,7 +213,7 @@ class TransactionShard:
             case NotBegun() | CompleteCommit() | CompleteAbort():
                 following = current if repeats else next_epoch(transaction, command.spare_producer_id)
         if following is None:
-            return ShardDecision((), SpareWanted())
+            return ShardDecision((), ProducerIdNeeded())
         if expected is None:
             self._bumps.pop(command.transactional_id, None)
         else:
@@ -222,10 +222,10 @@ class TransactionShard:
 
     def _first_epoch(
         self, command: InitProducer, now_ms: int
-    ) -> ShardDecision[TransactionOwner | Decided | SpareWanted]:
+    ) -> ShardDecision[TransactionOwner | Decided | ProducerIdNeeded]:
         # A client with an expired transactional id always gets a new producer id.
         if command.spare_producer_id == NO_PRODUCER_ID:
-            return ShardDecision((), SpareWanted())
+            return ShardDecision((), ProducerIdNeeded())
         producer = TransactionOwner(command.spare_producer_id, 0)
         return self._write(
             TransactionMetadata(
@@ -244,7 +244,7 @@ class TransactionShard:
         A version 2 producer gets the new epoch when it aborts, and continues (KIP-890). Older producers are
         fenced.
         """
-        if transaction.client_version < TRANSACTION_V2 or transaction.epochs_used_up:
+        if transaction.client_version < TRANSACTION_V2 or transaction.epochs_exhausted:
             return self._abort_fenced(transaction, now_ms)
         return self._seal(transaction.bumped(NO_PRODUCER_ID), ControlType.ABORT, now_ms)
 
@@ -286,7 +286,7 @@ class TransactionShard:
 
     def end(
         self, command: EndTransaction, now_ms: int
-    ) -> ShardDecision[Decided | TransactionOwner | SpareWanted]:
+    ) -> ShardDecision[Decided | TransactionOwner | ProducerIdNeeded]:
         """Prepare the commit or abort. A retry after completion only returns the current producer.
 
         Raises KafkaError INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED,
@@ -302,7 +302,7 @@ class TransactionShard:
 
     def _end_bumping(
         self, command: EndTransaction, now_ms: int
-    ) -> ShardDecision[Decided | TransactionOwner | SpareWanted]:
+    ) -> ShardDecision[Decided | TransactionOwner | ProducerIdNeeded]:
         check_id(command.transactional_id)
         known = self._transactions.get(command.transactional_id)
         if known is not None and known.was_ended_by(command.producer):
@@ -316,8 +316,8 @@ class TransactionShard:
         # A client may abort a transaction to which nothing was added.
         if command.kind is ControlType.COMMIT and not isinstance(transaction.state, Ongoing):
             raise _invalid_end(transaction, command)
-        if transaction.epochs_used_up and command.spare_producer_id == NO_PRODUCER_ID:
-            return ShardDecision((), SpareWanted())
+        if transaction.epochs_exhausted and command.spare_producer_id == NO_PRODUCER_ID:
+            return ShardDecision((), ProducerIdNeeded())
         return self._seal(transaction.bumped(command.spare_producer_id), command.kind, now_ms)
 
     @staticmethod
@@ -352,7 +352,7 @@ class TransactionShard:
         transaction = self._transactions.get(transactional_id)
         if transaction is None or transaction.producer_id != producer.producer_id:
             if transaction is not None:
-                check_not_becoming(transaction, producer)
+                check_not_successor(transaction, producer)
             raise KafkaError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
         if transaction.producer_epoch != producer.producer_epoch:
             raise KafkaError(ErrorCode.PRODUCER_FENCED)

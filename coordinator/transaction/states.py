@@ -169,7 +169,7 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
         return NEVER if isinstance(self.state, NotBegun) else self.state.started_ms
 
     @property
-    def epochs_used_up(self) -> bool:
+    def epochs_exhausted(self) -> bool:
         """Whether no epoch of this producer id is left for a client."""
         return self.producer_epoch >= MAX_EPOCH - 1
 
@@ -213,7 +213,7 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
         return replace(
             self,
             producer_epoch=self.producer_epoch + 1,
-            next_producer_id=spare_producer_id if self.epochs_used_up else NO_PRODUCER_ID,
+            next_producer_id=spare_producer_id if self.epochs_exhausted else NO_PRODUCER_ID,
             client_version=TRANSACTION_V2,
         )
 

@@ -365,7 +365,7 @@ class ControllerService:
             case _Active(controller=controller):
                 now = self._clock.monotonic()
                 if now - due > LATE:
-                    controller.was_away(now, now - due)
+                    controller.was_paused(now, now - due)
                 if controller.next_deadline(now) <= now:
                     self.execute(Tick()).add_done_callback(self._note_mistake)
                 return controller.next_deadline(now)

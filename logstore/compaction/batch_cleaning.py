@@ -53,11 +53,11 @@ def _compressed(kind: Compression, section: bytearray) -> LogSteps[bytes]:
     return (yield from in_thread(lambda: compress(kind, section)))
 
 
-class Stay(Enum):
+class KeepReason(Enum):
     """The reason to keep a batch without records."""
 
-    NOT = auto()
-    PLACE = auto()
+    NONE = auto()
+    SEGMENT_END = auto()
     """The batch is the last of its segment, and marks the segment's end."""
     PRODUCER = auto()
     """The batch is the last of an active producer."""
@@ -83,33 +83,33 @@ class BatchCleaner:
         self._now_ms = now_ms
         self._horizon_ms = min(now_ms + delete_retention_ms, MAX_TIMESTAMP)
 
-    def clean(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
-        """Clean a batch, keeping at least the parts that `stay` requires; raises KafkaError."""
+    def clean(self, header: BatchHeader, data: bytes, keep_reason: KeepReason) -> LogSteps[CleanedBatch]:
+        """Clean a batch, keeping at least the parts that `keep_reason` requires; raises KafkaError."""
         if header.is_control:
-            return (yield from self._clean_marker(header, data, stay))
+            return (yield from self._clean_marker(header, data, keep_reason))
         kept = _KeptRecords()
 
         def sift(record: RawRecord) -> None:
-            if self._stays(record, header):
+            if self._keeps(record, header):
                 kept.add(record)
 
         if not self.transactions.pass_data(header):
             yield from visit_records(header, data, sift)
         if not kept.count:
-            return CleanedBatch(_remainder(header, stay))
-        needs_horizon = self._begins_their_time(header) and kept.has_tombstone
+            return CleanedBatch(_remainder(header, keep_reason))
+        needs_horizon = self._needs_delete_horizon(header) and kept.has_tombstone
         if kept.count == header.record_count and not needs_horizon:
             return CleanedBatch(data)
         return CleanedBatch((yield from self._rebuild(header, kept, needs_horizon)))
 
-    def _begins_their_time(self, header: BatchHeader) -> bool:
+    def _needs_delete_horizon(self, header: BatchHeader) -> bool:
         """Whether the retention of the batch's tombstones starts now.
 
         It does not if their keys did not fit into the key map, because their predecessors then remain.
         """
         return not header.has_delete_horizon and header.next_offset <= self._keys.end
 
-    def _stays(self, record: RawRecord, header: BatchHeader) -> bool:
+    def _keeps(self, record: RawRecord, header: BatchHeader) -> bool:
         if record.offset >= self._keys.end:
             return True
         if record.key is None or record.offset < self._keys.newest(record.key):
@@ -119,12 +119,16 @@ class BatchCleaner:
     def _is_past_horizon(self, header: BatchHeader) -> bool:
         return header.has_delete_horizon and header.base_timestamp <= self._now_ms
 
-    def _clean_marker(self, header: BatchHeader, data: bytes, stay: Stay) -> LogSteps[CleanedBatch]:
+    def _clean_marker(
+        self, header: BatchHeader, data: bytes, keep_reason: KeepReason
+    ) -> LogSteps[CleanedBatch]:
         stale, aborted = self.transactions.pass_marker(header, control_of(data, 0, header))
         if not stale:
             return CleanedBatch(data, aborted)
-        if stay is not Stay.PRODUCER and (not header.record_count or self._is_past_horizon(header)):
-            return CleanedBatch(_remainder(header, stay))
+        if keep_reason is not KeepReason.PRODUCER and (
+            not header.record_count or self._is_past_horizon(header)
+        ):
+            return CleanedBatch(_remainder(header, keep_reason))
         if not header.record_count or header.has_delete_horizon:
             return CleanedBatch(data)
         kept = _KeptRecords()
@@ -145,14 +149,14 @@ class BatchCleaner:
         return shortened_batch(header, kept.count, kept.largest_timestamp, compressed, horizon_ms)
 
 
-def _remainder(header: BatchHeader, stay: Stay) -> bytes | None:
+def _remainder(header: BatchHeader, keep_reason: KeepReason) -> bytes | None:
     """The remainder of a batch without surviving records."""
-    match stay:
-        case Stay.NOT:
+    match keep_reason:
+        case KeepReason.NONE:
             return None
-        case Stay.PLACE:
+        case KeepReason.SEGMENT_END:
             return placeholder_batch(header)
-        case Stay.PRODUCER:
+        case KeepReason.PRODUCER:
             return empty_batch(header)
         case _:
-            assert_never(stay)
+            assert_never(keep_reason)

@@ -13,11 +13,11 @@ from logstore.segments.index import OFFSET_ENTRY, TIME_ENTRY
 from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
 
-_MOST_TOGETHER = 32
+_MAX_MERGED_SEGMENTS = 32
 """Most segments that are replaced at once: their files are renamed in one go."""
 
 
-class Dirt(NamedTuple):
+class CleanableRange(NamedTuple):
     """The cleanable range: `clean` bytes below `first_offset`, and `dirty` bytes of whole segments up to
     `end`. `overdue` is whether dirty records are older than `max.compaction.lag.ms`."""
 
@@ -37,9 +37,9 @@ class Dirt(NamedTuple):
         return self.dirty > 0 and (self.overdue or self.ratio > config.min_cleanable_dirty_ratio)
 
 
-def find_dirt(
+def find_cleanable(
     segments: Sequence[Segment], config: LogConfig, *, first_dirty: int, up_to: int, now_ms: int
-) -> Dirt:
+) -> CleanableRange:
     """Measure the dirty range from `first_dirty`.
 
     The active segment and segments that reach past `up_to` are excluded. Raises StorageError, KafkaError.
@@ -57,7 +57,7 @@ def find_dirt(
         if is_dirty:
             dirty += segment.size
             overdue = overdue or _is_overdue(segment, config, now_ms)
-    return Dirt(first_dirty, max(end, first_dirty), clean, dirty, overdue)
+    return CleanableRange(first_dirty, max(end, first_dirty), clean, dirty, overdue)
 
 
 def _is_too_young(segment: Segment, config: LogConfig, now_ms: int) -> bool:
@@ -79,7 +79,7 @@ def groups(segments: Sequence[Segment], config: LogConfig) -> list[list[Segment]
         size += segment.size
         if (
             group
-            and len(group) < _MOST_TOGETHER
+            and len(group) < _MAX_MERGED_SEGMENTS
             and size <= config.segment_bytes
             and _index_bytes(size, config) <= config.segment_index_bytes
             and segment.next_offset - group[0].base_offset <= MAX_SPAN

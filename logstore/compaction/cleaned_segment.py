@@ -122,7 +122,7 @@ class CleanedSegment:
     def _complete(self) -> None:
         aborted = path_of(self._directory, self._base_offset, ABORTED_INDEX) + CLEANED
         write_whole(self._storage, aborted, self._aborted.encode())
-        indexes = self._indexes.save(self._storage, self._directory, self._base_offset, behind=CLEANED)
+        indexes = self._indexes.save(self._storage, self._directory, self._base_offset, suffix=CLEANED)
         self._file.sync()
         for path in (*indexes, aborted):
             sync_file(self._storage, path)

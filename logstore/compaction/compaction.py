@@ -13,8 +13,8 @@ from __future__ import annotations
 import contextlib
 
 from kafkawire.records import BatchHeader, RawRecord
-from logstore.compaction.batch_cleaning import BatchCleaner, Stay
-from logstore.compaction.cleanable import Dirt, find_dirt, groups
+from logstore.compaction.batch_cleaning import BatchCleaner, KeepReason
+from logstore.compaction.cleanable import CleanableRange, find_cleanable, groups
 from logstore.compaction.cleaned_segment import BatchReader
 from logstore.compaction.cleaned_transactions import CleanedTransactions
 from logstore.compaction.key_offsets import KeyOffsets
@@ -46,7 +46,7 @@ class Compaction:
     def cleaned_to(self, offset: int) -> None:
         self._content.cleaned_to = offset
 
-    def dirt(self, stable_offset: int, now_ms: int) -> Dirt:
+    def cleanable(self, stable_offset: int, now_ms: int) -> CleanableRange:
         """The cleanable range below `stable_offset`, the last stable offset.
 
         Raises StorageError, KafkaError.
@@ -57,7 +57,7 @@ class Compaction:
             first = content.start_offset
         if gap := content.producers.gap:
             stable_offset = min(stable_offset, gap.start)
-        return find_dirt(
+        return find_cleanable(
             content.segments.all, content.config, first_dirty=first, up_to=stable_offset, now_ms=now_ms
         )
 
@@ -74,10 +74,10 @@ class Compaction:
         if content.rewriting:
             raise CleaningAborted
         # An unsynced record must not replace an older record: a power cut could lose both.
-        dirt = self.dirt(min(stable_offset, content.durability.recovery_point), now_ms)
-        if not dirt.dirty:
+        cleanable = self.cleanable(min(stable_offset, content.durability.recovery_point), now_ms)
+        if not cleanable.dirty:
             return
-        cleaning = _Cleaning(content, dirt, now_ms, chunk)
+        cleaning = _Cleaning(content, cleanable, now_ms, chunk)
         with contextlib.closing(cleaning.steps(memory)) as steps:
             for step in steps:
                 yield step
@@ -116,12 +116,12 @@ class _LastBatches:
 class _Cleaning:
     """One run over a log."""
 
-    def __init__(self, content: LogContent, dirt: Dirt, now_ms: int, chunk: int) -> None:
+    def __init__(self, content: LogContent, cleanable: CleanableRange, now_ms: int, chunk: int) -> None:
         self._content = content
-        self._dirt = dirt
+        self._cleanable = cleanable
         self._now_ms = now_ms
         self._chunk = chunk
-        self._cuts = content.cuts
+        self._truncations = content.truncations
         self._replacements = content.replacements
 
     def check(self) -> None:
@@ -129,20 +129,20 @@ class _Cleaning:
         content = self._content
         if (
             content.failure is not None
-            or content.cuts != self._cuts
+            or content.truncations != self._truncations
             or content.replacements != self._replacements
         ):
             raise CleaningAborted
 
     def steps(self, memory: int) -> LogSteps[None]:
         content = self._content
-        keys = KeyOffsets(memory, self._dirt.first_offset)
+        keys = KeyOffsets(memory, self._cleanable.first_offset)
         yield from self._collect(keys)
         cleaner = self._cleaner(keys, 0)
         waiting = self._groups(keys)
         while waiting:
             group = waiting.pop(0)
-            if (yield from self._while_there(group[0], self._clean_group(group, cleaner))) is None:
+            if (yield from self._until_deleted(group[0], self._clean_group(group, cleaner))) is None:
                 # Retention has deleted the group's first segments and all earlier segments.
                 cleaner = self._cleaner(keys, content.segments.first_offset)
                 waiting = self._groups(keys)
@@ -158,7 +158,7 @@ class _Cleaning:
         retention_ms = self._content.config.delete_retention_ms
         return BatchCleaner(keys, self._transactions(start), self._now_ms, retention_ms)
 
-    def _while_there(self, segment: Segment, steps: LogSteps[bool]) -> LogSteps[bool | None]:
+    def _until_deleted(self, segment: Segment, steps: LogSteps[bool]) -> LogSteps[bool | None]:
         """Take steps that start at `segment`.
 
         Returns None once retention has deleted the segment, whose file may then be closed.
@@ -178,18 +178,18 @@ class _Cleaning:
             aborted
             for segment in self._content.segments.all
             for aborted in segment.aborted
-            if aborted.last_offset >= start and aborted.first_offset < self._dirt.end
+            if aborted.last_offset >= start and aborted.first_offset < self._cleanable.end
         )
 
     # Collecting keys.
 
     def _collect(self, keys: KeyOffsets) -> LogSteps[None]:
-        first, end = self._dirt.first_offset, self._dirt.end
+        first, end = self._cleanable.first_offset, self._cleanable.end
         transactions = self._transactions(first)
         for segment in tuple(self._content.segments.all):
             if segment.next_offset <= first or segment.base_offset >= end:
                 continue
-            fits = yield from self._while_there(segment, self._collect_segment(keys, segment, transactions))
+            fits = yield from self._until_deleted(segment, self._collect_segment(keys, segment, transactions))
             if fits is None:
                 transactions = self._transactions(max(first, segment.next_offset))
             elif not fits:
@@ -201,8 +201,8 @@ class _Cleaning:
     ) -> LogSteps[bool]:
         """Collect a segment's keys; return False when the key map is full."""
         position = 0
-        if segment.base_offset < self._dirt.first_offset:
-            position = segment.locate(self._dirt.first_offset)
+        if segment.base_offset < self._cleanable.first_offset:
+            position = segment.locate(self._cleanable.first_offset)
             self._content.segments.keep_warm(segment)
         reader = BatchReader(segment, position, self._chunk)
         while not reader.at_end:
@@ -221,7 +221,7 @@ class _Cleaning:
         """Collect a batch's keys; return False when the key map is full."""
 
         def overflows(record: RawRecord) -> bool:
-            if record.key is None or record.offset < self._dirt.first_offset:
+            if record.key is None or record.offset < self._cleanable.first_offset:
                 return False
             return not keys.add(record.key, record.offset)
 
@@ -233,19 +233,19 @@ class _Cleaning:
         content = self._content
         if content.rewriting:
             raise CleaningAborted  # a repair has begun since the last group
-        last_ones = _LastBatches(content, self._dirt.end)
+        last_ones = _LastBatches(content, self._cleanable.end)
         with content.cleaned_segment(group[0].base_offset, self._chunk) as cleaned:
             yield from self._close_emptied_transactions(group[0].base_offset, cleaner.transactions)
             for segment in group:
                 reader = BatchReader(segment, 0, self._chunk)
                 while not reader.at_end:
                     header, data = yield from reader.next()
-                    stay = Stay.NOT
+                    keep_reason = KeepReason.NONE
                     if last_ones.holds(header):
-                        stay = Stay.PRODUCER
+                        keep_reason = KeepReason.PRODUCER
                     elif segment is group[-1] and reader.at_end:
-                        stay = Stay.PLACE
-                    left = yield from cleaner.clean(header, data, stay)
+                        keep_reason = KeepReason.SEGMENT_END
+                    left = yield from cleaner.clean(header, data, keep_reason)
                     if left.data is not None:
                         yield from cleaned.add(left.data)
                     if left.aborted is not None:

@@ -317,7 +317,7 @@ class ProducerStates:
         if self._finished:
             self._finished = [done for done in self._finished if done.last_offset >= high_watermark]
 
-    def reach(self, offset: int) -> bool:
+    def depends_on(self, offset: int) -> bool:
         """Whether any state may come from batches at or after `offset`."""
         return bool(self._finished or self.gap) or any(
             state.last_offset >= offset

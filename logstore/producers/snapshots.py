@@ -31,7 +31,7 @@ from logstore.steps import LogSteps, in_thread
 
 BATCHES_PER_SNAPSHOT = 2000
 """Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
-_STRAYS = 3
+_KEPT_EXTRA = 3
 """Latest snapshots that are kept though no segment begins there."""
 
 _VERSION = 1
@@ -175,7 +175,7 @@ class SnapshotFiles:
         marks = self.offsets(INCOMPLETE_SNAPSHOTS)
         self._remove((found for found in marks if found > start and found != marked), INCOMPLETE_SNAPSHOTS)
 
-    def remove_strays(self, segment_bases: Iterable[int]) -> None:
+    def prune(self, segment_bases: Iterable[int]) -> None:
         """Remove the snapshots that belong to no segment, except the latest of them.
 
         A few older snapshots of the active segment stay, so that a deep truncation replays no more offsets
@@ -184,7 +184,7 @@ class SnapshotFiles:
         bases = set(segment_bases)
         strays = [found for found in self.offsets() if found not in bases]
         kept = max(bases)
-        for offset, following in list(pairwise(strays))[: 1 - _STRAYS]:
+        for offset, following in list(pairwise(strays))[: 1 - _KEPT_EXTRA]:
             if offset > kept and following - kept > strays[-1] - following:
                 kept = offset
             else:

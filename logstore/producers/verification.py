@@ -49,7 +49,7 @@ class Verifications:
     def __len__(self) -> int:
         return len(self._asked) + len(self._granted) + len(self._first)
 
-    def ask(self, producer_id: int, epoch: int, sequence: int = NO_SEQUENCE) -> Verification:
+    def start(self, producer_id: int, epoch: int, sequence: int = NO_SEQUENCE) -> Verification:
         """Start a verification. A producer without state may not start above `sequence`.
 
         A pending verification of the same epoch is reused. A verification of an older epoch is revoked.
@@ -82,14 +82,14 @@ class Verifications:
         first = self._first.get(producer_id)
         return first is not None and first.epoch == epoch and first.sequence < sequence
 
-    def take_back(self, producer_id: int) -> None:
+    def revoke(self, producer_id: int) -> None:
         """Revoke a failed or unneeded verification."""
         self._asked.pop(producer_id, None)
         self._granted.pop(producer_id, None)
 
     def forget(self, producer_id: int) -> None:
         """Drop a producer's verification state after a batch or marker was written."""
-        self.take_back(producer_id)
+        self.revoke(producer_id)
         self._first.pop(producer_id, None)
 
     def expire(self, now_ms: int, expiration_ms: int) -> None:

@@ -27,7 +27,7 @@ def contradicts(epochs: EpochCache, header: BatchHeader) -> bool:
     return epochs.epoch_at(header.base_offset) not in (header.partition_leader_epoch, NO_EPOCH)
 
 
-class EpochWitness:
+class EpochEvidence:
     """Derives a log's epochs from its batch headers, in order.
 
     Each batch counts with the median of its own and its two neighbours' epochs, which hides a single corrupt
@@ -43,7 +43,7 @@ class EpochWitness:
         self._last: tuple[int, int] | None = None
         self._end = 0
 
-    def hear(self, header: BatchHeader, base_offset: int = 0) -> None:
+    def observe(self, header: BatchHeader, base_offset: int = 0) -> None:
         """Record the next batch, which is in the segment at `base_offset`."""
         contradicts_known = contradicts(self._known, header)
         self.refutes_known = self.refutes_known or (contradicts_known and self._contradicted)
@@ -87,25 +87,25 @@ def headers_of(segments: Iterable[Segment]) -> Iterator[tuple[int, BatchHeader]]
             continue
 
 
-def hear_all(segments: Sequence[Segment], known: EpochCache) -> EpochWitness:
+def observe_all(segments: Sequence[Segment], known: EpochCache) -> EpochEvidence:
     """Pass every batch of a log to the witness. Raises StorageError."""
-    witness = EpochWitness(known)
+    evidence = EpochEvidence(known)
     for base_offset, header in headers_of(segments):
-        witness.hear(header, base_offset)
-    return witness
+        evidence.observe(header, base_offset)
+    return evidence
 
 
-def hear_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[EpochWitness]:
+def observe_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[EpochEvidence]:
     """Pass every batch to the witness, in steps (see `logstore.steps`)."""
-    witness = EpochWitness(known)
+    evidence = EpochEvidence(known)
     headers = headers_of(tuple(segments))
     while True:
         reading = Aside(lambda: list(islice(headers, _BATCHES_PER_STEP)))
         yield reading
         for base_offset, header in reading.result:
-            witness.hear(header, base_offset)
+            evidence.observe(header, base_offset)
         if not reading.result:
-            return witness
+            return evidence
 
 
 def correct_epoch(segment: Segment, position: int, header: BatchHeader, epoch: int) -> BatchHeader:
@@ -131,7 +131,7 @@ def neighbours(
             before = next(reversed(segments[number - 1].last_headers(1, 0)), None)
     except KafkaError:
         before = None
-    behind = next(scan_valid(segment.file, position + header.size, segment.size), None)
-    if behind is None and number + 1 < len(segments):
-        behind = next(scan_valid(segments[number + 1].file, 0, segments[number + 1].size), None)
-    return before, None if behind is None else behind[1]
+    successor = next(scan_valid(segment.file, position + header.size, segment.size), None)
+    if successor is None and number + 1 < len(segments):
+        successor = next(scan_valid(segments[number + 1].file, 0, segments[number + 1].size), None)
+    return before, None if successor is None else successor[1]

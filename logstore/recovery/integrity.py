@@ -21,11 +21,11 @@ from logstore.compaction.cleaned_segment import BatchReader
 from logstore.content import LogContent
 from logstore.disk.storage import File
 from logstore.recovery.epoch_evidence import (
-    EpochWitness,
+    EpochEvidence,
     contradicts,
     correct_epoch,
-    hear_in_steps,
     neighbours,
+    observe_in_steps,
 )
 from logstore.segments.aborted import AbortedTransaction
 from logstore.segments.scan import scan_headers, scan_valid
@@ -33,71 +33,74 @@ from logstore.segments.segment import Segment
 from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 
-MOST_AT_ONCE = 1 << 20
+MAX_VERIFIED_BYTES = 1 << 20
 """Bytes that a read verifies and returns at most, but for a first batch that is larger."""
 MAX_VERIFIED_BATCHES = 256
 """Batches that a read verifies and returns at most."""
 
 
-class Doubt(msgspec.Struct):
+class UnverifiedRange(msgspec.Struct):
     """The unverified bytes `start` to `end` of a segment, starting at a batch.
 
-    The preceding batch spans `previous` to `next_offset`. `cuts` is the log's truncation count at that time.
+    The preceding batch spans `previous` to `next_offset`. `truncations` is the log's truncation count at that
+    time.
     """
 
     segment: Segment
     end: int
     previous: int
     next_offset: int
-    cuts: int
+    truncations: int
     start: int = 0
 
-    def follow(self, cuts: int) -> None:
+    def restart_if_truncated(self, truncations: int) -> None:
         """Restart after a truncation, since `start` may now lie inside another batch."""
-        if self.cuts != cuts:
-            self.cuts, self.start = cuts, 0
+        if self.truncations != truncations:
+            self.truncations, self.start = truncations, 0
             self.previous = self.next_offset = self.segment.base_offset
 
 
 class Integrity:
     """The verification state of a log.
 
-    `doubts` has the unverified range by file. `damaged` has each corrupt segment's first unreadable offset,
-    by base offset.
+    `unverified` has the unverified range by file. `damaged` has each corrupt segment's first unreadable
+    offset, by base offset.
     """
 
     def __init__(self, content: LogContent, inherited: Iterable[Segment]) -> None:
         """`inherited` are the segments that were not verified when the log was opened."""
         self.content = content
-        self.doubts: dict[File, Doubt] = {}
+        self.unverified: dict[File, UnverifiedRange] = {}
         self.damaged: dict[int, int] = {}
         self._epochs_refuted = False
         """Whether batches have shown that the epoch checkpoint is wrong."""
-        self._doubt(inherited)
+        self._mark_unverified(inherited)
 
-    def _doubt(self, segments: Iterable[Segment]) -> None:
+    def _mark_unverified(self, segments: Iterable[Segment]) -> None:
         for segment in segments:
             if segment.size:
                 base = segment.base_offset
-                self.doubts[segment.file] = Doubt(segment, segment.size, base, base, self.content.cuts)
+                self.unverified[segment.file] = UnverifiedRange(
+                    segment, segment.size, base, base, self.content.truncations
+                )
 
-    def doubt_all(self) -> None:
+    def mark_all_unverified(self) -> None:
         """Mark the whole log as unverified."""
-        self._doubt(self.content.segments.all)
+        self._mark_unverified(self.content.segments.all)
 
     @property
-    def is_doubted(self) -> bool:
-        """Whether `look` has suspect segments or leader epochs to check."""
-        if not self.doubts:  # the scrubber asks every log once a second
+    def needs_scrub(self) -> bool:
+        """Whether `scrub` has suspect segments or leader epochs to check."""
+        if not self.unverified:  # the scrubber asks every log once a second
             return self._epochs_refuted
         return self._epochs_refuted or any(
-            doubt.segment.base_offset not in self.damaged for doubt in self.doubts.values()
+            span.segment.base_offset not in self.damaged for span in self.unverified.values()
         )
 
     def forget(self, segments: Iterable[Segment]) -> None:
         """Drop the state of deleted segments."""
         for segment in segments:
-            self.doubts.pop(segment.file, None)
+            self.unverified.pop(segment.file, None)
             self.damaged.pop(segment.base_offset, None)
 
     def fits(self, header: BatchHeader, segment: Segment, position: int) -> bool:
@@ -106,29 +109,31 @@ class Integrity:
         Corrects a wrong leader epoch. Raises StorageError.
         """
         in_segment = segment.base_offset <= header.base_offset <= header.last_offset < segment.next_offset
-        return in_segment and (self.is_of_its_epoch(header) or self._settle(header, segment, position))
+        return in_segment and (
+            self.has_known_epoch(header) or self._resolve_epoch_conflict(header, segment, position)
+        )
 
-    def is_of_its_epoch(self, header: BatchHeader) -> bool:
+    def has_known_epoch(self, header: BatchHeader) -> bool:
         """Whether a batch has the known leader epoch of its offset."""
         return not contradicts(self.content.epochs, header)
 
-    def _settle(self, header: BatchHeader, segment: Segment, position: int) -> bool:
+    def _resolve_epoch_conflict(self, header: BatchHeader, segment: Segment, position: int) -> bool:
         """Whether only a leader epoch is wrong, in the batch or in the checkpoint."""
         content = self.content
         number = content.segments.holding(segment.base_offset)
-        before, behind = neighbours(content.segments.all, number, position, header)
-        if any(each is not None and contradicts(content.epochs, each) for each in (before, behind)):
+        before, successor = neighbours(content.segments.all, number, position, header)
+        if any(each is not None and contradicts(content.epochs, each) for each in (before, successor)):
             self._epochs_refuted = True
             return True
         end = header.base_offset if before is None else before.next_offset
-        start = header.next_offset if behind is None else behind.base_offset
+        start = header.next_offset if successor is None else successor.base_offset
         in_order = end <= header.base_offset and header.next_offset <= start
-        has_its_place = (before is not None and end == header.base_offset) or (
-            behind is not None and start == header.next_offset
+        adjoins = (before is not None and end == header.base_offset) or (
+            successor is not None and start == header.next_offset
         )
-        if in_order and has_its_place:
+        if in_order and adjoins:
             correct_epoch(segment, position, header, content.epochs.epoch_at(header.base_offset))
-        return in_order and has_its_place
+        return in_order and adjoins
 
     # Reading.
 
@@ -138,11 +143,11 @@ class Integrity:
         Raises KafkaError(CORRUPT_MESSAGE) if the first batch is corrupt; StorageError.
         """
         segments = self.content.segments
-        doubt = self.doubts.get(found.file)
-        if found.size and doubt is not None and _touches(doubt, found):
-            size, next_offset, base_offset = self._right_part(found, doubt.segment)
+        span = self.unverified.get(found.file)
+        if found.size and span is not None and _touches(span, found):
+            size, next_offset, base_offset = self._valid_prefix(found, span.segment)
             if not size:
-                self._note(doubt.segment, offset)
+                self._mark_damaged(span.segment, offset)
                 raise _damaged(offset)
             found = LogSlice(found.file, found.position, size, next_offset)
             if base_offset <= offset:
@@ -151,15 +156,15 @@ class Integrity:
             found.size
             and segments.all[segments.holding(offset)].file is found.file
             # The preceding unverified range may hide the requested batch.
-            and (doubt is None or found.position != doubt.end)
+            and (span is None or found.position != span.end)
         ):
             return found
         self._confirm_gap(offset, found)
         return found
 
-    def _right_part(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
+    def _valid_prefix(self, found: LogSlice, segment: Segment) -> tuple[int, int, int]:
         """The bytes of valid batches, their end offset, and the first base offset."""
-        size = min(found.size, MOST_AT_ONCE)
+        size = min(found.size, MAX_VERIFIED_BYTES)
         data = found.file.read_at(found.position, size + BATCH_OVERHEAD)
         try:
             first = read_header(data)
@@ -198,22 +203,22 @@ class Integrity:
         segments = self.content.segments
         for segment in segments.all[segments.holding(offset) :]:
             try:
-                if self._is_behind(segment, offset, found):
+                if self._holds_next_batch(segment, offset, found):
                     return
             except KafkaError as error:
-                self._note(segment, max(offset, segment.base_offset))
+                self._mark_damaged(segment, max(offset, segment.base_offset))
                 raise _damaged(offset) from error
 
-    def _is_behind(self, segment: Segment, offset: int, found: LogSlice) -> bool:
+    def _holds_next_batch(self, segment: Segment, offset: int, found: LogSlice) -> bool:
         """Whether the batch after `offset` is in this segment; raises KafkaError if it is corrupt."""
-        doubt = self.doubts.get(segment.file)
+        span = self.unverified.get(segment.file)
         here = segment.file is found.file
         end = found.position if here else segment.size if found.size else segment.locate(offset)
-        if doubt is not None and end > doubt.start:
+        if span is not None and end > span.start:
             self._confirm_before(segment, offset, end)
         if not found.size and end < segment.size:
-            if doubt is not None and doubt.start <= end < doubt.end:
-                self._confirm_unwanted(segment, offset, end)
+            if span is not None and span.start <= end < span.end:
+                self._confirm_unread(segment, offset, end)
             return True
         return here
 
@@ -230,26 +235,27 @@ class Integrity:
         if reached < end:
             raise _damaged(offset)
 
-    def _confirm_unwanted(self, segment: Segment, offset: int, position: int) -> None:
+    def _confirm_unread(self, segment: Segment, offset: int, position: int) -> None:
         """Verify the batch at `position`, whose header says that it exceeds the read at `offset`."""
         found = next(scan_valid(segment.file, position, segment.size), None)
         if found is None or not self.fits(found[1], segment, found[0]):
             raise _damaged(offset)
 
-    def _note(self, segment: Segment, offset: int) -> None:
+    def _mark_damaged(self, segment: Segment, offset: int) -> None:
         known = self.damaged.get(segment.base_offset, offset)
         self.damaged[segment.base_offset] = min(known, offset)
 
     def unreadable(self, offset: int) -> KafkaError:
         """Record a failed lookup of `offset`, and return the error to raise."""
         segments = self.content.segments
-        self._note(segments.all[segments.holding(offset)], offset)
+        self._mark_damaged(segments.all[segments.holding(offset)], offset)
         return _damaged(offset)
 
     def refuse_transactions(self, start: int, end: int) -> None:
         """Raise KafkaError(CORRUPT_MESSAGE) if [start, end) has transactional records; StorageError."""
         while (
-            start < end and (found := self.content.segments.read_closed(start, MOST_AT_ONCE, end, True)).size
+            start < end
+            and (found := self.content.segments.read_closed(start, MAX_VERIFIED_BYTES, end, True)).size
         ):
             for _, header in scan_headers(found.file, found.position, found.position + found.size):
                 if header.is_transactional and not header.is_control:
@@ -258,19 +264,19 @@ class Integrity:
 
     # Background verification.
 
-    def look(self, chunk: int) -> LogSteps[None]:
+    def scrub(self, chunk: int) -> LogSteps[None]:
         """Verify the rest of one unverified segment, `chunk` bytes per step. Raises StorageError."""
         if self._epochs_refuted:
             yield from self._find_epochs()
         files = {segment.file for segment in self.content.segments.all}
-        self.doubts = {file: doubt for file, doubt in self.doubts.items() if file in files}
-        for doubt in self.doubts.values():
-            if doubt.segment.base_offset not in self.damaged:
+        self.unverified = {file: span for file, span in self.unverified.items() if file in files}
+        for span in self.unverified.values():
+            if span.segment.base_offset not in self.damaged:
                 changes = self._changes
-                with contextlib.closing(self._look_at(doubt, chunk)) as steps:
+                with contextlib.closing(self._scrub_range(span, chunk)) as steps:
                     for step in steps:
                         yield step
-                        if self._changes != changes or self.content.segments.has_deleted(doubt.segment):
+                        if self._changes != changes or self.content.segments.has_deleted(span.segment):
                             return  # the file may be closed; the next scan continues
                 return
 
@@ -278,7 +284,7 @@ class Integrity:
     def _changes(self) -> tuple[int, int, str | None]:
         """A value that changes when segments are truncated or replaced."""
         content = self.content
-        return content.cuts, content.replacements, content.failure
+        return content.truncations, content.replacements, content.failure
 
     def _find_epochs(self) -> LogSteps[None]:
         """Rebuild the leader epochs from the batches."""
@@ -288,43 +294,43 @@ class Integrity:
             return self._changes, content.segments.first_offset, content.epochs.entries
 
         before = state()
-        with contextlib.closing(hear_in_steps(content.segments.all, content.epochs)) as steps:
+        with contextlib.closing(observe_in_steps(content.segments.all, content.epochs)) as steps:
             while True:
                 try:
                     step = next(steps)
                 except StopIteration as end:
-                    witness: EpochWitness = end.value
+                    evidence: EpochEvidence = end.value
                     break
                 yield step
                 if state() != before:
                     return  # the next scan restarts
         self._epochs_refuted = False
-        if witness.refutes_known:
-            content.replace_epochs(witness.epochs())
+        if evidence.refutes_known:
+            content.replace_epochs(evidence.epochs())
 
-    def _look_at(self, doubt: Doubt, chunk: int) -> LogSteps[None]:
-        segment = doubt.segment
-        doubt.follow(self.content.cuts)
-        reader = BatchReader(segment, doubt.start, chunk)
-        while reader.position < min(doubt.end, segment.size):
+    def _scrub_range(self, span: UnverifiedRange, chunk: int) -> LogSteps[None]:
+        segment = span.segment
+        span.restart_if_truncated(self.content.truncations)
+        reader = BatchReader(segment, span.start, chunk)
+        while reader.position < min(span.end, segment.size):
             try:
                 header, _ = yield from reader.next()
             except KafkaError:
                 header = None
             if header is None or not self.fits(header, segment, reader.position - header.size):
-                self._note(segment, doubt.next_offset)
+                self._mark_damaged(segment, span.next_offset)
                 return
-            if header.base_offset < doubt.next_offset:
-                self._note(segment, doubt.previous)  # one of the two has a wrong offset
+            if header.base_offset < span.next_offset:
+                self._mark_damaged(segment, span.previous)  # one of the two has a wrong offset
                 return
-            doubt.previous, doubt.next_offset, doubt.start = (
-                doubt.next_offset,
+            span.previous, span.next_offset, span.start = (
+                span.next_offset,
                 header.next_offset,
                 reader.position,
             )
             yield None
-        if self.doubts.get(segment.file) is doubt:  # unless it was marked unverified again
-            del self.doubts[segment.file]
+        if self.unverified.get(segment.file) is span:  # unless it was marked unverified again
+            del self.unverified[segment.file]
 
     # Repairing other replicas.
 
@@ -339,8 +345,8 @@ class Integrity:
         return found
 
 
-def _touches(doubt: Doubt, found: LogSlice) -> bool:
-    return found.position < doubt.end and found.position + found.size > doubt.start
+def _touches(span: UnverifiedRange, found: LogSlice) -> bool:
+    return found.position < span.end and found.position + found.size > span.start
 
 
 def _unknown_outcome(offset: int) -> KafkaError:

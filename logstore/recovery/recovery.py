@@ -37,8 +37,8 @@ from logstore.epochs import EpochCache
 from logstore.producers.producers import ProducerStates
 from logstore.producers.replay import note_stored_batch, restore_producers
 from logstore.producers.snapshots import BATCHES_PER_SNAPSHOT, SnapshotFiles
-from logstore.recovery.epoch_evidence import contradicts, correct_epoch, hear_all
-from logstore.recovery.salvage import find_right_batch
+from logstore.recovery.epoch_evidence import contradicts, correct_epoch, observe_all
+from logstore.recovery.salvage import find_valid_batch
 from logstore.segments.index import CorruptIndexError
 from logstore.segments.scan import MAX_SPAN, scan_valid
 from logstore.segments.segment import Segment
@@ -92,7 +92,7 @@ class LogLoader:
         self._known_epochs = EpochCache()
         self._epochs_settled = False
         """Whether the batches have confirmed or corrected the epochs."""
-        self._rotten: list[Segment] = []
+        self._corrupt: list[Segment] = []
         self._noted = 0
 
     def begin(self) -> LoadedLog:
@@ -102,7 +102,7 @@ class LogLoader:
     def load(self, recovery_point: int, *, clean: bool, log_start: int) -> LoadedLog:
         """See `Log.open`; raises StorageError."""
         self._storage.make_directory(self._directory)
-        bases = self._tidy()
+        bases = self._remove_leftovers()
         self._segments = [self._open(base) for base in bases]
         if not self._segments:
             self._segments = [self._open(log_start)]
@@ -112,7 +112,7 @@ class LogLoader:
         trusted = self._trusted_segments(recovery_point, clean)
         inherited = self._segments[:trusted]
         if trusted < len(self._segments):
-            epochs, producers = self._recover_with_right_epochs(trusted, recovery_point)
+            epochs, producers = self._recover_correcting_epochs(trusted, recovery_point)
         else:
             end = self._segments[-1].next_offset
             if self._ends_in_another_epoch(end):
@@ -120,22 +120,22 @@ class LogLoader:
             epochs = self._known_epochs
             producers = restore_producers(self._snapshots, self._segments, end, self._now_ms)
         if known is None:
-            epochs = hear_all(self._segments, EpochCache()).epochs()
+            epochs = observe_all(self._segments, EpochCache()).epochs()
         changed = epochs.truncate_end(self._segments[-1].next_offset)
-        if changed or (known or []) != epochs.entries or (self._doubts_syncs and not clean):
+        if changed or (known or []) != epochs.entries or (self._promises_syncs and not clean):
             write_epochs(self._storage, self._directory, epochs.entries, durable=True)
-        self._snapshots.remove_strays(segment.base_offset for segment in self._segments)
+        self._snapshots.prune(segment.base_offset for segment in self._segments)
         if first_offset := self._segments[0].base_offset:
             self._snapshots.remove_stale_marks(first_offset)
         producers.expire(self._now_ms, self._config.producer_id_expiration_ms)
-        inherited += self._rotten
+        inherited += self._corrupt
         return LoadedLog(self._segments, epochs, producers, self._recovered, self._unsynced, inherited)
 
     @property
-    def _doubts_syncs(self) -> bool:
+    def _promises_syncs(self) -> bool:
         return self._config.flush_messages == 1
 
-    def _tidy(self) -> list[int]:
+    def _remove_leftovers(self) -> list[int]:
         """Remove leftover files; return the segments' base offsets in ascending order."""
         finish_swap(self._storage, self._directory)
         names = self._storage.list(self._directory)
@@ -183,14 +183,14 @@ class LogLoader:
                 return number
         return len(self._segments)
 
-    def _recover_with_right_epochs(
+    def _recover_correcting_epochs(
         self, first: int, recovery_point: int
     ) -> tuple[EpochCache, ProducerStates]:
         epochs = EpochCache(self._known_epochs.entries)
         try:
             return epochs, self._recover(first, epochs, recovery_point)
         except _EpochsContradictedError:
-            self._rotten.clear()
+            self._corrupt.clear()
             for segment in self._segments[first:]:
                 segment.size = segment.file.size()
             self._settle_epochs()
@@ -198,7 +198,7 @@ class LogLoader:
         return epochs, self._recover(first, epochs, recovery_point)
 
     def _settle_epochs(self) -> None:
-        self._known_epochs = hear_all(self._segments, self._known_epochs).settled()
+        self._known_epochs = observe_all(self._segments, self._known_epochs).settled()
         self._epochs_settled = True
 
     def _ends_in_another_epoch(self, end: int) -> bool:
@@ -224,14 +224,14 @@ class LogLoader:
             if number > first:
                 self._unsynced.append(self._snapshots.save(segment.base_offset, producers))
             dropped = self._recover_segment(number, producers, epochs)
-            if self._doubts_syncs:
+            if self._promises_syncs:
                 self._write_again(segment, recovery_point)
             if dropped:
                 self._note_loss(segment.next_offset, dropped, recovery_point)
                 self._drop_from(number + 1, segment.next_offset, recovery_point)
                 break
-        if self._segments[-1] in self._rotten:
-            self._close_rotten(producers)
+        if self._segments[-1] in self._corrupt:
+            self._roll_corrupt_segment(producers)
         for segment in self._segments[first:-1]:
             self._unsynced += segment.seal()
         return producers
@@ -241,7 +241,7 @@ class LogLoader:
         # means lost writes.
         return self._config.compacts and expected < segment.base_offset <= recovery_point
 
-    def _close_rotten(self, producers: ProducerStates) -> None:
+    def _roll_corrupt_segment(self, producers: ProducerStates) -> None:
         """Roll a corrupt active segment, since only closed segments can be repaired."""
         rotten = self._segments[-1]
         rotten.next_offset = max(rotten.next_offset, self._recovery_point)
@@ -257,10 +257,10 @@ class LogLoader:
         segment.clear()
         self._note_batches(segment, limit, producers, epochs)
         while segment.size < file_size and segment.next_offset < min(self._recovery_point, limit):
-            if segment not in self._rotten:
-                self._rotten.append(segment)
+            if segment not in self._corrupt:
+                self._corrupt.append(segment)
             after = segment.next_offset
-            found = find_right_batch(segment.file, segment.size, file_size, after=after, limit=limit)
+            found = find_valid_batch(segment.file, segment.size, file_size, after=after, limit=limit)
             segment.size = file_size if found is None else found
             gap_end = self._recovery_point if is_last else limit
             if found is not None:
@@ -271,7 +271,7 @@ class LogLoader:
             producers.note_gap(after, gap_end)
             if found is not None:
                 self._note_batches(segment, limit, producers, epochs)
-        if segment in self._rotten and not is_last:
+        if segment in self._corrupt and not is_last:
             segment.next_offset = limit
         if segment.size < file_size:
             segment.file.truncate(segment.size)
@@ -283,7 +283,7 @@ class LogLoader:
         """Add the batches after the segment's current size, up to the first bad batch."""
         file_size = segment.file.size()
         for position, found in scan_valid(segment.file, segment.size, file_size):
-            header = self._with_right_epoch(segment, position, found, epochs)
+            header = self._with_corrected_epoch(segment, position, found, epochs)
             epoch = header.partition_leader_epoch
             if (
                 header.base_offset < segment.next_offset
@@ -309,7 +309,7 @@ class LogLoader:
                 with contextlib.suppress(StorageError):  # as in `LogContent`
                     self._snapshots.save(header.next_offset, producers)
 
-    def _with_right_epoch(
+    def _with_corrected_epoch(
         self, segment: Segment, position: int, header: BatchHeader, epochs: EpochCache
     ) -> BatchHeader:
         """The header, corrected if the batch was synced and nothing but its epoch is wrong."""

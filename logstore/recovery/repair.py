@@ -52,7 +52,7 @@ class Repair:
         self._cleaned = cleaned
         self._chunk = chunk
         self._compacted = compacted
-        self._cuts = content.cuts
+        self._truncations = content.truncations
         self._end = old[0].base_offset
         """The end offset of the new segment so far."""
         self._aborted: list[AbortedTransaction] = []
@@ -75,7 +75,7 @@ class Repair:
         content = self._content
         if (
             content.failure is not None
-            or content.cuts != self._cuts
+            or content.truncations != self._truncations
             or content.segments.has_deleted(self._first_needed)
         ):
             raise RepairAborted("the log has changed")
@@ -135,7 +135,7 @@ class Repair:
                 header.base_offset < self._end
                 or not self.next_offset < header.next_offset <= min(next_offset, self.up_to)
                 or header.last_offset_delta < 0
-                or not self._integrity.is_of_its_epoch(header)
+                or not self._integrity.has_known_epoch(header)
                 or not check_crc(records, position, header)
             ):
                 raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"no valid batch at {self.next_offset}")

@@ -13,7 +13,7 @@ _MAGIC_AT = 16
 _MAGIC = bytes((MAGIC,))
 
 
-def find_right_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
+def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
     """The position of the first whole batch after `position` with a valid checksum and offsets in [`after`,
     `limit`); None if there is none before `end`. Raises StorageError."""
     start = position + 1

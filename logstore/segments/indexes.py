@@ -64,12 +64,12 @@ class Indexes:
         )
 
     def save(
-        self, storage: Storage, directory: str, base_offset: int, *, durable: bool = False, behind: str = ""
+        self, storage: Storage, directory: str, base_offset: int, *, durable: bool = False, suffix: str = ""
     ) -> list[str]:
-        """Write both files with the suffix `behind`, and return their paths; raises StorageError."""
+        """Write both files with the suffix `suffix`, and return their paths; raises StorageError."""
         self.times.append(self.max_timestamp, self.max_timestamp_offset)
-        offsets_path = path_of(directory, base_offset, OFFSET_INDEX) + behind
-        times_path = path_of(directory, base_offset, TIME_INDEX) + behind
+        offsets_path = path_of(directory, base_offset, OFFSET_INDEX) + suffix
+        times_path = path_of(directory, base_offset, TIME_INDEX) + suffix
         write_whole(storage, offsets_path, self.offsets.encode(), durable=durable)
         write_whole(storage, times_path, self.times.encode(), durable=durable)
         return [offsets_path, times_path]

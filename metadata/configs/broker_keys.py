@@ -338,7 +338,7 @@ _MORE: Final = {
 }
 
 
-def _behind_topic_keys(own: frozenset[str]) -> tuple[ConfigKey, ...]:
+def _topic_key_synonyms(own: frozenset[str]) -> tuple[ConfigKey, ...]:
     """The first broker synonym of each topic key. Further synonyms are in `own`."""
     keys = []
     for topic_key in (*RETENTION, *SEGMENTS, *RECORDS, *REPLICATION, *UNUSED):
@@ -380,7 +380,7 @@ NODE_KEY_GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
     *_GROUPS,
     (
         "Defaults of topic keys",
-        _behind_topic_keys(frozenset(key.name for _, keys in _GROUPS for key in keys)),
+        _topic_key_synonyms(frozenset(key.name for _, keys in _GROUPS for key in keys)),
     ),
 )
 """Every key of a node, under the headings of the documentation."""

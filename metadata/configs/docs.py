@@ -168,8 +168,8 @@ def _line(cells: tuple[str, ...]) -> str:
 
 
 def _topic_row(key: ConfigKey) -> tuple[str, ...]:
-    behind = ", ".join(f"`{synonym.name}`" for synonym in key.synonyms)
-    return (*_common(key), behind, key.doc)
+    synonyms = ", ".join(f"`{synonym.name}`" for synonym in key.synonyms)
+    return (*_common(key), synonyms, key.doc)
 
 
 def _node_row(key: ConfigKey) -> tuple[str, ...]:

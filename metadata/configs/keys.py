@@ -229,16 +229,16 @@ def _number(key: ConfigKey, layers: ConfigLayers) -> int:
 
 def resolve(key: ConfigKey, layers: ConfigLayers) -> ResolvedConfig:
     """The value of a key in its layers. The texts must have been validated; a bad one raises KafkaError."""
-    places = list(_places(key, layers))
-    found = [ConfigSynonym(name, text, source) for name, text, source, _ in places]
-    if not places:
-        return ResolvedConfig(key, key.default, ConfigSource.DEFAULT_CONFIG, _default_place(key))
-    return ResolvedConfig(key, value_of(key, layers), places[0][2], (*found, *_default_place(key)))
+    layer_values = list(_layer_values(key, layers))
+    found = [ConfigSynonym(name, text, source) for name, text, source, _ in layer_values]
+    if not layer_values:
+        return ResolvedConfig(key, key.default, ConfigSource.DEFAULT_CONFIG, _default_synonym(key))
+    return ResolvedConfig(key, value_of(key, layers), layer_values[0][2], (*found, *_default_synonym(key)))
 
 
 def value_of(key: ConfigKey, layers: ConfigLayers) -> ConfigValue:
     """Like `resolve`, but return only the value."""
-    for name, text, _, factor in _places(key, layers):
+    for name, text, _, factor in _layer_values(key, layers):
         owner = key if name == key.name else BROKER_KEYS[name]
         return _scaled(parse_value(owner, text), factor)
     return key.default
@@ -299,7 +299,7 @@ def topic_config(
     return {name: value_of(key, layers) for name, key in TOPIC_KEYS.items()}
 
 
-def _places(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, ConfigSource, int]]:
+def _layer_values(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, ConfigSource, int]]:
     """The key's values in all layers: name, text, source, and the factor to the key's unit."""
     if key.scope & (Scope.TOPIC | Scope.GROUP):
         if key.name in layers.topic:
@@ -320,10 +320,10 @@ def _places(key: ConfigKey, layers: ConfigLayers) -> Iterator[tuple[str, str, Co
                 yield name, values[name], source, factor
 
 
-def _default_place(key: ConfigKey) -> tuple[ConfigSynonym, ...]:
+def _default_synonym(key: ConfigKey) -> tuple[ConfigSynonym, ...]:
     """The default as a synonym, under its broker key. A null default is omitted, as in Kafka."""
-    behind = (BROKER_KEYS[name] for name, _ in key.synonyms)
-    carrier = next((each for each in behind if each.default is not None), key)
+    synonyms = (BROKER_KEYS[name] for name, _ in key.synonyms)
+    carrier = next((each for each in synonyms if each.default is not None), key)
     if carrier.default is None:
         return ()
     return (ConfigSynonym(carrier.name, format_value(carrier.default), ConfigSource.DEFAULT_CONFIG),)

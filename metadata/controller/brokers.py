@@ -19,9 +19,9 @@ from metadata.controller.commands.all_commands import (
 )
 from metadata.controller.decision import Decision, View
 from metadata.controller.partitions.former_isr import has_directories
-from metadata.controller.partitions.partitions import leads_anything, remove_brokers, welcome_broker
-from metadata.controller.resting import others_can_take_over
+from metadata.controller.partitions.partitions import leads_anything, on_broker_unfenced, remove_brokers
 from metadata.controller.sessions import Sessions
+from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.image import BrokerImage, BrokerState
 from metadata.records import (
     BrokerRegistrationChangeRecord,
@@ -143,7 +143,7 @@ def heartbeat(
     `led` means that the broker just gave up leaderships, which other brokers may not know yet.
     """
     broker = check_epoch(view, command.broker_id, command.broker_epoch)
-    sessions.heard(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
+    sessions.record_heartbeat(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
     if command.limps and others_can_take_over(view, broker.broker_id):
         command = replace(command, want_fence=True)
     caught_up = command.current_metadata_offset >= broker.epoch
@@ -219,7 +219,7 @@ def _unfence(view: View, broker: BrokerImage) -> list[MetadataRecord]:
             broker.broker_id, broker.epoch, fenced=False, in_controlled_shutdown=False
         )
     ]
-    records += welcome_broker(view, broker.broker_id)
+    records += on_broker_unfenced(view, broker.broker_id)
     return records
 
 

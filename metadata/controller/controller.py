@@ -60,12 +60,12 @@ from metadata.controller.partitions.partitions import (
 from metadata.controller.partitions.reassignments import alter_reassignments
 from metadata.controller.partitions.surviving_logs import keep_surviving_logs
 from metadata.controller.producer_ids import allocate_producer_ids
-from metadata.controller.resting import others_can_take_over
 from metadata.controller.sessions import Sessions
 from metadata.controller.settings.client_quotas import alter_quotas
 from metadata.controller.settings.configs import alter_configs, min_isr_records
 from metadata.controller.settings.features import update_features
 from metadata.controller.settings.scram import alter_credentials
+from metadata.controller.stalled_brokers import others_can_take_over
 from metadata.controller.topics.topics import Topics, delete_topics
 from metadata.image import MetadataImage
 from metadata.records import MetadataIdRecord, MetadataRecord
@@ -220,7 +220,9 @@ class Controller:
             command = replace(command, want_fence=True)
         led = False
         if broker.active and (command.want_fence or command.want_shutdown):
-            self._sessions.heard(broker.broker_id, broker.epoch, command.current_metadata_offset, now)
+            self._sessions.record_heartbeat(
+                broker.broker_id, broker.epoch, command.current_metadata_offset, now
+            )
             if broker.broker_id in self._leaving:  # requested by an earlier heartbeat
                 return Decision((), BrokerHeartbeatReply(True, False, False))
             led = leads_anything(view, broker.broker_id)
@@ -289,9 +291,9 @@ class Controller:
             self._next_balance = now
         return Decision(elections, EmptyReply())
 
-    def was_away(self, now: float, away: float) -> None:
-        """Report that this process was paused for `away` seconds until `now`. Call before `tick`."""
-        self._sessions.excuse(now, away)
+    def was_paused(self, now: float, paused: float) -> None:
+        """Report that this process was paused for `paused` seconds until `now`. Call before `tick`."""
+        self._sessions.extend_after_pause(now, paused)
 
     def metadata_offset(self, broker_id: int) -> int:
         """The last applied metadata offset that the broker reported, or -1."""

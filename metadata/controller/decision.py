@@ -79,7 +79,7 @@ def check_nested_items(command: msgspec.Struct) -> Generator[None, None, None]:
             yield
 
 
-def brief(error: KafkaError) -> str:
+def shorten_message(error: KafkaError) -> str:
     """Shorten an error message for one item's result.
 
     Client-supplied names and values may be long, and thousands of results must fit into one reply.

@@ -57,9 +57,9 @@ class InstantController:
         """Let the controller handle expired deadlines."""
         self.ask(Tick(), now, now_ms)
 
-    def was_away(self, now: float, away: float) -> None:
+    def was_paused(self, now: float, paused: float) -> None:
         """Report that the controller was paused until `now`."""
-        self._controller.was_away(now, away)
+        self._controller.was_paused(now, paused)
 
     def next_deadline(self, now: float) -> float:
         """When to call `tick` next."""

@@ -70,7 +70,7 @@ class Sessions:
         """A broker registered."""
         self._sessions[broker_id] = BrokerSession(epoch, self._alive(now))
 
-    def heard(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
+    def record_heartbeat(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
         """Record a heartbeat."""
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
@@ -109,12 +109,12 @@ class Sessions:
             min(others, default=session.metadata_offset) >= session.shutdown_offset <= session.metadata_offset
         )
 
-    def excuse(self, now: float, away: float) -> None:
-        """Briefly extend sessions that expired while this controller was paused for `away` seconds.
+    def extend_after_pause(self, now: float, paused: float) -> None:
+        """Briefly extend sessions that expired while this controller was paused for `paused` seconds.
 
         Their heartbeats may still be unread.
         """
-        until = now + min(away, self._config.takeover_grace)
+        until = now + min(paused, self._config.takeover_grace)
         for broker_id, session in self._sessions.items():
             if isinstance(session.contact, Alive) and session.contact.until <= now:
                 self._sessions[broker_id] = replace(session, contact=Unconfirmed(until))

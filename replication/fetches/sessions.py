@@ -234,7 +234,7 @@ class ReplicaSession:
             if records.size:
                 slices.append(records)
                 room -= records.size
-                if fetching.partition.log.integrity.doubts:
+                if fetching.partition.log.integrity.unverified:
                     verified += min(records.next_offset - fetching.asked.offset, MAX_VERIFIED_BATCHES)
         is_due = entries or slices or len(keys) == MAX_PARTITIONS  # records may be queued behind these keys
         if not is_due and (may_wait or not any(self._has_new_offsets(*each) for each in collected)):

@@ -226,7 +226,7 @@ class GroupWorld:
             self.tickets[decision.reply] = waiting
         else:
             waiting.replies.append(decision.reply)
-        for answer in decision.answers:
+        for answer in decision.deferred_replies:
             self.tickets.pop(answer.ticket).replies.append(answer.reply)
 
     def end_transaction(self, kind: ControlType, producer_id: int) -> None:

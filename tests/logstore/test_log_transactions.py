@@ -29,7 +29,7 @@ def write(log: Log, producer: int, sequence: int) -> int:
         transactional=True,
     )
     verifications = log.producers.verifications
-    verifications.grant(verifications.ask(producer, 0))
+    verifications.grant(verifications.start(producer, 0))
     return log.append_as_leader(data, 1, NOW_MS).first_offset
 
 

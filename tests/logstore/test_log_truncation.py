@@ -33,7 +33,7 @@ def send(log: Log, producer: int, sequence: int, *, transactional: bool = False)
         transactional=transactional,
     )
     if transactional:
-        log.producers.verifications.grant(log.producers.verifications.ask(producer, 0))
+        log.producers.verifications.grant(log.producers.verifications.start(producer, 0))
     log.append_as_leader(data, 1, NOW_MS)
 
 

@@ -37,7 +37,7 @@ def send(
         transactional=transactional,
     )
     if transactional:
-        log.producers.verifications.grant(log.producers.verifications.ask(producer, epoch))
+        log.producers.verifications.grant(log.producers.verifications.start(producer, epoch))
     return log.append_as_leader(data, 1, NOW_MS)
 
 

@@ -44,7 +44,7 @@ def refused(log: Log, sequence: int, *, epoch: int = 0) -> None:
 
 def allow(log: Log, *, epoch: int = 0) -> None:
     verifications = log.producers.verifications
-    assert verifications.grant(verifications.ask(7, epoch))
+    assert verifications.grant(verifications.start(7, epoch))
 
 
 def test_a_transaction_that_nobody_verified_does_not_begin(open_log: OpenLog) -> None:
@@ -88,7 +88,7 @@ def test_the_leave_of_one_epoch_is_not_that_of_another(open_log: OpenLog) -> Non
 def test_a_marker_takes_back_a_question_that_is_on_its_way(open_log: OpenLog) -> None:
     log = open_log()
     verifications = log.producers.verifications
-    question = verifications.ask(7, 0)
+    question = verifications.start(7, 0)
     mark(log)
     assert not verifications.grant(question), "the transaction that was asked about is over"
     refused(log, 0)
@@ -106,23 +106,23 @@ def test_what_a_coordinator_writes_needs_no_leave(open_log: OpenLog) -> None:
 
 def test_questions_of_one_epoch_are_one() -> None:
     verifications = Verifications()
-    question = verifications.ask(7, 1)
-    assert verifications.ask(7, 1) is question
-    late = verifications.ask(7, 0)
+    question = verifications.start(7, 1)
+    assert verifications.start(7, 1) is question
+    late = verifications.start(7, 0)
     assert not verifications.grant(late), "an older epoch does not push out a newer one"
     assert verifications.grant(question)
-    newer = verifications.ask(7, 2)
+    newer = verifications.start(7, 2)
     assert not verifications.grant(question)
     assert verifications.grant(newer)
-    verifications.take_back(7)
+    verifications.revoke(7)
     assert not verifications.is_granted(7, 2)
     assert len(verifications) == 0
 
 
 def ask_in_vain(log: Log, sequence: int, *, epoch: int = 0) -> None:
     verifications = log.producers.verifications
-    verifications.ask(7, epoch, sequence)
-    verifications.take_back(7)
+    verifications.start(7, epoch, sequence)
+    verifications.revoke(7)
 
 
 def out_of_order(log: Log, sequence: int, *, epoch: int = 0) -> None:

@@ -32,7 +32,7 @@ from metadata.controller.controller import Deciding
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import BrokerImage, MetadataImage, PartitionImage, TopicImage
-from metadata.invariants import image_violations, step_violations
+from metadata.invariants import image_violations, transition_violations
 from metadata.records import Endpoint, LeaderRecoveryState, MetadataRecord, PeerEndpoint
 
 
@@ -48,7 +48,7 @@ class Cluster:
 
     @staticmethod
     def _check(old: MetadataImage, new: MetadataImage) -> None:
-        assert step_violations(old, new) == []
+        assert transition_violations(old, new) == []
         assert image_violations(new) == []
 
     @property

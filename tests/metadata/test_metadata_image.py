@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from metadata.delta import AssignedReplica, MetadataDelta, assigned_replicas, local_changes
 from metadata.image import EMPTY_IMAGE, BrokerState, ConfigResource, MetadataImage
-from metadata.invariants import image_violations, step_violations
+from metadata.invariants import image_violations, transition_violations
 from metadata.loader import MetadataLoader
 from metadata.log import CommittedBatch
 from metadata.records import (
@@ -430,5 +430,5 @@ def test_broken_steps_are_noticed(base):
         (with_partition(leader_epoch=-1, partition_epoch=1), "leader epoch went back"),
         (with_partition(leader=2, partition_epoch=1), "did not raise the leader epoch"),
     ):
-        assert any(problem in each for each in step_violations(base, new)), problem
-    assert step_violations(base, after(base, PartitionChangeRecord(0, T, leader=2))) == []
+        assert any(problem in each for each in transition_violations(base, new)), problem
+    assert transition_violations(base, after(base, PartitionChangeRecord(0, T, leader=2))) == []

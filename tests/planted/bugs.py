@@ -66,7 +66,7 @@ BUGS = {
     ),
     "fencing-in-one-step": PlantedEdit(
         "metadata.controller.partitions.bulk_changes:change_in_steps",
-        "changes.is_enough",
+        "changes.is_full",
         "False",
         "metadata/controller/test_long_decisions.py",
         "test_a_broker_with_thousands_of_partitions_is_fenced_in_steps",
@@ -100,7 +100,7 @@ BUGS = {
         "test_a_peer_whose_name_takes_longer_than_a_dial_is_reached",
     ),
     "retention-breaks-cleaning": PlantedEdit(
-        "logstore.compaction.compaction:_Cleaning._while_there",
+        "logstore.compaction.compaction:_Cleaning._until_deleted",
         "not self._content.segments.has_deleted(segment)",
         "True",
         "logstore/compaction/test_compaction.py",
@@ -117,7 +117,7 @@ BUGS = {
     "unpacking-on-the-loop": PlantedEdit(
         "logstore.preparation:prepare_at_once",
         "now_ms, AT_ONCE",
-        "now_ms, MOST",
+        "now_ms, MAX_DECOMPRESSED_BYTES",
         "logstore/test_recompression.py",
         "test_a_small_batch_that_unpacks_to_much_is_left_to_steps",
     ),
@@ -173,7 +173,7 @@ BUGS = {
     # Restored copies.
     "other-epochs-are-damage": PlantedEdit(
         "logstore.recovery.integrity:Integrity.fits",
-        "self._settle(header, segment, position)",
+        "self._resolve_epoch_conflict(header, segment, position)",
         "False",
         "logstore/recovery/test_rot_at_start.py",
         "test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches[True-config0]",
@@ -216,7 +216,7 @@ BUGS = {
     ),
     "instance-id-cannot-leave": PlantedEdit(
         "coordinator.group.consumer.classic_members:_leaving",
-        "who.instance_id is not None",
+        "identity.instance_id is not None",
         "False",
         "coordinator/group/test_consumer_groups.py",
         "test_an_administrator_takes_out_members",
@@ -230,7 +230,7 @@ BUGS = {
     ),
     "last-epoch-cannot-commit": PlantedEdit(
         "coordinator.group.consumer.groups:ConsumerGroups.check_commit",
-        "self._owned_then(progress, command)",
+        "self._owned_in_epoch(progress, command)",
         "False",
         "coordinator/group/test_consumer_groups.py",
         "test_a_member_commits_under_its_last_epoch_what_was_its_own_then",

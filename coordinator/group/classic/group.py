@@ -10,7 +10,7 @@ import msgspec
 from coordinator.decision import Ticket
 from coordinator.group.classic.memory import HeldBytes, member_bytes
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE, subscribed_topics
-from coordinator.group.commands import NOBODY, JoinedMember, JoinGroup, MemberIdentity, Protocol
+from coordinator.group.commands import NO_MEMBER, JoinedMember, JoinGroup, MemberIdentity, Protocol
 from coordinator.group.formats import GroupValue, MemberValue
 from kafkawire.errors import ErrorCode, KafkaError
 
@@ -123,7 +123,7 @@ class ClassicGroup(msgspec.Struct):
     unsynced: set[str] = msgspec.field(default_factory=set)
     offered: Counter[str] = msgspec.field(default_factory=Counter)
     """The number of members that offer each protocol."""
-    said: Counter[str] = msgspec.field(default_factory=Counter)
+    metadata_bytes: Counter[str] = msgspec.field(default_factory=Counter)
     """The total bytes of the members' metadata for each protocol."""
     size: int = 0
     """Sum of `ClassicGroupMember.size`. These three totals are maintained because every join needs them."""
@@ -205,7 +205,7 @@ class ClassicGroup(msgspec.Struct):
     @property
     def least_size(self) -> int:
         """Bytes of the members in the group's record, without their assignments."""
-        return self.size + self.said[self.protocol or ""]
+        return self.size + self.metadata_bytes[self.protocol or ""]
 
     def is_full(self, member_id: str, max_size: int) -> bool:
         """Whether the group has no room for the member.
@@ -223,12 +223,12 @@ class ClassicGroup(msgspec.Struct):
     def least_size_with(self, command: JoinGroup) -> int:
         """Lower bound of the group record's bytes after this join: smallest protocol, no assignments."""
         known = self.rejoining(command)
-        said_before = {} if known is None else metadata_sizes(known.protocols)
+        sizes_before = {} if known is None else metadata_sizes(known.protocols)
         others = len(self.members) - (known is not None)
         possible = [
-            self.said[name] - said_before.get(name, 0) + size
+            self.metadata_bytes[name] - sizes_before.get(name, 0) + size
             for name, size in metadata_sizes(command.protocols).items()
-            if self.offered[name] - (name in said_before) == others
+            if self.offered[name] - (name in sizes_before) == others
         ]
         return self.size - (0 if known is None else known.size()) + min(possible, default=0)
 
@@ -283,9 +283,9 @@ class ClassicGroup(msgspec.Struct):
         return member
 
     def check_commit(
-        self, generation: int, who: MemberIdentity, *, transactional: bool
+        self, generation: int, identity: MemberIdentity, *, transactional: bool
     ) -> ClassicGroupMember | None:
-        """Validate a commit by `who`, and return its member, if any (`ClassicGroup.validateOffsetCommit`).
+        """Validate a commit, and return its member, if any (`ClassicGroup.validateOffsetCommit`).
 
         Raises KafkaError.
         """
@@ -293,8 +293,8 @@ class ClassicGroup(msgspec.Struct):
         if generation < 0 and empty:
             return None
         member = None
-        if generation >= 0 or who != NOBODY:
-            member = self.check_member(*who)
+        if generation >= 0 or identity != NO_MEMBER:
+            member = self.check_member(*identity)
             if generation != self.generation:
                 raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         elif not transactional and not empty:
@@ -305,7 +305,7 @@ class ClassicGroup(msgspec.Struct):
 
     # -- what changes -----------------------------------------------------------------------------
 
-    def become(self, state: ClassicState, now_ms: int) -> None:
+    def transition_to(self, state: ClassicState, now_ms: int) -> None:
         """Change the state."""
         self.state = state
         self.since_ms = now_ms
@@ -366,9 +366,9 @@ class ClassicGroup(msgspec.Struct):
         self.held.add(by * (member.memory() + len(member.assignment)))
         for name, size in metadata_sizes(member.protocols).items():
             self.offered[name] += by
-            self.said[name] += by * size
+            self.metadata_bytes[name] += by * size
             if not self.offered[name]:
-                del self.offered[name], self.said[name]
+                del self.offered[name], self.metadata_bytes[name]
 
     def elect_joined_leader(self) -> bool:
         """Make a joined member the leader; return False if no member has joined."""
@@ -382,6 +382,6 @@ class ClassicGroup(msgspec.Struct):
         self.generation += 1
         self.unsynced = set(self.members)
         self.protocol = self.elected_protocol() if self.members else None
-        self.become(COMPLETING if self.members else EMPTY, now_ms)
+        self.transition_to(COMPLETING if self.members else EMPTY, now_ms)
         # Parsing subscriptions that are too large to be stored could take seconds.
         self.topics = self.subscribed() if self.least_size <= room else None

@@ -98,7 +98,7 @@ class ClassicGroups:
             if group.since_ms < 0 and group.written:
                 group.since_ms = now_ms
             for member in group.members.values():
-                self.rebalancing.heard_of(group, member, now)
+                self.rebalancing.renew_session(group, member, now)
 
     # -- time -------------------------------------------------------------------------------------
 
@@ -110,21 +110,21 @@ class ClassicGroups:
                 continue
             out = Effects()
             if member_id is None:
-                self.rebalancing.phase_over(group, out, now, now_ms)
+                self.rebalancing.on_phase_timeout(group, out, now, now_ms)
             elif member_id in group.pending:
-                self.rebalancing.lose_pending(group, member_id, out, now, now_ms)
-            elif member_id in group.members and not self._waits_here(group, group.members[member_id]):
-                self.rebalancing.lose(group, member_id, out, now, now_ms)
-            self._forget_if_nobody(group)
+                self.rebalancing.evict_pending(group, member_id, out, now, now_ms)
+            elif member_id in group.members and not self._awaits_reply(group, group.members[member_id]):
+                self.rebalancing.evict(group, member_id, out, now, now_ms)
+            self._forget_if_unused(group)
             yield out.decision(None)
 
     @staticmethod
-    def _waits_here(group: ClassicGroup, member: ClassicGroupMember) -> bool:
+    def _awaits_reply(group: ClassicGroup, member: ClassicGroupMember) -> bool:
         # The pending reply will renew the session. Only new members time out here (see `expect_join`).
         waits = member.member_id in group.joining or member.member_id in group.syncing
         return waits and not member.is_new
 
-    def _forget_if_nobody(self, group: ClassicGroup) -> None:
+    def _forget_if_unused(self, group: ClassicGroup) -> None:
         if group.forgettable:
             self.forget(group.group_id)
 
@@ -142,7 +142,7 @@ class ClassicGroups:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         too_large = group.least_size_with(command) > self.room()
         if too_large or group.is_full(command.member_id, self.config.max_size):
-            return self._turned_out(group, command.member_id, now, now_ms)
+            return self._reject_as_full(group, command.member_id, now, now_ms)
         if not group.supports(command.protocol_type, command.protocols):
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         out = Effects()
@@ -163,15 +163,15 @@ class ClassicGroups:
         if command.instance_id == "":
             raise KafkaError(ErrorCode.INVALID_REQUEST)
 
-    def _turned_out(
+    def _reject_as_full(
         self, group: ClassicGroup, member_id: str, now: float, now_ms: int
     ) -> ShardDecision[JoinReply]:
         """Reject a member of a full group, so that the rebalance does not wait for it."""
         if member_id not in group.members and member_id not in group.pending:
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         out, known = Effects(), member_id in group.members
-        lose = self.rebalancing.lose if known else self.rebalancing.lose_pending
-        lose(group, member_id, out, now, now_ms)
+        evict = self.rebalancing.evict if known else self.rebalancing.evict_pending
+        evict(group, member_id, out, now, now_ms)
         return out.decision(JoinReply(ErrorCode.GROUP_MAX_SIZE_REACHED, member_id))
 
     def _fits(self, group: ClassicGroup) -> bool:
@@ -210,8 +210,8 @@ class ClassicGroups:
                 return self._join_again(group, member, command, out, now, now_ms)
             case CompletingRebalance():
                 if unchanged:
-                    told = group.joined_members() if leads else ()
-                    return self.rebalancing.joined(group, member, told)
+                    listed = group.joined_members() if leads else ()
+                    return self.rebalancing.joined(group, member, listed)
                 return self._join_again(group, member, command, out, now, now_ms)
             case Stable():
                 if unchanged and not leads:
@@ -242,7 +242,7 @@ class ClassicGroups:
         self.rebalancing.timers.drop((group.group_id, member_id))
         self.rebalancing.expect_join(group, member, now)
         self.rebalancing.note_newcomer(group)
-        self.rebalancing.recompose(group, out, now, now_ms)
+        self.rebalancing.on_members_changed(group, out, now, now_ms)
         return ticket
 
     def _join_again(
@@ -257,10 +257,10 @@ class ClassicGroups:
         waiting = group.joining.pop(member.member_id, None)
         if waiting is not None:
             # The client has retried, and does not read the first reply.
-            out.answer(waiting, JoinReply(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
+            out.reply_to(waiting, JoinReply(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
         group.change(member, command)
         ticket = group.joining[member.member_id] = Ticket()
-        self.rebalancing.recompose(group, out, now, now_ms)
+        self.rebalancing.on_members_changed(group, out, now, now_ms)
         return ticket
 
     def _replace(
@@ -270,22 +270,22 @@ class ClassicGroups:
         assert command.instance_id is not None
         member = group.members[group.static[command.instance_id]]
         old_id, old_leader = member.member_id, group.leader
-        self.rebalancing.turn_away(group, old_id, ErrorCode.FENCED_INSTANCE_ID, out)
+        self.rebalancing.fail_waiting_requests(group, old_id, ErrorCode.FENCED_INSTANCE_ID, out)
         self.rebalancing.timers.drop((group.group_id, old_id))
         group.rename(member, member_id)
         group.change(member, command)
-        self.rebalancing.heard_of(group, member, now)
+        self.rebalancing.renew_session(group, member, now)
         same = isinstance(group.state, Stable) and group.elected_protocol() == group.protocol
         if same and self._fits(group):
             self.rebalancing.write(group, out)
             leads = group.leader == member_id
             if command.skips_assignment:
-                told = group.joined_members() if leads else ()
-                return self.rebalancing.joined(group, member, told, skip=leads)
+                listed = group.joined_members() if leads else ()
+                return self.rebalancing.joined(group, member, listed, skip=leads)
             # A client that cannot skip the assignment must not learn that it leads, or it would reassign.
             return self.rebalancing.joined(group, member, leader=old_leader)
         ticket = group.joining[member_id] = Ticket()
-        self.rebalancing.recompose(group, out, now, now_ms)
+        self.rebalancing.on_members_changed(group, out, now, now_ms)
         return ticket
 
     # -- SyncGroup, Heartbeat, LeaveGroup ---------------------------------------------------------
@@ -313,7 +313,7 @@ class ClassicGroups:
                 return out.decision(ticket)
             case Stable():
                 self.rebalancing.note_synced(group, member)
-                self.rebalancing.heard_of(group, member, now)
+                self.rebalancing.renew_session(group, member, now)
                 return out.decision(self.rebalancing.synced(group, member))
             case _:
                 assert_never(group.state)
@@ -321,7 +321,7 @@ class ClassicGroups:
     def _await_assignment(self, group: ClassicGroup, member: ClassicGroupMember, out: Effects) -> Ticket:
         waiting = group.syncing.pop(member.member_id, None)
         if waiting is not None:
-            out.answer(waiting, SyncReply(ErrorCode.REBALANCE_IN_PROGRESS))
+            out.reply_to(waiting, SyncReply(ErrorCode.REBALANCE_IN_PROGRESS))
         ticket = group.syncing[member.member_id] = Ticket()
         self.rebalancing.note_synced(group, member)
         return ticket
@@ -333,7 +333,7 @@ class ClassicGroups:
             self.rebalancing.withhold_assignments(group, ErrorCode.UNKNOWN_SERVER_ERROR, out, now)
             self.rebalancing.prepare(group, out, now, now_ms)
             return
-        self.rebalancing.hand_out(group, out, now, now_ms)
+        self.rebalancing.distribute_assignments(group, out, now, now_ms)
 
     def heartbeat(self, command: Heartbeat, now: float) -> ErrorCode:
         """Return NONE, or REBALANCE_IN_PROGRESS if the member must rejoin. Other errors raise KafkaError."""
@@ -341,7 +341,7 @@ class ClassicGroups:
             command.group_id, command.generation, command.member_id, command.instance_id
         )
         # A group with a member is neither empty nor removed.
-        self.rebalancing.heard_of(group, member, now)
+        self.rebalancing.renew_session(group, member, now)
         return (
             ErrorCode.REBALANCE_IN_PROGRESS if isinstance(group.state, PreparingRebalance) else ErrorCode.NONE
         )
@@ -368,29 +368,29 @@ class ClassicGroups:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         out = Effects()
         results = tuple((each, self._leave(group, each, out, now, now_ms)) for each in command.members)
-        self._forget_if_nobody(group)
+        self._forget_if_unused(group)
         return out.decision(LeaveReply(ErrorCode.NONE, results))
 
     def _leave(
-        self, group: ClassicGroup, who: MemberIdentity, out: Effects, now: float, now_ms: int
+        self, group: ClassicGroup, identity: MemberIdentity, out: Effects, now: float, now_ms: int
     ) -> ErrorCode:
-        member_id = who.member_id
+        member_id = identity.member_id
         if member_id in group.pending:
-            if who.instance_id is not None:
+            if identity.instance_id is not None:
                 return ErrorCode.UNKNOWN_MEMBER_ID
-            self.rebalancing.lose_pending(group, member_id, out, now, now_ms)
+            self.rebalancing.evict_pending(group, member_id, out, now, now_ms)
             return ErrorCode.NONE
-        if member_id == UNKNOWN_MEMBER and who.instance_id is not None:
+        if member_id == UNKNOWN_MEMBER and identity.instance_id is not None:
             # An administrator removes a static member by its instance id.
-            member_id = group.static.get(who.instance_id, UNKNOWN_MEMBER)
+            member_id = group.static.get(identity.instance_id, UNKNOWN_MEMBER)
         try:
-            group.check_member(member_id, who.instance_id)
+            group.check_member(member_id, identity.instance_id)
         except KafkaError as error:
             return error.code
-        self.rebalancing.lose(group, member_id, out, now, now_ms)
+        self.rebalancing.evict(group, member_id, out, now, now_ms)
         return ErrorCode.NONE
 
     def committed(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """A commit keeps a session alive."""
         if isinstance(group.state, _RENEWED_BY_COMMITS):
-            self.rebalancing.heard_of(group, member, now)
+            self.rebalancing.renew_session(group, member, now)

@@ -49,7 +49,7 @@ class Rebalancing:
 
     # -- sessions ---------------------------------------------------------------------------------
 
-    def heard_of(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
+    def renew_session(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
         """Renew a member's session."""
         self.timers.put((group.group_id, member.member_id), now + member.session_timeout_ms / 1000)
 
@@ -72,12 +72,12 @@ class Rebalancing:
             seconds = group.rebalance_timeout if member is None else member.session_timeout_ms / 1000
             self.timers.put((group_id, member_id), now + max(seconds, SHORTEST_WAIT))
 
-    def lose(self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int) -> None:
+    def evict(self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int) -> None:
         """Remove a member and rebalance."""
-        self._take_out(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
-        self.recompose(group, out, now, now_ms)
+        self._remove_member(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
+        self.on_members_changed(group, out, now, now_ms)
 
-    def lose_pending(
+    def evict_pending(
         self, group: ClassicGroup, member_id: str, out: Effects, now: float, now_ms: int
     ) -> None:
         """Remove a pending member that did not rejoin with its id."""
@@ -86,23 +86,25 @@ class Rebalancing:
         if isinstance(group.state, PreparingRebalance):
             self.complete_if_all_joined(group, out, now, now_ms)
 
-    def _take_out(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
-        self.turn_away(group, member_id, error, out)
+    def _remove_member(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
+        self.fail_waiting_requests(group, member_id, error, out)
         group.remove(member_id)
         self.timers.drop((group.group_id, member_id))
 
-    def turn_away(self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects) -> None:
+    def fail_waiting_requests(
+        self, group: ClassicGroup, member_id: str, error: ErrorCode, out: Effects
+    ) -> None:
         """Fail the member's waiting requests."""
         joining = group.joining.pop(member_id, None)
         if joining is not None:
-            out.answer(joining, JoinReply(error, member_id))
+            out.reply_to(joining, JoinReply(error, member_id))
         syncing = group.syncing.pop(member_id, None)
         if syncing is not None:
-            out.answer(syncing, SyncReply(error))
+            out.reply_to(syncing, SyncReply(error))
 
     # -- phases -----------------------------------------------------------------------------------
 
-    def recompose(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
+    def on_members_changed(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Start or continue a rebalance after a change of members or protocols."""
         match group.state:
             case Stable() | CompletingRebalance():
@@ -124,10 +126,10 @@ class Rebalancing:
         delay = self.config.initial_rebalance_delay_ms / 1000
         if isinstance(group.state, Empty) and delay > 0:
             left = max(group.rebalance_timeout - delay, 0.0)
-            group.become(PreparingRebalance(left), now_ms)
+            group.transition_to(PreparingRebalance(left), now_ms)
             self.timers.put((group.group_id, None), now + delay)
             return
-        group.become(PreparingRebalance(), now_ms)
+        group.transition_to(PreparingRebalance(), now_ms)
         self.timers.drop((group.group_id, None))
         self.complete_if_all_joined(group, out, now, now_ms)
 
@@ -146,7 +148,7 @@ class Rebalancing:
         elif (group.group_id, None) not in self.timers:
             self.timers.put((group.group_id, None), now + group.rebalance_timeout)
 
-    def phase_over(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
+    def on_phase_timeout(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Handle the timeout of the current phase."""
         match group.state:
             case PreparingRebalance(None):
@@ -162,7 +164,7 @@ class Rebalancing:
             case CompletingRebalance() | Stable():
                 if group.unsynced:
                     for member_id in tuple(group.unsynced):
-                        self._take_out(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
+                        self._remove_member(group, member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
                     self.prepare(group, out, now, now_ms)
             case Empty() | Removed():
                 pass
@@ -173,11 +175,11 @@ class Rebalancing:
         """Form the next generation from the joined members. Late static members are kept."""
         for member in tuple(group.members.values()):
             if member.member_id not in group.joining and member.instance_id is None:
-                self._take_out(group, member.member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
+                self._remove_member(group, member.member_id, ErrorCode.UNKNOWN_MEMBER_ID, out)
         if group.members and not group.elect_joined_leader():
             # Only absent static members remain: wait for a join or a session timeout. The wait has a minimum,
             # or a timeout of zero would fire endlessly.
-            group.become(PreparingRebalance(), now_ms)
+            group.transition_to(PreparingRebalance(), now_ms)
             self.timers.put((group.group_id, None), now + max(group.rebalance_timeout, SHORTEST_WAIT))
             return
         group.begin_generation(now_ms, self._room())
@@ -185,15 +187,15 @@ class Rebalancing:
         if not group.members:
             self.write(group, out)
             return
-        told = group.joined_members()
+        listed = group.joined_members()
         for member in group.members.values():
             ticket = group.joining.get(member.member_id)
             if ticket is not None:
-                out.answer(
-                    ticket, self.joined(group, member, told if member.member_id == group.leader else ())
+                out.reply_to(
+                    ticket, self.joined(group, member, listed if member.member_id == group.leader else ())
                 )
             member.is_new = False
-            self.heard_of(group, member, now)
+            self.renew_session(group, member, now)
         group.joining.clear()
         self.timers.put((group.group_id, None), now + group.rebalance_timeout)
 
@@ -201,7 +203,7 @@ class Rebalancing:
     def joined(
         group: ClassicGroup,
         member: ClassicGroupMember,
-        told: tuple[object, ...] = (),
+        listed: tuple[object, ...] = (),
         *,
         leader: str | None = None,
         skip: bool = False,
@@ -215,7 +217,7 @@ class Rebalancing:
             group.protocol,
             leader if leader is not None else group.leader or "",
             skip,
-            told,  # type: ignore[arg-type]
+            listed,  # type: ignore[arg-type]
         )
 
     # -- assignments ------------------------------------------------------------------------------
@@ -226,17 +228,17 @@ class Rebalancing:
             group.assign(member, b"")
             ticket = group.syncing.pop(member.member_id, None)
             if ticket is not None:
-                out.answer(ticket, SyncReply(error))
-                self.heard_of(group, member, now)
+                out.reply_to(ticket, SyncReply(error))
+                self.renew_session(group, member, now)
 
-    def hand_out(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
+    def distribute_assignments(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
         """Write the leader's assignments, and answer the waiting members."""
-        group.become(STABLE, now_ms)
+        group.transition_to(STABLE, now_ms)
         self.write(group, out)
         for member_id, ticket in group.syncing.items():
             member = group.members[member_id]
-            out.answer(ticket, self.synced(group, member))
-            self.heard_of(group, member, now)
+            out.reply_to(ticket, self.synced(group, member))
+            self.renew_session(group, member, now)
         group.syncing.clear()
 
     def note_synced(self, group: ClassicGroup, member: ClassicGroupMember) -> None:

@@ -17,7 +17,7 @@ from kafkawire.errors import KafkaError
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
 
-MOST_PARSED: Final = 10_000
+MAX_PARSED_TOPICS: Final = 10_000
 """Topic names that one rebalance parses. A group with more names counts as using every topic."""
 
 _VERSION_SIZE: Final = 2
@@ -43,7 +43,7 @@ def subscribed_topics(members: Iterable[bytes]) -> frozenset[str] | None:
         if before and metadata.startswith(before, _VERSION_SIZE) and metadata[0] < _NEGATIVE:
             continue
         parsed += topic_count(metadata)
-        if parsed > MOST_PARSED:
+        if parsed > MAX_PARSED_TOPICS:
             return None
         reader = FieldReader(memoryview(metadata), compact=False)
         try:

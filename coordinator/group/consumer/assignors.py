@@ -129,7 +129,7 @@ class _Mixed:
         # Topics with few subscribers come first, since they leave the least choice.
         for topic_id in sorted(self._subscribers, key=lambda each: len(self._subscribers[each])):
             yield self._cost(topic_id)
-            self._hand_out(topic_id)
+            self._assign_unowned(topic_id)
         moved = True
         while moved:
             moved = False
@@ -145,7 +145,7 @@ class _Mixed:
     def _cost(self, topic_id: bytes) -> int:
         return len(self._subscribers[topic_id]) + self._topics[topic_id]
 
-    def _hand_out(self, topic_id: bytes) -> None:
+    def _assign_unowned(self, topic_id: bytes) -> None:
         least = [(self._load[member_id], member_id) for member_id in self._subscribers[topic_id]]
         heapify(least)
         for number in range(self._topics[topic_id]):
@@ -212,7 +212,7 @@ def changed_targets(
         yield 2
         subscription = (id(member.topics), member.regex)  # equal lists are shared, see `subscriptions`
         if subscription not in wanted:
-            names = group.wants(member)
+            names = group.topics_of(member)
             yield len(names)
             existing = topics.existing(names)
             wanted[subscription] = frozenset(each.topic_id for each in existing)

@@ -114,9 +114,9 @@ class ClassicMembers:
 
     def _expect_sync(self, group_id: str, member: ConsumerMember, now: float) -> None:
         timeouts = self._groups.timeouts
-        timeouts.met(group_id, member.member_id, Wait.JOIN)
-        timeouts.met(group_id, member.member_id, Wait.REVOKE)
-        self._groups.heard_of(group_id, member, now)
+        timeouts.cancel(group_id, member.member_id, Wait.JOIN)
+        timeouts.cancel(group_id, member.member_id, Wait.REVOKE)
+        self._groups.renew_session(group_id, member, now)
         deadline = now + member.rebalance_timeout_ms / 1000
         timeouts.expect(group_id, member.member_id, Wait.SYNC, deadline)
 
@@ -138,8 +138,8 @@ class ClassicMembers:
             # A member that is revoking partitions has already joined in this rebalance.
             self._expect_join(group.group_id, member, now)
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
-        self._groups.timeouts.met(group.group_id, member.member_id, Wait.SYNC)
-        self._groups.heard_of(group.group_id, member, now)
+        self._groups.timeouts.cancel(group.group_id, member.member_id, Wait.SYNC)
+        self._groups.renew_session(group.group_id, member, now)
         assignment = assignment_for(progress.assigned, protocol.metadata, self._groups.topics)
         reply = SyncReply(ErrorCode.NONE, command.protocol_type, command.protocol, assignment)
         return ShardDecision((), reply)
@@ -148,7 +148,7 @@ class ClassicMembers:
         """Return NONE, or REBALANCE_IN_PROGRESS if the member must rejoin. Other errors raise KafkaError."""
         group = self._groups.groups[command.group_id]
         member, _ = self._check(group, command)
-        self._groups.heard_of(group.group_id, member, now)
+        self._groups.renew_session(group.group_id, member, now)
         progress = group.progress_of(member.member_id)
         if (
             self._is_behind(group, progress)
@@ -186,24 +186,24 @@ class ClassicMembers:
         out = Effects()
         gone: dict[str, None] = {}
         results = []
-        for who in command.members:
+        for identity in command.members:
             try:
-                gone[_leaving(group, who)] = None
+                gone[_leaving(group, identity)] = None
             except KafkaError as error:
-                results.append((who, error.code))
+                results.append((identity, error.code))
             else:
-                results.append((who, ErrorCode.NONE))
+                results.append((identity, ErrorCode.NONE))
         if gone:
-            self._groups.lose(self._groups.draft(command.group_id, out), list(gone), now, now_ms)
+            self._groups.evict(self._groups.draft(command.group_id, out), list(gone), now, now_ms)
         return out.decision(LeaveReply(ErrorCode.NONE, tuple(results)))
 
 
-def _leaving(group: ConsumerGroup, who: MemberIdentity) -> str:
-    member_id = who.member_id
-    if member_id == UNKNOWN_MEMBER and who.instance_id is not None:
+def _leaving(group: ConsumerGroup, identity: MemberIdentity) -> str:
+    member_id = identity.member_id
+    if member_id == UNKNOWN_MEMBER and identity.instance_id is not None:
         # An administrator removes a static member by its instance id.
-        member_id = group.static.get(who.instance_id, UNKNOWN_MEMBER)
-    return group.check_member(member_id, who.instance_id).member_id
+        member_id = group.static.get(identity.instance_id, UNKNOWN_MEMBER)
+    return group.check_member(member_id, identity.instance_id).member_id
 
 
 def _is_released(group: ConsumerGroup, member: ConsumerMember, progress: Progress) -> bool:

@@ -95,7 +95,7 @@ class Draft:
 
     # -- the group --------------------------------------------------------------------------------
 
-    def look_at_topics(self, now_ms: int, *, bump: bool) -> None:
+    def check_topics(self, now_ms: int, *, bump: bool) -> None:
         """Start a new group epoch if `bump` is set or the subscribed topics have changed."""
         version = self._topics.version
         matches = at_once(self._topics.matches(self.group.stale_regexes(version)))
@@ -140,11 +140,11 @@ class Draft:
             self.write(TargetEpochChange(self.group_id, self.group.epoch))
             self.begin_epoch(self.group.metadata_hash)
 
-    def lose(self, member_ids: Collection[str], now_ms: int) -> None:
+    def evict(self, member_ids: Collection[str], now_ms: int) -> None:
         """Remove members, and start a new epoch."""
         for member_id in member_ids:
             self.remove(member_id)
-        self.look_at_topics(now_ms, bump=True)
+        self.check_topics(now_ms, bump=True)
 
     def delete(self, out: Effects) -> None:
         """Write the group's tombstones to `out`."""

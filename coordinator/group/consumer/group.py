@@ -171,7 +171,7 @@ class ConsumerGroup:
         """Whether no member owns the partition."""
         return partition not in self.owners
 
-    def wants(self, member: ConsumerMember) -> KeysView[str]:
+    def topics_of(self, member: ConsumerMember) -> KeysView[str]:
         """A member's subscribed topic names, including the matches of its expression."""
         if member.regex is not None and member.regex in self.regexes:
             return _union(member.topics, self.regexes[member.regex].topics)

@@ -11,7 +11,7 @@ from coordinator.decision import LogRecord, ShardDecision, size_of
 from coordinator.group.classic.subscriptions import CONSUMER_PROTOCOL_TYPE
 from coordinator.group.commands import (
     NO_GENERATION,
-    NOBODY,
+    NO_MEMBER,
     CommitOffsets,
     FetchOffsets,
     ListedGroup,
@@ -29,7 +29,7 @@ from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.formats import decode
 from coordinator.group.consumer.group import ConsumerGroup
 from coordinator.group.consumer.heartbeats import advance, find_member, updated
-from coordinator.group.consumer.members import JOINING, LEAVING_FOR_NOW, NOTHING, ConsumerMember, Progress
+from coordinator.group.consumer.members import JOINING, LEAVING_TEMPORARILY, NOTHING, ConsumerMember, Progress
 from coordinator.group.consumer.records import EpochChange
 from coordinator.group.consumer.timeouts import Due, Timeouts, Wait
 from coordinator.group.outcome import Effects
@@ -41,7 +41,7 @@ TOMBSTONES = 3
 """Records that remove one member; see `Draft.remove`."""
 
 
-LOST_AT_ONCE = 100
+REMOVALS_PER_DECISION = 100
 """Members that one decision removes at most, which takes a few milliseconds."""
 
 REMOVAL_BACKOFF = 5.0
@@ -60,13 +60,13 @@ class ConsumerGroupWorld(msgspec.Struct, frozen=True):
 class ConsumerGroups:
     """The groups of a shard.
 
-    `on_lost(draft, member ids, now, now_ms)` removes lost members, or converts their group to classic.
+    `on_evicted(draft, member ids, now, now_ms)` removes lost members, or converts their group to classic.
     """
 
     def __init__(
         self,
         world: ConsumerGroupWorld,
-        on_lost: Callable[[Draft, Collection[str], float, int], None],
+        on_evicted: Callable[[Draft, Collection[str], float, int], None],
         room: Callable[[], int],
     ) -> None:
         self.config = world.config
@@ -76,7 +76,7 @@ class ConsumerGroups:
         self.background = BackgroundAssignments(self.groups, self.topics, self.config.assignors[0])
         self._new_id = world.new_id
         self._timing = world.timing
-        self._on_lost = on_lost
+        self._on_evicted = on_evicted
         self._room = room
         self._late: dict[str, list[Due]] = {}
         """Expired members that are not removed yet."""
@@ -115,14 +115,14 @@ class ConsumerGroups:
         """Restart every member's timers."""
         for group in self.groups.values():
             for member in group.members.values():
-                self.heard_of(group.group_id, member, now)
+                self.renew_session(group.group_id, member, now)
                 if member.classic is None:
                     progress = group.progress_of(member.member_id)
                     self.expect_revocation(group.group_id, member, progress, now)
 
     # -- time -------------------------------------------------------------------------------------
 
-    def heard_of(self, group_id: str, member: ConsumerMember, now: float) -> None:
+    def renew_session(self, group_id: str, member: ConsumerMember, now: float) -> None:
         """Renew a member's session."""
         classic = member.classic
         own = self._timing(group_id).session_timeout_ms
@@ -152,7 +152,7 @@ class ConsumerGroups:
             self._late.setdefault(due.group_id, []).append(due)
         while self._late:
             group_id, late = next(iter(self._late.items()))
-            part, _ = first_part(late[:LOST_AT_ONCE], _removal_size, bytes_at_once)
+            part, _ = first_part(late[:REMOVALS_PER_DECISION], _removal_size, bytes_at_once)
             if len(part) < len(late):
                 self._late[group_id] = late[len(part) :]
             else:
@@ -163,7 +163,7 @@ class ConsumerGroups:
                 self.timeouts.expect(*due, now + REMOVAL_BACKOFF)
             if lost:
                 out = Effects()
-                self.lose(self.draft(group_id, out), tuple(lost), now, now_ms)
+                self.evict(self.draft(group_id, out), tuple(lost), now, now_ms)
                 yield out.decision(None)
 
     def _is_late(self, due: Due) -> bool:
@@ -178,13 +178,13 @@ class ConsumerGroups:
             if member is None:
                 continue
             if due.wait is Wait.HEARTBEAT:
-                self.heard_of(due.group_id, member, now)
+                self.renew_session(due.group_id, member, now)
             else:
                 self.timeouts.expect(*due, now + member.rebalance_timeout_ms / 1000)
 
-    def lose(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
+    def evict(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
         """Remove members."""
-        self._on_lost(draft, member_ids, now, now_ms)
+        self._on_evicted(draft, member_ids, now, now_ms)
         if size_of(draft.out.records) > self._room():
             return  # the records will be refused, so the members stay and need their timers
         for member_id in member_ids:
@@ -209,8 +209,8 @@ class ConsumerGroups:
         self.background.retarget(draft, now)
         draft.reconcile(member_id, command.owned)
         progress = draft.group.progress_of(member_id)
-        self._note_life(draft.group_id, member, before, progress, now)
-        return self._answer(command, member_id, before, progress)
+        self._update_deadlines(draft.group_id, member, before, progress, now)
+        return self._reply(command, member_id, before, progress)
 
     def heartbeat_unwritten(
         self, command: ConsumerHeartbeat, now: float, now_ms: int
@@ -221,30 +221,30 @@ class ConsumerGroups:
         """
         draft = self.draft(command.group_id, Effects())
         known = find_member(draft, command, command.member_id)
-        self.heard_of(command.group_id, known, now)
+        self.renew_session(command.group_id, known, now)
         advance(draft, known, updated(known, command), self.topics, now_ms)
         before = draft.group.progress_of(known.member_id)
         if not draft.out.records:
             draft.reconcile(known.member_id, command.owned)
         if draft.out.records or draft.group.epoch > draft.group.target_epoch:
             return None
-        return self._answer(command, known.member_id, before, before)
+        return self._reply(command, known.member_id, before, before)
 
-    def _answer(
+    def _reply(
         self, command: ConsumerHeartbeat, member_id: str, before: Progress, progress: Progress
     ) -> ConsumerHeartbeatReply:
-        told = progress.assigned if command.is_full or progress.assigned != before.assigned else None
+        assignment = progress.assigned if command.is_full or progress.assigned != before.assigned else None
         interval_ms = self._timing(command.group_id).heartbeat_interval_ms
         if command.epoch == JOINING and command.group_id in self.background:
             interval_ms = min(interval_ms, WAITING_HEARTBEAT_MS)
-        return ConsumerHeartbeatReply(member_id, progress.epoch, interval_ms, told)
+        return ConsumerHeartbeatReply(member_id, progress.epoch, interval_ms, assignment)
 
-    def _note_life(
+    def _update_deadlines(
         self, group_id: str, member: ConsumerMember, before: Progress, progress: Progress, now: float
     ) -> None:
-        self.heard_of(group_id, member, now)
-        self.timeouts.met(group_id, member.member_id, Wait.JOIN)
-        self.timeouts.met(group_id, member.member_id, Wait.SYNC)
+        self.renew_session(group_id, member, now)
+        self.timeouts.cancel(group_id, member.member_id, Wait.JOIN)
+        self.timeouts.cancel(group_id, member.member_id, Wait.SYNC)
         if progress != before:
             self.expect_revocation(group_id, member, progress, now)
 
@@ -264,13 +264,13 @@ class ConsumerGroups:
         Raises KafkaError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
         """
         member = draft.group.check_member(command.member_id, command.instance_id)
-        if command.epoch == LEAVING_FOR_NOW:
+        if command.epoch == LEAVING_TEMPORARILY:
             progress = draft.group.progress_of(member.member_id)
-            away = progress.moved(LEAVING_FOR_NOW, progress.state, progress.assigned)
+            away = progress.moved(LEAVING_TEMPORARILY, progress.state, progress.assigned)
             draft.put_progress(member.member_id, away)
-            self.timeouts.met(draft.group_id, member.member_id, Wait.REVOKE)
+            self.timeouts.cancel(draft.group_id, member.member_id, Wait.REVOKE)
         else:
-            self.lose(draft, [member.member_id], now, now_ms)
+            self.evict(draft, [member.member_id], now, now_ms)
         return ConsumerHeartbeatReply(member.member_id, command.epoch)
 
     # -- offsets ----------------------------------------------------------------------------------
@@ -286,18 +286,18 @@ class ConsumerGroups:
             return
         transactional = command.producer is not None
         if transactional and command.generation == NO_GENERATION:
-            who = MemberIdentity(command.member_id, command.instance_id)
-            if who == NOBODY:
+            identity = MemberIdentity(command.member_id, command.instance_id)
+            if identity == NO_MEMBER:
                 return  # a transaction may name only the group, as older producers do
         member = group.check_member(command.member_id, None)
         if not (transactional or member.classic is not None or command.tells_missing_group):
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, "OffsetCommit 9 or later is needed")
         progress = group.progress_of(member.member_id)
-        if command.generation < progress.epoch and self._owned_then(progress, command):
+        if command.generation < progress.epoch and self._owned_in_epoch(progress, command):
             return
         _check_member_epoch(group, member, command.generation, knows_epochs=command.tells_missing_group)
 
-    def _owned_then(self, progress: Progress, command: CommitOffsets) -> bool:
+    def _owned_in_epoch(self, progress: Progress, command: CommitOffsets) -> bool:
         """Whether the member owns all committed partitions, and already did in the given epoch.
 
         It may have fetched the records before it learned its next epoch.

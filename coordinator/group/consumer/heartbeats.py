@@ -11,7 +11,7 @@ from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.consumer.config import ConsumerGroupConfig
 from coordinator.group.consumer.draft import Draft
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_FOR_NOW, ConsumerMember, Progress
+from coordinator.group.consumer.members import JOINING, LEAVING, LEAVING_TEMPORARILY, ConsumerMember, Progress
 from coordinator.group.formats import storable
 from coordinator.group.topics import KnownTopics
 from coordinator.patterns import compiled
@@ -28,9 +28,9 @@ def check_heartbeat(command: ConsumerHeartbeat, config: ConsumerGroupConfig, top
         raise _invalid("RackId can't be empty.")
     if command.member_id == "" and (command.names_itself or command.epoch != JOINING):
         raise _invalid("MemberId can't be empty.")
-    if command.epoch < LEAVING_FOR_NOW:
+    if command.epoch < LEAVING_TEMPORARILY:
         raise _invalid(f"MemberEpoch is {command.epoch}, but must be greater than or equal to -2.")
-    if command.epoch == LEAVING_FOR_NOW and command.instance_id is None:
+    if command.epoch == LEAVING_TEMPORARILY and command.instance_id is None:
         raise _invalid("InstanceId can't be null.")
     if command.epoch == JOINING:
         _check_joining(command)
@@ -74,12 +74,12 @@ def find_member(draft: Draft, command: ConsumerHeartbeat, member_id: str) -> Con
         check_epoch(group.progress_of(member_id), command)
         return member
     if command.instance_id is not None and command.instance_id in group.static:
-        return _come_back(draft, group.members[group.static[command.instance_id]], member_id)
+        return _rejoin_static(draft, group.members[group.static[command.instance_id]], member_id)
     return group.members.get(member_id) or ConsumerMember(member_id)
 
 
-def _come_back(draft: Draft, old: ConsumerMember, member_id: str) -> ConsumerMember:
-    left = draft.group.progress_of(old.member_id).epoch == LEAVING_FOR_NOW
+def _rejoin_static(draft: Draft, old: ConsumerMember, member_id: str) -> ConsumerMember:
+    left = draft.group.progress_of(old.member_id).epoch == LEAVING_TEMPORARILY
     if old.member_id == member_id and not left:
         return old
     if not left and old.classic is None:
@@ -143,9 +143,9 @@ def advance(
     bump = needs_epoch(draft.group, before, after)
     draft.put_member(after)
     if bump or draft.group.checked != topics.version:
-        draft.look_at_topics(now_ms, bump=bump)
+        draft.check_topics(now_ms, bump=bump)
 
 
 def leaves(command: ConsumerHeartbeat) -> bool:
     """Whether the heartbeat leaves the group, temporarily or for good."""
-    return command.epoch in (LEAVING, LEAVING_FOR_NOW)
+    return command.epoch in (LEAVING, LEAVING_TEMPORARILY)

@@ -20,7 +20,7 @@ JOINING: Final = 0
 """The epoch in a heartbeat that joins or rejoins."""
 LEAVING: Final = -1
 """The epoch in a heartbeat that leaves."""
-LEAVING_FOR_NOW: Final = -2
+LEAVING_TEMPORARILY: Final = -2
 """The epoch of a static member that has left temporarily."""
 
 

@@ -51,7 +51,7 @@ class Migration:
     """Holds a shard's KIP-848 groups, and converts between them and its classic groups."""
 
     def __init__(self, classic: ClassicGroups, world: ConsumerGroupWorld) -> None:
-        self.consumer = ConsumerGroups(world, self._lost, classic.room)
+        self.consumer = ConsumerGroups(world, self._evicted, classic.room)
         self.members = ClassicMembers(self.consumer, world.new_id, self._replaced)
         self._classic = classic
         self._policy = world.config.migration_policy
@@ -81,9 +81,9 @@ class Migration:
         if not self._fits(out.records):
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
         if group is not None:
-            self._send_on(group, out)
+            self._ask_to_rejoin(group, out)
         for member in moved:
-            self.consumer.heard_of(command.group_id, member, now)
+            self.consumer.renew_session(command.group_id, member, now)
         return out.decision(reply)
 
     def heartbeat_unwritten(
@@ -124,7 +124,7 @@ class Migration:
             raise _not_found(group_id, "is a classic group, and does not use the consumer protocol")
         if len(group.members) > self.consumer.config.max_size:
             raise _not_found(group_id, "is a classic group with too many members")
-        self._check_room(group.said.total())
+        self._check_room(group.metadata_bytes.total())
         try:
             members, assignments = _embedded(group, self.consumer.topics)
         except MalformedProtocolError as error:
@@ -165,21 +165,23 @@ class Migration:
         if size > self._classic.room():
             raise KafkaError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
-    def _send_on(self, group: ClassicGroup, out: Effects) -> None:
+    def _ask_to_rejoin(self, group: ClassicGroup, out: Effects) -> None:
         """Make the members that wait for the classic rebalance rejoin."""
         for member_id in tuple(group.members):
-            self._classic.rebalancing.turn_away(group, member_id, ErrorCode.REBALANCE_IN_PROGRESS, out)
+            self._classic.rebalancing.fail_waiting_requests(
+                group, member_id, ErrorCode.REBALANCE_IN_PROGRESS, out
+            )
 
     # -- to classic -------------------------------------------------------------------------------
 
-    def _lost(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
+    def _evicted(self, draft: Draft, member_ids: Collection[str], now: float, now_ms: int) -> None:
         """See `ConsumerGroups`."""
         group, gone = draft.group, frozenset(member_ids)
         if 0 < len(group.members) - len(gone) <= group.classic_count:
             left = [each for each in group.members.values() if each.member_id not in gone]
             if self._downgraded(draft, left, True, now, now_ms):
                 return
-        draft.lose(member_ids, now_ms)
+        draft.evict(member_ids, now_ms)
 
     def _replaced(self, draft: Draft, rebalances: bool, now: float, now_ms: int) -> bool:
         """See `ClassicMembers`."""
@@ -204,7 +206,7 @@ class Migration:
         draft.out.records = records
         self._classic.put(group)
         for member in group.members.values():
-            rebalancing.heard_of(group, member, now)
+            rebalancing.renew_session(group, member, now)
         if rebalances:
             rebalancing.prepare(group, draft.out, now, now_ms)
         return True

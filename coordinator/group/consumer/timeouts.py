@@ -47,16 +47,16 @@ class Timeouts:
         if progress.state is MemberState.UNREVOKED_PARTITIONS:
             self.expect(group_id, member_id, Wait.REVOKE, deadline)
         else:
-            self.met(group_id, member_id, Wait.REVOKE)
+            self.cancel(group_id, member_id, Wait.REVOKE)
 
-    def met(self, group_id: str, member_id: str, wait: Wait) -> None:
+    def cancel(self, group_id: str, member_id: str, wait: Wait) -> None:
         """Cancel a deadline that the member has met."""
         self.timers.drop(Due(group_id, member_id, wait))
 
     def forget(self, group_id: str, member_id: str) -> None:
         """Cancel all deadlines of a removed member."""
         for wait in Wait:
-            self.met(group_id, member_id, wait)
+            self.cancel(group_id, member_id, wait)
 
     def due(self, now: float) -> Iterator[Due]:
         """Take the expired deadlines."""

@@ -177,14 +177,14 @@ class Host(Generic[S]):
             except KafkaError as error:
                 refused = KafkaError(as_coordinator(error.code), error.message)
                 resolve(future, refused)
-                for answer in decision.answers:
+                for answer in decision.deferred_replies:
                     self._answer(DeferredReply(answer.ticket, refused))
                 return
         if isinstance(decision.reply, Ticket):
             self._tickets[decision.reply] = future
         else:
             self._release(future, decision.reply)
-        for answer in decision.answers:
+        for answer in decision.deferred_replies:
             self._answer(answer)
         if decision.producer is not None:
             self.flush()

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from coordinator.transaction.commands import Decided
-from coordinator.transaction.marker_queue import LeaderOf, Marker, MarkerQueue, Missing, Parcel
+from coordinator.transaction.marker_queue import LeaderOf, Marker, MarkerEntry, MarkerQueue, Missing
 from kafkawire.errors import ErrorCode, KafkaError
 
 RETRY_PAUSE: Final = 0.05
@@ -64,9 +64,9 @@ class MarkerSender:
                 while True:
                     await self._wake.wait()
                     self._wake.clear()
-                    for broker, parcels in self._queue.take(self._leader_of, self._may_send):
+                    for broker, entries in self._queue.take(self._leader_of, self._may_send):
                         self._calls[broker] += 1
-                        group.create_task(self._call(broker, parcels))
+                        group.create_task(self._call(broker, entries))
                     if not self._searching and (missing := self._queue.unknown()):
                         self._searching = True
                         group.create_task(self._search(missing))
@@ -80,15 +80,15 @@ class MarkerSender:
     def _may_send(self, broker: int) -> bool:
         return self._calls[broker] < MAX_CALLS
 
-    async def _call(self, broker: int, parcels: list[Parcel]) -> None:
+    async def _call(self, broker: int, entries: list[MarkerEntry]) -> None:
         try:
-            answers = await self._send(broker, [parcel.marker for parcel in parcels])
+            answers = await self._send(broker, [entry.marker for entry in entries])
         except KafkaError:
-            for parcel in parcels:
-                self._queue.lost(parcel)
+            for entry in entries:
+                self._queue.lost(entry)
         else:
-            for parcel, codes in zip(parcels, answers, strict=True):
-                self._queue.answered(parcel, codes)
+            for entry, codes in zip(entries, answers, strict=True):
+                self._queue.on_reply(entry, codes)
         finally:
             was_full = self._calls[broker] == MAX_CALLS
             self._calls[broker] -= 1
@@ -113,7 +113,7 @@ class MarkerSender:
             self._look_again()
 
     def _report(self) -> None:
-        for delivery in self._queue.take_told():
+        for delivery in self._queue.take_acknowledged():
             self._on_told(delivery.index, delivery.decided)
 
     def _look_again(self) -> None:

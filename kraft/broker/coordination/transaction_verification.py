@@ -168,7 +168,7 @@ class TransactionVerification:
     @staticmethod
     def _ask_for(partition: LocalReplica, producer: TransactionOwner, sequence: int) -> Question:
         verifications = partition.log.producers.verifications
-        verification = verifications.ask(producer.producer_id, producer.producer_epoch, sequence)
+        verification = verifications.start(producer.producer_id, producer.producer_epoch, sequence)
         return Question(partition, producer, sequence, verification)
 
     # -- whether ----------------------------------------------------------------------------------
@@ -255,4 +255,4 @@ class TransactionVerification:
     def settle(questions: Sequence[Question]) -> None:
         """Release the verifications after the append or its failure."""
         for question in questions:
-            question.partition.log.producers.verifications.take_back(question.producer.producer_id)
+            question.partition.log.producers.verifications.revoke(question.producer.producer_id)

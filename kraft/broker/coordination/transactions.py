@@ -24,7 +24,7 @@ from coordinator.transaction.commands import (
     InitProducer,
     Listed,
     ListFilter,
-    SpareWanted,
+    ProducerIdNeeded,
     TransactionSettings,
     VerifyPartitions,
 )
@@ -100,7 +100,7 @@ class TransactionCoordinator:
         """
         index = self.partition_for(command.transactional_id)
         reply = await self._begin(index, command)
-        if isinstance(reply, SpareWanted):
+        if isinstance(reply, ProducerIdNeeded):
             spare = await self._spare()
             reply = await self._begin(
                 index, InitProducer(command.transactional_id, command.timeout_ms, command.expected, spare)
@@ -119,7 +119,7 @@ class TransactionCoordinator:
 
     def _begin(
         self, index: int, command: InitProducer
-    ) -> asyncio.Future[TransactionOwner | Decided | SpareWanted]:
+    ) -> asyncio.Future[TransactionOwner | Decided | ProducerIdNeeded]:
         future = self.runtime.submit(index, lambda shard, _, now_ms: shard.init_producer(command, now_ms))
         return self._delivering(index, future)
 
@@ -161,14 +161,14 @@ class TransactionCoordinator:
         """
         index = self.partition_for(command.transactional_id)
         reply = await self._end(index, command)
-        if isinstance(reply, SpareWanted):
+        if isinstance(reply, ProducerIdNeeded):
             reply = await self._end(index, replace(command, spare_producer_id=await self._spare()))
         assert isinstance(reply, Decided | TransactionOwner), "a spare producer id was supplied"
         return reply.successor if isinstance(reply, Decided) else reply
 
     def _end(
         self, index: int, command: EndTransaction
-    ) -> asyncio.Future[Decided | TransactionOwner | SpareWanted]:
+    ) -> asyncio.Future[Decided | TransactionOwner | ProducerIdNeeded]:
         future = self.runtime.submit(index, lambda shard, _, now_ms: shard.end(command, now_ms))
         return self._delivering(index, future)
 

@@ -112,12 +112,12 @@ class LogCleaner:
             ):
                 continue
             try:
-                dirt = partition.log.compaction.dirt(_stable_end(partition), now_ms)
+                cleanable = partition.log.compaction.cleanable(_stable_end(partition), now_ms)
             except KafkaError as error:
                 self._give_up(partition, error)
                 continue
-            if dirt.ratio > most and dirt.is_due(partition.log.config):
-                dirtiest, most = partition, dirt.ratio
+            if cleanable.ratio > most and cleanable.is_due(partition.log.config):
+                dirtiest, most = partition, cleanable.ratio
         return dirtiest
 
     def _is_wanted(self, partition: LocalReplica) -> bool:
@@ -127,7 +127,7 @@ class LogCleaner:
 
     def _give_up(self, partition: LocalReplica, error: KafkaError) -> None:
         self._uncleanable.add(partition.key)
-        partition.log.integrity.doubt_all()  # the next verification locates the damage
+        partition.log.integrity.mark_all_unverified()  # the next verification locates the damage
         self._events.error("log.uncleanable", **_name(partition), failure=error)
 
     async def _clean(self, partition: LocalReplica) -> bool:

@@ -107,13 +107,13 @@ class LogScrubber:
                 await self._mend(partition)
                 return True
         for partition in suspects:
-            if partition.log.integrity.is_doubted and partition.log.failed is None:
-                await self._spread(partition, partition.log.integrity.look(_CHUNK))
+            if partition.log.integrity.needs_scrub and partition.log.failed is None:
+                await self._spread(partition, partition.log.integrity.scrub(_CHUNK))
                 return True
         if now >= self._look_at_all:
             self._look_at_all = now + self._settings.interval
             for partition in self._replicas:
-                partition.log.integrity.doubt_all()
+                partition.log.integrity.mark_all_unverified()
         return False
 
     async def _suspects(self) -> list[LocalReplica]:
@@ -124,7 +124,7 @@ class LogScrubber:
             log = partition.log
             if log.integrity.damaged:
                 damaged.append(partition)
-            elif not doubted and log.integrity.is_doubted and log.failed is None:
+            elif not doubted and log.integrity.needs_scrub and log.failed is None:
                 doubted.append(partition)
             if number % _LOOKS_AT_ONCE == 0:
                 await asyncio.sleep(0)

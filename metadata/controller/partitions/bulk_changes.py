@@ -19,11 +19,11 @@ from metadata.partition_records import NO_TOPIC, SameChange, SharedChanges
 from metadata.records import MetadataRecord
 
 EFFORT_PER_STEP: Final = 2500
-"""The budget of one step, about 10 ms. A repeated partition state costs 1, a new state UNLIKE."""
-UNLIKE: Final = 20
-ANOTHER_TOPIC: Final = 4
+"""The budget of one step, about 10 ms. A repeated partition state costs 1, a new state NEW_STATE_COST."""
+NEW_STATE_COST: Final = 20
+TOPIC_COST: Final = 4
 """The cost of replacing a topic's image."""
-AT_ONCE: Final = EFFORT_PER_STEP // (1 + UNLIKE + ANOTHER_TOPIC)
+AT_ONCE: Final = EFFORT_PER_STEP // (1 + NEW_STATE_COST + TOPIC_COST)
 """Up to this many partitions are changed without steps, whatever their states."""
 
 SEARCHED_PER_STEP: Final = 10_000
@@ -56,7 +56,7 @@ class BulkChanges:
         self.effort += 1
         if topic.name not in self._topics:
             self._topics.add(topic.name)
-            self.effort += ANOTHER_TOPIC
+            self.effort += TOPIC_COST
         identity = id(partition), id(rules)
         try:
             same = self._seen[identity]
@@ -81,14 +81,14 @@ class BulkChanges:
             id(rules),
         )
         if state not in self._known:
-            self.effort += UNLIKE
+            self.effort += NEW_STATE_COST
             change = self._make(partition, rules)
             record = change_partition(NO_TOPIC, 0, partition, change, rules, self._brokers)
             self._known[state] = None if record is None else self._shared.of(record)
         return self._known[state]
 
     @property
-    def is_enough(self) -> bool:
+    def is_full(self) -> bool:
         """Whether a step is full."""
         return self.effort >= EFFORT_PER_STEP
 
@@ -97,14 +97,14 @@ class BulkChanges:
         return self._shared.records()
 
 
-PartitionPlaces = list[tuple[int, str]]
+SelectedPartitions = list[tuple[int, str]]
 """Partitions, each by its number and the name of its topic."""
 
 Pick = Callable[[Sequence[PartitionImage]], list[int]]
 """Selects partitions by position. Runs over the whole cluster, so keep it to one comprehension."""
 
 
-def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> PartitionPlaces:
+def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> SelectedPartitions:
     """The selected partitions of the topics `among`, by default of all topics.
 
     Every topic's first partitions precede a large topic's last partitions, so that large topics do not delay
@@ -125,9 +125,9 @@ def find(view: View, pick: Pick, among: Iterable[TopicImage] | None = None) -> P
 
 def find_in_steps(
     view: View, pick: Pick
-) -> Generator[Sequence[MetadataRecord], View, tuple[View, PartitionPlaces]]:
+) -> Generator[Sequence[MetadataRecord], View, tuple[View, SelectedPartitions]]:
     """Like `find`, in steps. Returns the latest view, and the partitions selected in the first view."""
-    found: PartitionPlaces = []
+    found: SelectedPartitions = []
     topics: list[TopicImage] = []
     size = 0
     latest = view
@@ -143,23 +143,23 @@ def find_in_steps(
 
 def change_in_steps(
     view: View,
-    places: PartitionPlaces,
+    selected: SelectedPartitions,
     pick: Pick,
     begin: Callable[[View], BulkChanges],
 ) -> Generator[Sequence[MetadataRecord], View, View]:
     """Change the partitions that still match in their step, and return the resulting view."""
-    if not places:
+    if not selected:
         return view
     view = yield ()  # the search may have used up a step
     changes = begin(view)
-    for number, name in places:
+    for number, name in selected:
         topic = view.image.topics.get(name)
         partition = None if topic is None else topic.partition(number)
         if topic is None or partition is None or not pick((partition,)):
             changes.effort += 1
         else:
             changes.change(topic, number)
-        if changes.is_enough:
+        if changes.is_full:
             view = yield changes.records()
             changes = begin(view)
     if changes.changed:

@@ -38,7 +38,7 @@ def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterP
             results.append(AlterPartitionResult(item.topic_id, item.partition, unknown))
             continue
         before = changed.get((item.topic_id, item.partition), before)
-        error, record = _judge(view, command.broker_id, topic.name, before, item)
+        error, record = _decide_proposal(view, command.broker_id, topic.name, before, item)
         after = before
         if record is not None:
             records.append(record)
@@ -51,7 +51,7 @@ def alter_partition(view: View, command: AlterPartition) -> DecisionSteps[AlterP
     return Decision(gathered(records), AlterPartitionReply(tuple(results)))
 
 
-def _judge(
+def _decide_proposal(
     view: View, broker_id: int, topic: str, partition: PartitionImage, item: AlterPartitionItem
 ) -> tuple[ErrorCode, PartitionChangeRecord | None]:
     """Return the error, or NONE and the change record if anything changes."""

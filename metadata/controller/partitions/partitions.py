@@ -48,10 +48,10 @@ def withdraw(
     The view must mark the brokers as leaving, or a leader could add them back to its ISR.
     """
     held = _held_by(view, leaving, lost=lost)
-    view, places = yield from find_in_steps(view, held)
-    if len(places) <= AT_ONCE:
+    view, selected = yield from find_in_steps(view, held)
+    if len(selected) <= AT_ONCE:
         return view
-    return (yield from change_in_steps(view, places, held, lambda now: _removal(now, leaving, lost=lost)))
+    return (yield from change_in_steps(view, selected, held, lambda now: _removal(now, leaving, lost=lost)))
 
 
 def _held_by(view: View, brokers: frozenset[int], *, lost: bool) -> Pick:
@@ -80,14 +80,14 @@ def _removal(view: View, leaving: frozenset[int], *, lost: bool) -> BulkChanges:
     return BulkChanges(view, make, lambda broker_id: broker_id not in leaving and view.is_active(broker_id))
 
 
-def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
+def on_broker_unfenced(view: View, broker_id: int) -> list[MetadataRecord]:
     """Elect leaders for leaderless partitions after a broker became active.
 
     Does one step; `elect_for_leaderless` handles the remaining partitions.
     """
     changes = elections(view, lambda other: other == broker_id or view.is_active(other))
     for number, name in find(view, _leaderless):
-        if changes.is_enough:
+        if changes.is_full:
             break
         changes.change(view.image.topics.by_name[name], number)
     return changes.records()
@@ -95,8 +95,8 @@ def welcome_broker(view: View, broker_id: int) -> list[MetadataRecord]:
 
 def elect_for_leaderless(view: View) -> Generator[Sequence[MetadataRecord], View, View]:
     """Elect leaders for all leaderless partitions where possible, in steps."""
-    places = find(view, _leaderless)
-    return (yield from change_in_steps(view, places, _leaderless, elections))
+    selected = find(view, _leaderless)
+    return (yield from change_in_steps(view, selected, _leaderless, elections))
 
 
 def has_many_leaderless(view: View) -> bool:
@@ -140,7 +140,7 @@ def balance_leaders(view: View) -> tuple[list[MetadataRecord], bool]:
         view, lambda partition, _: Change(partition.isr, Election.PREFERRED), view.is_active
     )
     for number, name in find(view, misplaced):
-        if changes.is_enough or changes.changed == MAX_ELECTIONS_PER_BALANCE:
+        if changes.is_full or changes.changed == MAX_ELECTIONS_PER_BALANCE:
             return changes.records(), True
         changes.change(view.image.topics.by_name[name], number)
     return changes.records(), False

@@ -11,7 +11,7 @@ from metadata.controller.commands.partition_commands import (
     Reassignment,
     ReassignmentResult,
 )
-from metadata.controller.decision import Decision, DecisionSteps, View, brief, step_is_full
+from metadata.controller.decision import Decision, DecisionSteps, View, shorten_message, step_is_full
 from metadata.controller.partitions.election import Change, Election, change_partition
 from metadata.controller.partitions.former_isr import brokers_of, with_copies
 from metadata.controller.partitions.replica_moves import ReplicaSets, assignment_of, towards
@@ -41,7 +41,7 @@ def alter_reassignments(
             record = _alter(view, entry, wanted.replicas, command.allow_replication_factor_change)
         except KafkaError as error:
             results.append(
-                ReassignmentResult(wanted.topic, wanted.partition, error.code, brief(error) or None)
+                ReassignmentResult(wanted.topic, wanted.partition, error.code, shorten_message(error) or None)
             )
             continue
         if record is not None:

@@ -45,9 +45,9 @@ def keep_surviving_logs(
     if not survivors:
         return view
     view = yield remove_brokers(view, frozenset({previous.broker_id}), lost=True)
-    places = find(view, lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr])
+    selected = find(view, lambda partitions: [at for at, each in enumerate(partitions) if each.former_isr])
     records: list[PartitionChangeRecord] = []
-    for done, (number, name) in enumerate(places):
+    for done, (number, name) in enumerate(selected):
         if step_is_full(done):
             view = yield gathered(records)
             records.clear()

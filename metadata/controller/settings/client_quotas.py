@@ -13,7 +13,7 @@ from metadata.controller.commands.client_commands import (
     QuotaAlteration,
     QuotaResult,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief
+from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, shorten_message
 from metadata.image import MetadataImage, quota_entity
 from metadata.records import ClientQuotaRecord, QuotaEntityPart
 
@@ -45,7 +45,7 @@ def alter_quotas(view: View, command: AlterClientQuotas) -> DecisionSteps[AlterC
         try:
             records += _alter(view.image, entity, entry, repeated=entity in seen)
         except KafkaError as error:
-            results.append(QuotaResult(entry.entity, error.code, brief(error)))
+            results.append(QuotaResult(entry.entity, error.code, shorten_message(error)))
         else:
             results.append(QuotaResult(entry.entity))
         seen.add(entity)

@@ -36,7 +36,14 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
 )
-from metadata.controller.decision import ITEMS_PER_STEP, Decision, DecisionSteps, View, brief, config_items
+from metadata.controller.decision import (
+    ITEMS_PER_STEP,
+    Decision,
+    DecisionSteps,
+    View,
+    config_items,
+    shorten_message,
+)
 from metadata.controller.partitions.bulk_changes import AT_ONCE
 from metadata.controller.partitions.partitions import elect_for_leaderless
 from metadata.controller.settings.min_isr import MIN_ISR, clear_elrs_ahead, outdated_elrs, with_cleared_elrs
@@ -108,7 +115,9 @@ def alter_configs(
             items += len(outdated)
             may_elect |= any(record.name == _UNCLEAN_ELECTION for record in records)
         except KafkaError as error:
-            results.append(AlterConfigsResult(resource.type, resource.name, error.code, brief(error)))
+            results.append(
+                AlterConfigsResult(resource.type, resource.name, error.code, shorten_message(error))
+            )
         else:
             results.append(AlterConfigsResult(resource.type, resource.name))
     reply = IncrementalAlterConfigsReply(tuple(results))

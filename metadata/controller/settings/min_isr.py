@@ -10,7 +10,7 @@ from collections.abc import Generator, Sequence
 from typing import Final
 
 from metadata.controller.decision import View
-from metadata.controller.partitions.bulk_changes import PartitionPlaces, change_in_steps, find
+from metadata.controller.partitions.bulk_changes import SelectedPartitions, change_in_steps, find
 from metadata.controller.partitions.partitions import elections
 from metadata.image import PartitionImage
 from metadata.records import CLUSTER_DEFAULT, ConfigRecord, ConfigResourceType, MetadataRecord
@@ -19,16 +19,16 @@ from metadata.replay import replay
 MIN_ISR: Final = "min.insync.replicas"
 
 
-def outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> PartitionPlaces:
+def outdated_elrs(view: View, configs: Sequence[ConfigRecord]) -> SelectedPartitions:
     """The partitions that have an ELR, and enough in-sync replicas once `configs` apply."""
-    places = []
+    selected = []
     for record in configs:
         if record.name == MIN_ISR:
-            places += _outdated_by(view, record)
-    return places
+            selected += _outdated_by(view, record)
+    return selected
 
 
-def _outdated_by(view: View, record: ConfigRecord) -> PartitionPlaces:
+def _outdated_by(view: View, record: ConfigRecord) -> SelectedPartitions:
     by_name = view.image.topics.by_name
     if record.resource_type is ConfigResourceType.TOPIC:
         topics = [by_name[record.resource_name]]
@@ -53,11 +53,11 @@ def _outdated_by(view: View, record: ConfigRecord) -> PartitionPlaces:
 
 
 def clear_elrs_ahead(
-    view: View, configs: Sequence[ConfigRecord], places: PartitionPlaces
+    view: View, configs: Sequence[ConfigRecord], selected: SelectedPartitions
 ) -> Generator[Sequence[MetadataRecord], View, View]:
     """Clear the `outdated_elrs` in steps, before `configs` are written."""
     return (
-        yield from change_in_steps(view, places, _led_with_elr, lambda now: elections(_after(now, configs)))
+        yield from change_in_steps(view, selected, _led_with_elr, lambda now: elections(_after(now, configs)))
     )
 
 

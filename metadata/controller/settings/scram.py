@@ -19,8 +19,8 @@ from metadata.controller.decision import Decision, DecisionSteps, View, step_is_
 from metadata.image import MetadataImage, ScramKey
 from metadata.records import RemoveUserScramCredentialRecord, ScramMechanism, UserScramCredentialRecord
 
-LEAST_ITERATIONS: Final = 4096
-MOST_ITERATIONS: Final = 16384
+MIN_ITERATIONS: Final = 4096
+MAX_ITERATIONS: Final = 16384
 
 _HASHES: Final = {ScramMechanism.SHA_256: "sha256", ScramMechanism.SHA_512: "sha512"}
 
@@ -64,9 +64,9 @@ def _record(
                 ErrorCode.RESOURCE_NOT_FOUND, "Attempt to delete a user credential that does not exist"
             )
         return RemoveUserScramCredentialRecord(change.user, mechanism)
-    if change.iterations < LEAST_ITERATIONS:
+    if change.iterations < MIN_ITERATIONS:
         raise KafkaError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "Too few iterations")
-    if change.iterations > MOST_ITERATIONS:
+    if change.iterations > MAX_ITERATIONS:
         raise KafkaError(ErrorCode.UNACCEPTABLE_CREDENTIAL, "Too many iterations")
     algorithm, password = _HASHES[mechanism], change.salted_password
     client_key = hmac.digest(password, b"Client Key", algorithm)

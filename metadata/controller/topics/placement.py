@@ -23,9 +23,9 @@ from metadata.image import BrokerImage
 
 ReplicaIds = tuple[int, ...]
 
-_ROUND: Final = 1000
+_MAX_ROUND_PARTITIONS: Final = 1000
 """Limit of the partitions in one placement round, unless there are more brokers."""
-_ROUNDS: Final = 20
+_MAX_BALANCING_ITERATIONS: Final = 20
 """Limit of the leader balancing passes. A few suffice in practice."""
 
 
@@ -47,14 +47,18 @@ def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> Non
 
 
 def place(
-    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
+    brokers: Sequence[BrokerImage],
+    count: int,
+    factor: int,
+    rotation: int,
+    existing: Iterable[ReplicaIds] = (),
 ) -> list[ReplicaIds]:
     """Replicas for `count` partitions, preferred leader first.
 
-    `turn` breaks ties. `existing` holds the topic's current partitions. Raises like
+    `rotation` breaks ties. `existing` holds the topic's current partitions. Raises like
     `check_replication_factor`.
     """
-    steps = place_in_steps(brokers, count, factor, turn, existing)
+    steps = place_in_steps(brokers, count, factor, rotation, existing)
     while True:
         try:
             next(steps)
@@ -63,11 +67,15 @@ def place(
 
 
 def place_in_steps(
-    brokers: Sequence[BrokerImage], count: int, factor: int, turn: int, existing: Iterable[ReplicaIds] = ()
+    brokers: Sequence[BrokerImage],
+    count: int,
+    factor: int,
+    rotation: int,
+    existing: Iterable[ReplicaIds] = (),
 ) -> Generator[int, None, list[ReplicaIds]]:
     """Like `place`, which is slow with many brokers. Regularly yields estimated microseconds of work."""
     check_replication_factor(brokers, factor)
-    placement = _Placement(brokers, factor, turn)
+    placement = _Placement(brokers, factor, rotation)
     for replicas, times in Counter(existing).items():
         placement.count(replicas, times)
         yield 5
@@ -99,21 +107,21 @@ def _is_even(block: Sequence[ReplicaIds], brokers: int) -> bool:
 class _Placement:
     """Counters of the partitions placed so far."""
 
-    def __init__(self, brokers: Sequence[BrokerImage], factor: int, turn: int) -> None:
+    def __init__(self, brokers: Sequence[BrokerImage], factor: int, rotation: int) -> None:
         active = [broker for broker in brokers if broker.active]
         pool = active if len(active) >= factor else list(brokers)
         self._racks = {broker.broker_id: broker.rack for broker in pool}
-        self._resting = {broker.broker_id for broker in pool if not broker.active}
+        self._inactive = {broker.broker_id for broker in pool if not broker.active}
         self._order = sorted(self._racks)
         self._factor = factor
-        self._turn = turn
+        self._rotation = rotation
         self._held: Counter[int] = Counter()
         self._led: Counter[int] = Counter()
         self._together: Counter[tuple[int, int]] = Counter()
         self._next: Counter[tuple[int, ...]] = Counter()
         self.size = len(self._order)
         """The number of participating brokers."""
-        self.round = self.size * max(2, min(2 * (self.size - 1), _ROUND // self.size))
+        self.round = self.size * max(2, min(2 * (self.size - 1), _MAX_ROUND_PARTITIONS // self.size))
         """The number of partitions that are placed individually: a multiple of the broker count.
 
         If the limit allows, each pair of leader and follower occurs twice.
@@ -130,8 +138,8 @@ class _Placement:
 
     def next(self) -> ReplicaIds:
         """The replicas of the next partition."""
-        first = self._turn % len(self._order)
-        self._turn += 1
+        first = self._rotation % len(self._order)
+        self._rotation += 1
         by_turn = self._order[first:] + self._order[:first]
         chosen: list[int] = []
         while len(chosen) < self._factor:
@@ -142,7 +150,7 @@ class _Placement:
 
     def even_out(self, placed: list[ReplicaIds]) -> None:
         """Swap leaders within partitions if greedy placement gave a broker two leaderships too many."""
-        for _ in range(_ROUNDS):
+        for _ in range(_MAX_BALANCING_ITERATIONS):
             changed = False
             for number, replicas in enumerate(placed):
                 better = self._in_order(replicas)
@@ -155,10 +163,10 @@ class _Placement:
 
     def _in_order(self, chosen: Sequence[int]) -> ReplicaIds:
         """A partition's brokers, in order of leader preference."""
-        leader = min(chosen, key=lambda broker: (broker in self._resting, self._led[broker]))
+        leader = min(chosen, key=lambda broker: (broker in self._inactive, self._led[broker]))
         followers = sorted(
             (broker for broker in chosen if broker != leader),
-            key=lambda broker: (broker in self._resting, self._next[leader, broker]),
+            key=lambda broker: (broker in self._inactive, self._next[leader, broker]),
         )
         return (leader, *followers)
 
@@ -168,7 +176,7 @@ class _Placement:
         def cost(broker: int) -> tuple[bool, int, int, int, int]:
             rack = self._racks[broker]
             return (
-                broker in self._resting,
+                broker in self._inactive,
                 0 if rack is None else used.count(rack),
                 self._held[broker],
                 self._led[broker],

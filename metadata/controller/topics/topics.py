@@ -31,14 +31,14 @@ from metadata.controller.decision import (
     DecisionSteps,
     RandomSource,
     View,
-    brief,
     config_items,
+    shorten_message,
     step_is_full,
 )
 from metadata.controller.topics.additions import Additions
 from metadata.controller.topics.assignment import check_replicas, numbered
 from metadata.controller.topics.placement import ReplicaIds
-from metadata.controller.topics.places import Places
+from metadata.controller.topics.placer import Placer
 from metadata.controller.topics.topic_names import TakenNames, check_name, check_not_internal
 from metadata.image import MetadataImage, TopicImage
 from metadata.records import (
@@ -58,15 +58,15 @@ class Topics:
 
     def __init__(self, random: RandomSource) -> None:
         self._random = random
-        self._places = Places(random.getrandbits(16))
+        self._placer = Placer(random.getrandbits(16))
 
     def create(self, view: View, command: CreateTopics) -> DecisionSteps[CreateTopicsReply]:
         """Create each valid topic. Raises KafkaError(POLICY_VIOLATION) for too many partitions."""
         _check_batch(len(topic.assignments) or max(1, _size(view, topic)[0]) for topic in command.topics)
         repeated = _repeated(topic.name for topic in command.topics)
         sizes = {topic.name: _size(view, topic) for topic in command.topics if _is_placed_here(topic)}
-        view, places = yield from self._places.find(view, list(sizes.values()))
-        placed = dict(zip(sizes, places, strict=True))
+        view, placements = yield from self._placer.find(view, list(sizes.values()))
+        placed = dict(zip(sizes, placements, strict=True))
         if len(command.topics) > ITEMS_PER_STEP:
             view = yield ()  # validation and placement used up a step
         taken = TakenNames(view.image.topics.by_name)
@@ -88,7 +88,7 @@ class Topics:
                 replicas = self._replicas(view, topic, placed.get(topic.name, []))
                 result = self._create(topic, replicas, added, configs)
             except KafkaError as error:
-                results.append(CreateTopicResult(topic.name, error.code, brief(error)))
+                results.append(CreateTopicResult(topic.name, error.code, shorten_message(error)))
                 continue
             taken.add(topic.name)
             results.append(result)
@@ -108,7 +108,7 @@ class Topics:
             if present is not None and topic.assignments is None and topic.count > len(present.partitions):
                 size = topic.count - len(present.partitions), present.replication_factor
                 existing = [partition.replicas for partition in present.partitions]
-                _, (placed[topic.name],) = yield from self._places.find(view, [size], existing)
+                _, (placed[topic.name],) = yield from self._placer.find(view, [size], existing)
                 view = yield ()
         added = Additions(view)
         results = []
@@ -120,7 +120,7 @@ class Topics:
                 _check_unique(topic.name, repeated)
                 self._grow(view, topic, placed.get(topic.name, []), added)
             except KafkaError as error:
-                results.append(CreatePartitionsResult(topic.name, error.code, brief(error)))
+                results.append(CreatePartitionsResult(topic.name, error.code, shorten_message(error)))
             else:
                 results.append(CreatePartitionsResult(topic.name))
         decided = () if command.validate_only else added.records()
@@ -174,7 +174,7 @@ class Topics:
         active = {broker.broker_id for broker in view.brokers() if broker.active}
         if placed and not any(active.isdisjoint(replicas) for replicas in {*placed}):
             return placed
-        return self._places.at_once(view, count, factor)
+        return self._placer.at_once(view, count, factor)
 
     def _grow(self, view: View, topic: NewPartitions, placed: list[ReplicaIds], added: Additions) -> None:
         present = _check_growth(view, topic)

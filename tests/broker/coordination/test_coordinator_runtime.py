@@ -308,7 +308,7 @@ async def test_a_load_waits_until_what_is_damaged_is_mended(scene: Scene) -> Non
     (name,) = [name for name in scene.replica.storage.list(log.directory) if name.endswith(".log")]
     path = f"{log.directory}/{name}"
     scene.replica.storage.flip_bit(path, 8 * 70)
-    log.integrity.doubt_all()
+    log.integrity.mark_all_unverified()
     scene.lead()
     async with running(scene.runtime.run()):
         while not log.integrity.damaged:

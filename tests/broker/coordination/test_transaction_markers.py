@@ -53,8 +53,8 @@ def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders
     queue.add(INDEX, decided(A, B, C))
     queue.add(INDEX, decided(A, producer=10))
     calls = dict(queue.take(leaders, always))
-    assert [parcel.marker.partitions for parcel in calls[1]] == [(A, C), (A,)]
-    assert [parcel.marker for parcel in calls[2]] == [
+    assert [entry.marker.partitions for entry in calls[1]] == [(A, C), (A,)]
+    assert [entry.marker for entry in calls[2]] == [
         Marker(TransactionOwner(9, 0), ControlType.COMMIT, 1, (B,))
     ]
     assert queue.take(leaders, always) == []
@@ -63,17 +63,17 @@ def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders
 def test_a_transaction_is_told_when_its_last_partition_is(queue: MarkerQueue, leaders: Map) -> None:
     queue.add(INDEX, decided(A, B))
     (_, (first,)), (_, (second,)) = queue.take(leaders, always)
-    queue.answered(first, [ErrorCode.NONE])
-    assert queue.take_told() == []
-    queue.answered(second, [ErrorCode.NONE])
-    (told,) = queue.take_told()
+    queue.on_reply(first, [ErrorCode.NONE])
+    assert queue.take_acknowledged() == []
+    queue.on_reply(second, [ErrorCode.NONE])
+    (told,) = queue.take_acknowledged()
     assert (told.index, told.decided) == (INDEX, decided(A, B))
     assert len(queue) == 0
 
 
 def test_a_transaction_without_partitions_is_told_at_once(queue: MarkerQueue) -> None:
     queue.add(INDEX, decided())
-    assert [each.decided for each in queue.take_told()] == [decided()]
+    assert [each.decided for each in queue.take_acknowledged()] == [decided()]
 
 
 def test_what_is_under_way_is_not_begun_again(queue: MarkerQueue, leaders: Map) -> None:
@@ -99,30 +99,30 @@ def test_a_partition_that_moved_is_told_at_its_new_leader(
     queue: MarkerQueue, leaders: Map, code: ErrorCode
 ) -> None:
     queue.add(INDEX, decided(A, C))
-    ((_, (parcel,)),) = queue.take(leaders, always)
-    queue.answered(parcel, [code, ErrorCode.NONE])
+    ((_, (entry,)),) = queue.take(leaders, always)
+    queue.on_reply(entry, [code, ErrorCode.NONE])
     leaders.leaders[A] = 3
     ((broker, (again,)),) = queue.take(leaders, always)
     assert (broker, again.marker.partitions) == (3, (A,))
-    queue.answered(again, [ErrorCode.NONE])
-    assert len(queue.take_told()) == 1
+    queue.on_reply(again, [ErrorCode.NONE])
+    assert len(queue.take_acknowledged()) == 1
 
 
 def test_a_call_without_an_answer_is_made_again(queue: MarkerQueue, leaders: Map) -> None:
     queue.add(INDEX, decided(A))
-    ((_, (parcel,)),) = queue.take(leaders, always)
-    queue.lost(parcel)
+    ((_, (entry,)),) = queue.take(leaders, always)
+    queue.lost(entry)
     assert len(queue.take(leaders, always)) == 1
 
 
 def test_a_topic_that_is_gone_needs_no_marker(queue: MarkerQueue, leaders: Map) -> None:
     queue.add(INDEX, decided(A, B))
     del leaders.leaders[B]
-    ((_, (parcel,)),) = queue.take(leaders, always)
-    queue.answered(parcel, [ErrorCode.NONE])
-    assert queue.take_told() == [], "it may be too new for these metadata"
+    ((_, (entry,)),) = queue.take(leaders, always)
+    queue.on_reply(entry, [ErrorCode.NONE])
+    assert queue.take_acknowledged() == [], "it may be too new for these metadata"
     queue.deleted(queue.unknown(), leaders)
-    assert len(queue.take_told()) == 1
+    assert len(queue.take_acknowledged()) == 1
 
 
 def test_a_topic_that_newer_metadata_have_gets_its_marker(queue: MarkerQueue, leaders: Map) -> None:
@@ -132,9 +132,9 @@ def test_a_topic_that_newer_metadata_have_gets_its_marker(queue: MarkerQueue, le
     missing = queue.unknown()
     leaders.leaders[A] = 2
     queue.deleted(missing, leaders)
-    assert queue.take_told() == []
-    ((broker, (parcel,)),) = queue.take(leaders, always)
-    assert (broker, parcel.marker.partitions) == (2, (A,))
+    assert queue.take_acknowledged() == []
+    ((broker, (entry,)),) = queue.take(leaders, always)
+    assert (broker, entry.marker.partitions) == (2, (A,))
 
 
 def test_a_partition_without_a_leader_waits_for_one(queue: MarkerQueue, leaders: Map) -> None:
@@ -149,10 +149,10 @@ def test_a_partition_without_a_leader_waits_for_one(queue: MarkerQueue, leaders:
 def test_a_coordinator_that_was_deposed_stops(queue: MarkerQueue, leaders: Map) -> None:
     queue.add(INDEX, decided(A, B))
     (_, (first,)), (_, (second,)) = queue.take(leaders, always)
-    queue.answered(first, [ErrorCode.TRANSACTION_COORDINATOR_FENCED])
+    queue.on_reply(first, [ErrorCode.TRANSACTION_COORDINATOR_FENCED])
     queue.lost(second)
     assert not queue.waiting
-    assert queue.take_told() == []
+    assert queue.take_acknowledged() == []
     assert len(queue) == 0
 
 
@@ -160,18 +160,18 @@ def test_a_partition_where_a_later_epoch_wrote_is_through_with_this_one(
     queue: MarkerQueue, leaders: Map
 ) -> None:
     queue.add(INDEX, decided(A))
-    ((_, (parcel,)),) = queue.take(leaders, always)
-    queue.answered(parcel, [ErrorCode.INVALID_PRODUCER_EPOCH])
-    assert len(queue.take_told()) == 1
+    ((_, (entry,)),) = queue.take(leaders, always)
+    queue.on_reply(entry, [ErrorCode.INVALID_PRODUCER_EPOCH])
+    assert len(queue.take_acknowledged()) == 1
 
 
 def test_what_another_broker_coordinates_now_is_forgotten(queue: MarkerQueue, leaders: Map) -> None:
     queue.add(INDEX, decided(A))
     queue.add(5, decided(B))
-    ((_, (parcel,)), _) = queue.take(leaders, always)
+    ((_, (entry,)), _) = queue.take(leaders, always)
     queue.forget(INDEX)
-    queue.answered(parcel, [ErrorCode.NONE])
-    assert queue.take_told() == []
+    queue.on_reply(entry, [ErrorCode.NONE])
+    assert queue.take_acknowledged() == []
     assert len(queue) == 1
 
 
@@ -180,21 +180,21 @@ def test_a_late_answer_is_not_that_of_the_next_attempt(queue: MarkerQueue, leade
     (_, (old,)), _ = queue.take(leaders, always)
     queue.forget(INDEX)
     queue.add(INDEX, decided(A, B))
-    queue.answered(old, [ErrorCode.NOT_LEADER_OR_FOLLOWER])
+    queue.on_reply(old, [ErrorCode.NOT_LEADER_OR_FOLLOWER])
     (_, (new,)), (_, (other,)) = queue.take(leaders, always)
-    queue.answered(other, [ErrorCode.NONE])
-    queue.answered(old, [ErrorCode.NONE])
-    assert queue.take_told() == []
-    queue.answered(new, [ErrorCode.NONE])
-    assert len(queue.take_told()) == 1
+    queue.on_reply(other, [ErrorCode.NONE])
+    queue.on_reply(old, [ErrorCode.NONE])
+    assert queue.take_acknowledged() == []
+    queue.on_reply(new, [ErrorCode.NONE])
+    assert len(queue.take_acknowledged()) == 1
 
 
 def test_a_call_is_bounded(queue: MarkerQueue) -> None:
     many = [("t", index) for index in range(MAX_PARTITIONS + 1)]
     leaders = Map(dict.fromkeys(many, 1))
     queue.add(INDEX, decided(*many))
-    ((_, (parcel,)),) = queue.take(leaders, always)
-    assert len(parcel.marker.partitions) == MAX_PARTITIONS
+    ((_, (entry,)),) = queue.take(leaders, always)
+    assert len(entry.marker.partitions) == MAX_PARTITIONS
     ((_, (rest,)),) = queue.take(leaders, always)
     assert len(rest.marker.partitions) == 1
 

@@ -421,4 +421,4 @@ def test_a_batch_that_is_none_any_more_keeps_no_log_from_being_opened() -> None:
             storage.remove(f"{log.directory}/{name}")
     storage.open(f"{log.directory}/00000000000000000000.log").write_at(MAGIC, b"\xff")
     log = opened(directories(storage))
-    assert (log.start_offset, log.end_offset, log.integrity.is_doubted) == (0, 8, True)
+    assert (log.start_offset, log.end_offset, log.integrity.needs_scrub) == (0, 8, True)

@@ -71,7 +71,7 @@ class Here:
         for _ in range(4):
             log.append_as_leader(build_batch([(NOW_MS, None, b"x" * 40)]), 0, NOW_MS)
         storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
-        log.integrity.doubt_all()
+        log.integrity.mark_all_unverified()
         self.partition = LocalReplica(
             "t", KEY, log, US, ReplicationSettings(), PendingWork(lambda: None), high_watermark=4
         )

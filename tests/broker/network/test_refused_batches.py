@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition
 from kafkawire.records import build_batch, stamp
-from kraft.broker.handlers.records.refused_batches import MOST, ON_THEIR_WAY, RefusedBatches
+from kraft.broker.handlers.records.refused_batches import MAX_DECOMPRESSED_BYTES, ON_THEIR_WAY, RefusedBatches
 from replication.settings import ReplicationSettings
 from tests.produce_requests import CLOCK, OwnHandler, give_to, led_partition
 
@@ -77,7 +77,7 @@ async def test_a_producer_goes_on_here_after_another_leader_has_taken_the_batch(
 
 def test_what_is_remembered_is_bounded() -> None:
     refused = RefusedBatches()
-    for producer in range(MOST + 5):
+    for producer in range(MAX_DECOMPRESSED_BYTES + 5):
         part = ProducePartition("orders", producer % 100, memoryview(batch(0, producer)))
         refused.note(part, REFUSED, 0.0)
     assert sum(len(each) for each in refused.by_partition.values()) == 5

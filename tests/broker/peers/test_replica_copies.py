@@ -90,7 +90,7 @@ def test_what_cannot_be_given_is_refused(serving: Fixture, asked: tuple[Any, ...
 
 def test_what_is_damaged_here_as_well_is_not_handed_on(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
-    serving.log.integrity.doubt_all()
+    serving.log.integrity.mark_all_unverified()
     with pytest.raises(KafkaError) as refused:
         serving.ask(*KEY, 0, COMMITTED)
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
@@ -99,7 +99,7 @@ def test_what_is_damaged_here_as_well_is_not_handed_on(serving: Fixture) -> None
 def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: Fixture) -> None:
     """The requester would treat the batch as compacted and drop it permanently."""
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 25)  # a bit of the batch's last offset
-    serving.log.integrity.doubt_all()
+    serving.log.integrity.mark_all_unverified()
     with pytest.raises(KafkaError) as refused:
         serving.ask(*KEY, 0, 1)
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
@@ -113,7 +113,7 @@ def test_an_answer_of_another_form_is_refused(value: Any) -> None:
 
 
 def test_a_disk_that_fails_is_told_of(serving: Fixture) -> None:
-    serving.log.integrity.doubt_all()
+    serving.log.integrity.mark_all_unverified()
     serving.storage.fail_reads()
     with pytest.raises(StorageError):
         serving.ask(*KEY, 0, COMMITTED)

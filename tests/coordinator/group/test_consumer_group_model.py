@@ -25,7 +25,7 @@ from hypothesis.stateful import (
 from coordinator import work
 from coordinator.group.consumer import background
 from coordinator.group.consumer.group import ConsumerGroup
-from coordinator.group.consumer.members import LEAVING_FOR_NOW, NOTHING, MemberState, PartitionSet
+from coordinator.group.consumer.members import LEAVING_TEMPORARILY, NOTHING, MemberState, PartitionSet
 from kafkawire.errors import ErrorCode
 
 SUBSCRIPTIONS = st.sampled_from(
@@ -271,7 +271,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         assert set(group.regexes) == used or work.STEP_COST == TINY_STEPS
         for progress in group.progress.values():
             gives_up = progress.state is MemberState.UNREVOKED_PARTITIONS
-            assert gives_up == bool(progress.revoking) or progress.epoch == LEAVING_FOR_NOW
+            assert gives_up == bool(progress.revoking) or progress.epoch == LEAVING_TEMPORARILY
 
     @invariant()
     def another_coordinator_would_know_the_same(self) -> None:

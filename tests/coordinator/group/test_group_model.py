@@ -185,8 +185,8 @@ class GroupModel(RuleBasedStateMachine):
         assert set(group.static.values()) <= members
         assert (group.leader in members) if members else (group.leader is None)
         assert group.size == sum(member.size() for member in group.members.values())
-        for name, said in group.said.items():
-            assert said == sum(len(member.metadata(name)) for member in group.members.values())
+        for name, size in group.metadata_bytes.items():
+            assert size == sum(len(member.metadata(name)) for member in group.members.values())
         assert group.offered == Counter(
             name for member in group.members.values() for name in {each.name for each in member.protocols}
         )

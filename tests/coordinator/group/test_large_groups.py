@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.decision import size_of
-from coordinator.group.classic.subscriptions import MOST_PARSED
+from coordinator.group.classic.subscriptions import MAX_PARSED_TOPICS
 from coordinator.group.commands import CommitOffsets, DeleteOffsets, LeaveGroup, MemberIdentity, NewOffset
 from coordinator.group.consumer.commands import ConsumerHeartbeat
 from coordinator.group.topics import SPARE_NAMES
@@ -182,7 +182,7 @@ def test_assigning_many_topics_takes_few_calls_for_each(groups: Any) -> None:
 
 
 def test_a_classic_group_with_too_many_names_to_parse_keeps_all_its_offsets(groups: Any) -> None:
-    subscription = write_subscription(Subscription(1, ("t",) * (MOST_PARSED + 1)))
+    subscription = write_subscription(Subscription(1, ("t",) * (MAX_PARSED_TOPICS + 1)))
     assert calls_of(lambda: groups.settle(protocols={"range": subscription})) < 1000
     deleted = groups.do(groups.shard.delete_offsets, DeleteOffsets("g", (("other", 0),)))
     assert deleted.reply == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)

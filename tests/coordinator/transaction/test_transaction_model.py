@@ -23,7 +23,7 @@ from coordinator.transaction.commands import (
     EndTransaction,
     InitProducer,
     ListFilter,
-    SpareWanted,
+    ProducerIdNeeded,
     TransactionSettings,
     VerifyPartitions,
 )
@@ -159,7 +159,7 @@ class Transactions(RuleBasedStateMachine):
         except KafkaError as error:
             assert len(self.log) == before
             return self._not_now(error, ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.PRODUCER_FENCED)
-        assert not isinstance(reply, SpareWanted)
+        assert not isinstance(reply, ProducerIdNeeded)
         repeated = reply == present == self.answers.get(who)
         assert producer == present or repeated or ended_itself, "an epoch that was fenced succeeded"
         self.answers[who] = reply

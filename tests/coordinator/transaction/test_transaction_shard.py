@@ -15,7 +15,7 @@ from coordinator.transaction.commands import (
     InitProducer,
     Listed,
     ListFilter,
-    SpareWanted,
+    ProducerIdNeeded,
     TransactionSettings,
     VerifyPartitions,
 )
@@ -111,7 +111,7 @@ def refusal(code: ErrorCode) -> Any:
 
 
 def test_the_first_epoch_needs_a_producer_id(desk: Desk) -> None:
-    assert desk.init() == SpareWanted()
+    assert desk.init() == ProducerIdNeeded()
     assert not desk.log
     assert desk.init(spare=9) == TransactionOwner(9, 0)
     assert desk.status() is TransactionStatus.EMPTY
@@ -163,7 +163,7 @@ def test_epochs_used_up_lead_to_another_producer_id(desk: Desk) -> None:
     producer = desk.init(spare=9)
     while producer.producer_epoch < 32_766:
         producer = desk.init()
-    assert desk.init(producer) == SpareWanted()
+    assert desk.init(producer) == ProducerIdNeeded()
     rotated = desk.init(producer, spare=10)
     assert rotated == TransactionOwner(10, 0)
     assert desk.init(producer, spare=11) == rotated, "the answer was lost"

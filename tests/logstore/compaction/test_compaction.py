@@ -434,16 +434,18 @@ def test_a_transaction_over_several_segments_is_one(open_log: OpenLog, do_all: D
 def test_when_a_log_is_due(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
-    dirt = log.compaction.dirt(12, NOW_MS)
-    assert (dirt.first_offset, dirt.end, dirt.clean, dirt.ratio) == (0, 9, 0, 1.0)
-    assert dirt.is_due(LogConfig())
+    cleanable = log.compaction.cleanable(12, NOW_MS)
+    assert (cleanable.first_offset, cleanable.end, cleanable.clean, cleanable.ratio) == (0, 9, 0, 1.0)
+    assert cleanable.is_due(LogConfig())
     do_all(cleaning(log))
-    assert not log.compaction.dirt(12, NOW_MS).is_due(LogConfig(min_cleanable_dirty_ratio=0.0))
+    assert not log.compaction.cleanable(12, NOW_MS).is_due(LogConfig(min_cleanable_dirty_ratio=0.0))
     fill(log, 3)
-    dirt = log.compaction.dirt(15, NOW_MS)
-    assert 0 < dirt.ratio == dirt.dirty / (dirt.dirty + dirt.clean) < 0.5
-    assert not dirt.is_due(LogConfig(min_cleanable_dirty_ratio=dirt.ratio)), "the share has to be larger"
-    assert dirt.is_due(LogConfig(min_cleanable_dirty_ratio=dirt.ratio - 0.01))
+    cleanable = log.compaction.cleanable(15, NOW_MS)
+    assert 0 < cleanable.ratio == cleanable.dirty / (cleanable.dirty + cleanable.clean) < 0.5
+    assert not cleanable.is_due(LogConfig(min_cleanable_dirty_ratio=cleanable.ratio)), (
+        "the share has to be larger"
+    )
+    assert cleanable.is_due(LogConfig(min_cleanable_dirty_ratio=cleanable.ratio - 0.01))
 
 
 def test_min_compaction_lag_keeps_young_segments(open_log: OpenLog) -> None:
@@ -451,7 +453,7 @@ def test_min_compaction_lag_keeps_young_segments(open_log: OpenLog) -> None:
     log = open_log(config=config)
     for number in range(12):
         put(log, (b"k", b"v"), now=NOW_MS + 100 * number)
-    assert [log.compaction.dirt(12, NOW_MS + now).end for now in (1199, 1200, 1499, 1500, 5000)] == [
+    assert [log.compaction.cleanable(12, NOW_MS + now).end for now in (1199, 1200, 1499, 1500, 5000)] == [
         0,
         3,
         3,
@@ -469,13 +471,13 @@ def test_max_compaction_lag_makes_a_log_due(open_log: OpenLog, memory: MemorySto
     put(log, (b"k", b"3"), now=NOW_MS + 1001)
     assert log.segment_count == 2, "segments close in time"
     lazy = LogConfig(min_cleanable_dirty_ratio=1.0)
-    assert not log.compaction.dirt(3, NOW_MS + 1000).is_due(lazy)
-    assert log.compaction.dirt(3, NOW_MS + 1001).is_due(lazy)
+    assert not log.compaction.cleanable(3, NOW_MS + 1000).is_due(lazy)
+    assert log.compaction.cleanable(3, NOW_MS + 1001).is_due(lazy)
     log.close()
     log = open_log(config=config, clean=True)
-    assert log.compaction.dirt(3, NOW_MS + 1001).is_due(lazy)
+    assert log.compaction.cleanable(3, NOW_MS + 1001).is_due(lazy)
     do_all(cleaning(log))
-    assert not log.compaction.dirt(3, NOW_MS + 10_000).is_due(lazy)
+    assert not log.compaction.cleanable(3, NOW_MS + 10_000).is_due(lazy)
 
 
 def test_a_mark_that_does_not_fit_the_log_starts_over(open_log: OpenLog) -> None:
@@ -483,10 +485,10 @@ def test_a_mark_that_does_not_fit_the_log_starts_over(open_log: OpenLog) -> None
     fill(log)
     for mark in (13, 10**9):
         log.compaction.cleaned_to = mark
-        assert log.compaction.dirt(12, NOW_MS).first_offset == 0
+        assert log.compaction.cleanable(12, NOW_MS).first_offset == 0
     log.advance_start(5)
     log.compaction.cleaned_to = 4
-    assert log.compaction.dirt(12, NOW_MS).first_offset == 5
+    assert log.compaction.cleanable(12, NOW_MS).first_offset == 5
 
 
 def test_small_segments_become_one_of_the_allowed_size(open_log: OpenLog, do_all: DoAll) -> None:

@@ -212,21 +212,21 @@ class CompactionModel(RuleBasedStateMachine):
     )
     def clean(self, memory: int, chunk: int) -> None:
         before, size = self.log.compaction.cleaned_to, self.log.size
-        dirt = self.log.compaction.dirt(min(self.stable, self.durable), self.now)
+        cleanable = self.log.compaction.cleanable(min(self.stable, self.durable), self.now)
         for step in self.begin_cleaning(memory=memory, chunk=chunk):
             if step is not None:
                 step()
-        if dirt.dirty:
-            assert self.log.compaction.cleaned_to > before or not dirt.is_due(CONFIG)
+        if cleanable.dirty:
+            assert self.log.compaction.cleaned_to > before or not cleanable.is_due(CONFIG)
             if memory == MANY_KEYS:
-                assert self.log.compaction.cleaned_to == dirt.end
-                assert self.replaced_before(dirt.end) == []
+                assert self.log.compaction.cleaned_to == cleanable.end
+                assert self.replaced_before(cleanable.end) == []
         else:
             assert (self.log.compaction.cleaned_to, self.log.size) == (before, size)
         self.no_leftovers()
 
     def begin_cleaning(self, *, memory: int = MANY_KEYS, chunk: int = 300) -> LogSteps[None]:
-        end = self.log.compaction.dirt(min(self.stable, self.durable), self.now).end
+        end = self.log.compaction.cleanable(min(self.stable, self.durable), self.now).end
         self.touched = max(self.touched, end)
         return self.log.compaction.clean(self.stable, self.now, memory=memory, chunk=chunk)
 

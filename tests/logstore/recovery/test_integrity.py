@@ -68,7 +68,7 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
     repair(log, healthy.log, do_all)
     look_at_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.doubts
+    assert not log.integrity.unverified
     assert batches_of(log) == wanted
     assert log.aborted_transactions(0, log.end_offset) == aborted
     rotten.close_cleanly()
@@ -161,9 +161,9 @@ def test_a_compacted_log_takes_all_that_lies_before_from_the_same_source(do_all:
 
 def test_everything_can_be_looked_at_anew(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
-    assert not replica.log.integrity.doubts, "this process has verified what it wrote"
+    assert not replica.log.integrity.unverified, "this process has verified what it wrote"
     replica.storage.flip_bit(replica.segments()[0], 8 * 70)
-    replica.log.integrity.doubt_all()
+    replica.log.integrity.mark_all_unverified()
     look_at_all(replica.log, do_all)
     assert list(replica.log.integrity.damaged) == [0]
 
@@ -181,14 +181,14 @@ def with_gaps(do_all: DoAll) -> Replica:
 
 def test_who_reads_over_a_gap_does_not_disturb_who_looks(do_all: DoAll) -> None:
     log = with_gaps(do_all).log
-    for step in log.integrity.look(100):
+    for step in log.integrity.scrub(100):
         if step is not None:
             step()
         for offset in range(log.end_offset):
             assert log.read(offset, 400, up_to=log.end_offset).size
     look_at_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.doubts
+    assert not log.integrity.unverified
 
 
 def test_a_gap_costs_a_look_at_what_lies_around_it() -> None:
@@ -220,7 +220,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAl
         look_at_all(log, do_all)
         log.integrity.damaged.clear()
     else:
-        del log.integrity.doubts[log.read(second, 400, up_to=log.end_offset).file]
+        del log.integrity.unverified[log.read(second, 400, up_to=log.end_offset).file]
     with pytest.raises(KafkaError, match="damaged"):
         log.read(second - 1, 400, up_to=log.end_offset)
     assert list(log.integrity.damaged) == [first]
@@ -233,7 +233,7 @@ def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, ta
     replica.close_cleanly()
     replica.reopen()
     log = replica.log
-    steps = iter(log.integrity.look(100))
+    steps = iter(log.integrity.scrub(100))
     for step in itertools.islice(steps, taken):
         if step is not None:
             step()
@@ -243,7 +243,7 @@ def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, ta
     do_all(steps)
     look_at_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.doubts
+    assert not log.integrity.unverified
 
 
 def test_a_look_goes_on_while_retention_deletes_segments_before_it(do_all: DoAll) -> None:
@@ -251,16 +251,16 @@ def test_a_look_goes_on_while_retention_deletes_segments_before_it(do_all: DoAll
     replica.close_cleanly()
     replica.reopen()
     log = replica.log
-    do_all(log.integrity.look(100))
-    steps = iter(log.integrity.look(100))
+    do_all(log.integrity.scrub(100))
+    steps = iter(log.integrity.scrub(100))
     for step in itertools.islice(steps, 3):
         if step is not None:
             step()
-    doubts = len(log.integrity.doubts)
+    doubts = len(log.integrity.unverified)
     log.advance_start(log.read(0, 10_000, up_to=log.end_offset).next_offset)
     assert log.apply_retention(NOW_MS, log.end_offset) == 1
     do_all(steps)
-    assert len(log.integrity.doubts) == doubts - 1
+    assert len(log.integrity.unverified) == doubts - 1
 
 
 def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> None:
@@ -269,8 +269,8 @@ def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> No
     replica.close_cleanly()
     replica.reopen()
     log = replica.log
-    steps = iter(log.integrity.look(100))
-    while log.integrity.doubts and next(iter(log.integrity.doubts.values())).next_offset < COUNT // 2:
+    steps = iter(log.integrity.scrub(100))
+    while log.integrity.unverified and next(iter(log.integrity.unverified.values())).next_offset < COUNT // 2:
         step = next(steps)
         if step is not None:
             step()
@@ -280,7 +280,7 @@ def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> No
     do_all(steps)
     look_at_all(log, do_all)
     assert not log.integrity.damaged
-    assert not log.integrity.doubts
+    assert not log.integrity.unverified
 
 
 @pytest.mark.parametrize("number", [0, 1])

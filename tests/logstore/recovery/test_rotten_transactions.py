@@ -259,7 +259,7 @@ def test_records_stay_refused_while_a_second_corrupt_segment_blocks_the_rebuild(
 
 
 def test_compaction_stops_before_records_of_unknown_outcome() -> None:
-    assert recovered("ptpCtAp", 3).log.compaction.dirt(7, NOW_MS).end == 1
+    assert recovered("ptpCtAp", 3).log.compaction.cleanable(7, NOW_MS).end == 1
 
 
 def test_a_doubtful_abort_is_not_copied_to_another_replica() -> None:

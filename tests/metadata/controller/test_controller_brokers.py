@@ -255,12 +255,12 @@ def test_a_controller_that_was_away_gives_brokers_a_moment_to_be_heard(cluster):
     cluster.now += 1.0
     cluster.ask(BrokerDisconnected(3, cluster.epochs[3]))
     cluster.now += 9.0
-    cluster.controller.was_away(cluster.now, 8.0)
+    cluster.controller.was_paused(cluster.now, 8.0)
     cluster.pass_time(0.0)
     assert [cluster.broker(broker).active for broker in (1, 2, 3)] == [True, True, False]
     cluster.heartbeat(1)
     cluster.now += 1.0
-    cluster.controller.was_away(cluster.now, 0.1)
+    cluster.controller.was_paused(cluster.now, 0.1)
     cluster.pass_time(0.0)
     assert [cluster.broker(broker).active for broker in (1, 2)] == [True, False]
 

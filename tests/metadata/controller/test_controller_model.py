@@ -51,7 +51,7 @@ from metadata.controller.commands.partition_commands import (
 from metadata.controller.decision import ControllerConfig
 from metadata.controller.instant import InstantController
 from metadata.image import EMPTY_IMAGE, MetadataImage, PartitionImage
-from metadata.invariants import image_violations, step_violations
+from metadata.invariants import image_violations, transition_violations
 from metadata.records import Endpoint, PeerEndpoint
 from metadata.replay import replay
 from metadata.snapshot import decode_snapshot, encode_snapshot
@@ -113,7 +113,7 @@ class Cluster(RuleBasedStateMachine):
         return self.controller.image
 
     def observe(self, old: MetadataImage, new: MetadataImage) -> None:
-        assert step_violations(old, new) == []
+        assert transition_violations(old, new) == []
         for entry in new.topics.partitions():
             key = entry.topic.topic_id, entry.number
             model = self.partitions.setdefault(key, Partition())

@@ -31,7 +31,7 @@ from metadata.controller.decision import ITEMS_PER_STEP, MAX_ITEMS, ControllerCo
 from metadata.controller.instant import InstantController
 from metadata.controller.partitions import bulk_changes
 from metadata.image import MetadataImage
-from metadata.invariants import image_violations, step_violations
+from metadata.invariants import image_violations, transition_violations
 from metadata.records import Endpoint, MetadataRecord, PartitionsChangeRecord, PeerEndpoint
 from metadata.serde import encode_record, to_wire
 from tests.metadata.conftest import Cluster, begin, unchecked_cluster
@@ -148,7 +148,7 @@ def test_a_broker_with_thousands_of_partitions_shuts_down_and_comes_back(crowded
 def test_thousands_of_partitions_without_a_leader_get_one_in_steps(crowded: Cluster) -> None:
     def check(old: MetadataImage, new: MetadataImage) -> None:
         """Between steps, some partitions may be leaderless despite an electable replica."""
-        assert step_violations(old, new) == []
+        assert transition_violations(old, new) == []
         assert {each.split(": ")[1].split(" (")[0] for each in image_violations(new)} <= {WAITING}
 
     crowded.controller._observe = check

@@ -24,11 +24,13 @@ def spread(counter: Counter[int], brokers: list[BrokerImage]) -> int:
     return max(counts) - min(counts)
 
 
-@given(count=st.integers(1, 9), partitions=st.integers(1, 60), data=st.data(), turn=st.integers(0, 70_000))
-def test_replicas_and_leaders_are_even(count, partitions, data, turn):
+@given(
+    count=st.integers(1, 9), partitions=st.integers(1, 60), data=st.data(), rotation=st.integers(0, 70_000)
+)
+def test_replicas_and_leaders_are_even(count, partitions, data, rotation):
     brokers = [broker(broker_id) for broker_id in range(count)]
     factor = data.draw(st.integers(1, count))
-    placed = place(brokers, partitions, factor, turn)
+    placed = place(brokers, partitions, factor, rotation)
     assert all(len(set(replicas)) == factor for replicas in placed)
     assert spread(Counter(each for replicas in placed for each in replicas), brokers) <= 1
     assert spread(Counter(replicas[0] for replicas in placed), brokers) <= 2

@@ -14,7 +14,7 @@ from metadata.controller.commands.all_commands import (
     AlterConfigsResult,
     ConfigAlteration,
 )
-from metadata.controller.decision import brief
+from metadata.controller.decision import shorten_message
 
 _LEVELS: Final = {
     "FATAL": logging.CRITICAL,
@@ -47,7 +47,7 @@ def alter_loggers(node_id: int, resource: AlterConfigsResource, *, validate_only
         loggers = _loggers(node_id, resource.name)
         levels = {change.name: _level(change, loggers) for change in resource.ops}
     except KafkaError as error:
-        return AlterConfigsResult(resource.type, resource.name, error.code, brief(error))
+        return AlterConfigsResult(resource.type, resource.name, error.code, shorten_message(error))
     if not validate_only:
         for name, level in levels.items():
             loggers[name].setLevel(level)

@@ -19,7 +19,7 @@ from metadata.controller.commands.all_commands import (
     IncrementalAlterConfigs,
     IncrementalAlterConfigsReply,
 )
-from metadata.controller.decision import brief
+from metadata.controller.decision import shorten_message
 from metadata.controller.settings.configs import check_distinct_keys, check_length
 from metadata.records import ConfigResourceType
 
@@ -37,7 +37,7 @@ async def change_configs(
         try:
             passed.append(await _checked(context, each, replace=command.replace))
         except KafkaError as error:
-            refused.append(AlterConfigsResult(each.type, each.name, error.code, brief(error)))
+            refused.append(AlterConfigsResult(each.type, each.name, error.code, shorten_message(error)))
         await asyncio.sleep(0)  # a long list must not hold the event loop
     return (*await _forward(context, replace(command, resources=tuple(passed))), *refused)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from coordinator.group.commands import LeaveGroup, MemberIdentity
-from coordinator.group.consumer.groups import LOST_AT_ONCE
+from coordinator.group.consumer.groups import REMOVALS_PER_DECISION
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from kraft.broker.context import BrokerContext
@@ -22,7 +22,7 @@ class LeaveGroupHandler:
     async def __call__(self, request: Request, message: LeaveGroupRequest) -> LeaveGroupResponse:
         try:
             members = await answer_in_parts(
-                message.members, LOST_AT_ONCE, partial(self._leave, message.group_id)
+                message.members, REMOVALS_PER_DECISION, partial(self._leave, message.group_id)
             )
         except KafkaError as error:
             return LeaveGroupResponse(error_code=error.code)

@@ -87,7 +87,9 @@ class OffsetFetchHandler:
         asked = command.topics
         if asked is None:
             group_id = command.group_id
-            asked = await self._groups.observe(group_id, lambda shard, *_: shard.offsets.asked_of(group_id))
+            asked = await self._groups.observe(
+                group_id, lambda shard, *_: shard.offsets.partitions_of(group_id)
+            )
         found: list[tuple[str, tuple[FetchedOffset, ...]]] = []
         for part in _parts(asked):
             wanted = replace(command, topics=part)

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from kafkawire.aliases import Buffer
 from kraft.broker.network.turns import Turns
-from logstore.preparation import MOST, LongPreparation, MoreRoomNeededError
+from logstore.preparation import MAX_DECOMPRESSED_BYTES, LongPreparation, MoreRoomNeededError
 from logstore.steps import Aside, LogSteps
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class RecordWork:
         self._turns = turns
         self._usual = _Lane(USUAL, asyncio.Semaphore(_USUAL_AT_ONCE))
         self._sampled = _Lane(USUAL, asyncio.Semaphore(1))
-        self._large = _Lane(MOST, asyncio.Semaphore(1))
+        self._large = _Lane(MAX_DECOMPRESSED_BYTES, asyncio.Semaphore(1))
 
     async def prepare(self, batch: LongPreparation, *, is_trusted: bool) -> Buffer:
         """Return the batch ready for appending. Raises KafkaError (see `prepare`).
@@ -52,7 +52,7 @@ class RecordWork:
         """
         optional = is_trusted and batch.is_sample
         if batch.header.record_count <= USUAL_RECORDS:
-            lane = self._usual if batch.config.looks_into_records else self._sampled
+            lane = self._usual if batch.config.decodes_records else self._sampled
             with contextlib.suppress(MoreRoomNeededError):
                 return await self._prepare(batch, lane, optional=optional)
         return await self._prepare(batch, self._large, optional=optional)

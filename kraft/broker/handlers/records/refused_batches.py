@@ -22,7 +22,7 @@ ON_THEIR_WAY: Final = 10.0
 
 This also bounds the wait of a client that has dropped the rejected batch.
 """
-MOST: Final = 10_000
+MAX_DECOMPRESSED_BYTES: Final = 10_000
 """Refused batches that are remembered."""
 
 _SEQUENCES: Final = 2**31
@@ -75,7 +75,7 @@ class RefusedBatches:
         header = _header_of(part) if code.retriable and len(part.topic) <= MAX_NAME_LENGTH else None
         if header is None:
             return
-        if self._count >= MOST:
+        if self._count >= MAX_DECOMPRESSED_BYTES:
             self._clear()
         producers = self.by_partition.setdefault((part.topic, part.partition), {})
         known = producers.get(header.producer_id)

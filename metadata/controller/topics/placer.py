@@ -10,19 +10,19 @@ from metadata.controller.decision import View
 from metadata.controller.topics.placement import ReplicaIds, place, place_in_steps
 from metadata.records import MetadataRecord
 
-_MICROSECONDS: Final = 10_000
+_STEP_MICROSECONDS: Final = 10_000
 """The approximate time budget of one step."""
 
 
-class Places:
+class Placer:
     """Keeps the round-robin position among equal brokers, so that single-partition topics spread too."""
 
-    def __init__(self, turn: int) -> None:
-        self._turn = turn
+    def __init__(self, rotation: int) -> None:
+        self._rotation = rotation
 
     def at_once(self, view: View, count: int, factor: int) -> list[ReplicaIds]:
         """Place the partitions without pausing."""
-        return place(view.brokers(), count, factor, self._turn)
+        return place(view.brokers(), count, factor, self._rotation)
 
     def find(
         self, view: View, wanted: Sequence[tuple[int, int]], existing: Iterable[ReplicaIds] = ()
@@ -38,9 +38,9 @@ class Places:
         found = []
         worked = 0
         for count, factor in wanted:
-            alike = count, factor, self._turn % cycle
+            alike = count, factor, self._rotation % cycle
             if alike not in known:
-                steps = place_in_steps(brokers, count, factor, self._turn, existing)
+                steps = place_in_steps(brokers, count, factor, self._rotation, existing)
                 while True:
                     try:
                         worked += next(steps)
@@ -50,9 +50,9 @@ class Places:
                     except KafkaError:
                         known[alike] = []
                         break
-                    if worked > _MICROSECONDS:
+                    if worked > _STEP_MICROSECONDS:
                         worked = 0
                         view = yield ()
             found.append(known[alike])
-            self._turn += count
+            self._rotation += count
         return view, found
