@@ -15,15 +15,15 @@ from typing import Final
 
 from kraft.config import NodeConfig
 
-_WHERE: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_CA_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 """The environment variables that override OpenSSL's CA locations."""
 
 
 @contextmanager
-def no_authorities() -> Iterator[None]:
+def without_ca_certificates() -> Iterator[None]:
     """Hide all certificate authorities from OpenSSL within this context."""
-    before = {name: os.environ.get(name) for name in _WHERE}
-    os.environ.update(dict.fromkeys(_WHERE, os.devnull))
+    before = {name: os.environ.get(name) for name in _CA_VARIABLES}
+    os.environ.update(dict.fromkeys(_CA_VARIABLES, os.devnull))
     try:
         yield
     finally:
@@ -49,7 +49,7 @@ def import_node() -> Callable[[NodeConfig], int]:
     """Import `kraft.node.main`. Only for a process that runs nothing but a node."""
     # Imports create many objects and hardly any garbage. Collecting them would take a tenth of the start.
     gc.disable()
-    with no_authorities(), _hidden("cryptography"):
+    with without_ca_certificates(), _hidden("cryptography"):
         from kraft.node import main
     gc.freeze()
     gc.enable()

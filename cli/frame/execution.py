@@ -42,8 +42,8 @@ def execute(
     except (KeyboardInterrupt, asyncio.CancelledError):
         is_open_ended = changes and session.is_connected
         outlook = "A request that was under way may still take effect." if is_open_ended else ""
-        said = f"{_finished(session)} {outlook}".strip() or "Nothing was changed."
-        terminal.note(f"interrupted: {task}. {said}")
+        outcome = f"{_finished(session)} {outlook}".strip() or "Nothing was changed."
+        terminal.note(f"interrupted: {task}. {outcome}")
         return INTERRUPTED
     except BrokenPipeError:  # as in `kraft topics list | head -1`
         if session.finished:

@@ -75,14 +75,14 @@ class Invocation:
             return chosen
         return protecting_context(target) or chosen or ClusterContext(target.address, target.address)
 
-    async def connect(self, *, patient: bool = False) -> None:
-        """Open the target. A `patient` command retries an unreachable cluster until the timeout."""
+    async def connect(self, *, retry: bool = False) -> None:
+        """Open the target. With `retry`, an unreachable cluster is tried until the timeout."""
         target, context = self._chosen
         if context is not None and self.terminal.err.isatty():
             mark = f" {context.name}{' (protected)' * context.protected} "
             self.terminal.note(Styled(mark, f"reverse {context.colour or 'dim'}"))
         failure = await self._try_to_open()
-        if failure is not None and patient:
+        if failure is not None and retry:
             if self.terminal.err.isatty():
                 self.note(f"{failure.reason}; trying for {target.timeout:g} s")
             failure = await repeat_until(self._try_to_open, lambda error: error is None, target.timeout)

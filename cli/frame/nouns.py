@@ -21,7 +21,7 @@ B = TypeVar("B", bound=_Body)
 F = TypeVar("F", bound=Callable[..., None])
 
 
-class _Conduct(NamedTuple):
+class _Declaration(NamedTuple):
     task: str
     shared: Mapping[str, object]
     changes: bool = False
@@ -56,11 +56,11 @@ class Noun:
         An own parameter replaces the shared parameter of the same name.
         """
         shared = {"output": Output, **({"confirm": Confirm} if changes else {}), **CONNECTION_OPTIONS}
-        return self._declare(name, examples, _Conduct(task, shared, changes, connect, plain_refusals))
+        return self._declare(name, examples, _Declaration(task, shared, changes, connect, plain_refusals))
 
     def local(self, name: str | None = None, *, task: str, examples: Sequence[str]) -> Callable[[B], B]:
         """Declare a command that needs no cluster, with --output."""
-        return self._declare(name, examples, _Conduct(task, {"output": Output}))
+        return self._declare(name, examples, _Declaration(task, {"output": Output}))
 
     def plain(self, name: str, *, examples: Sequence[str]) -> Callable[[F], F]:
         """Declare an ordinary Typer function, without an Invocation."""
@@ -71,9 +71,11 @@ class Noun:
 
         return register
 
-    def _declare(self, name: str | None, examples: Sequence[str], conduct: _Conduct) -> Callable[[B], B]:
+    def _declare(
+        self, name: str | None, examples: Sequence[str], declaration: _Declaration
+    ) -> Callable[[B], B]:
         def register(body: B) -> B:
-            self.verbs[name] = lambda: _app(name, examples, _callback(body, conduct))
+            self.verbs[name] = lambda: _app(name, examples, _callback(body, declaration))
             return body
 
         return register
@@ -85,13 +87,13 @@ def _app(name: str | None, examples: Sequence[str], function: Callable[..., None
     return app
 
 
-def _callback(body: _Body, conduct: _Conduct) -> Callable[..., None]:
+def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
     """The function for Typer, whose signature has the body's parameters and the shared parameters."""
     _, *own = inspect.signature(body).parameters.values()
     hints = get_type_hints(body, include_extras=True)
     added = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None)
-        for name in conduct.shared
+        for name in declaration.shared
         if name not in hints
     ]
 
@@ -101,7 +103,7 @@ def _callback(body: _Body, conduct: _Conduct) -> Callable[..., None]:
         session = Invocation(current_terminal(), options, output, values.get("confirm"))
 
         async def work() -> int | None:
-            if conduct.connect:
+            if declaration.connect:
                 await session.connect()
             return await body(session, **{each.name: values[each.name] for each in own})
 
@@ -109,12 +111,14 @@ def _callback(body: _Body, conduct: _Conduct) -> Callable[..., None]:
             name: ", ".join(map(str, each)) if isinstance(each, list) else each
             for name, each in values.items()
         }
-        task = conduct.task.format_map(words)
+        task = declaration.task.format_map(words)
         raise typer.Exit(
-            execute(session, task, work, changes=conduct.changes, plain_refusals=conduct.plain_refusals)
+            execute(
+                session, task, work, changes=declaration.changes, plain_refusals=declaration.plain_refusals
+            )
         )
 
     callback.__doc__ = body.__doc__
-    callback.__annotations__ = {**conduct.shared, **hints}
+    callback.__annotations__ = {**declaration.shared, **hints}
     vars(callback)["__signature__"] = inspect.Signature([*own, *added])
     return callback

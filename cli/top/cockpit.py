@@ -24,7 +24,7 @@ _HISTORY: Final = 200
 _RETRY_PAUSE: Final = 2.0
 _LOAD_SHARE: Final = 0.01
 """The part of a core for reloading a view. A large view is reloaded less often than its `interval`."""
-_MOST_INTERVALS: Final = 5
+_MAX_INTERVALS: Final = 5
 
 
 class Cockpit:
@@ -101,7 +101,7 @@ class Cockpit:
         self.is_stale.set()
 
     @contextmanager
-    def noticing(self) -> Iterator[None]:
+    def failure_as_notice(self) -> Iterator[None]:
         """Show a failure within this context as the notice."""
         try:
             yield
@@ -128,7 +128,9 @@ class Cockpit:
         if not self.view.clear_filter() and len(self.stack) > 1:
             left = self.stack.pop()
             self._cancel(left)
-            if self.view.interval is not None or (isinstance(left, OutputView) and not self.view.keeps_place):
+            if self.view.interval is not None or (
+                isinstance(left, OutputView) and not self.view.keeps_position
+            ):
                 self.reload()
 
     def toggle_help(self) -> None:
@@ -219,7 +221,7 @@ class Cockpit:
 
     async def _complete(self, typed: InputLine) -> None:
         before = typed.before
-        with self.noticing():
+        with self.failure_as_notice():
             choices = await completions(before, self.watcher, self._terminal())
             if typed.before == before:
                 typed.complete(choices)
@@ -243,7 +245,7 @@ class Cockpit:
                 await view.load()
                 view.problem = ""
                 affordable = (time.thread_time() - began) / _LOAD_SHARE
-                pause = pause and min(max(pause, affordable), pause * _MOST_INTERVALS)
+                pause = pause and min(max(pause, affordable), pause * _MAX_INTERVALS)
             except FAILURES as failure:
                 error = explain_failure(failure)
                 view.problem = str(error)

@@ -11,14 +11,14 @@ from cli.top.drawing.panes import Pane, TablePane
 from cli.top.prompt import InputLine
 from cli.top.views.base import CommandDraft
 
-_SIDE_STEP: Final = 16
+_SIDE_SCROLL_CELLS: Final = 16
 _TAB_KEYS: Final = {str(number): name for number, name in enumerate(TABS, 1)}
 
 
 def press(cockpit: Cockpit, key: str) -> None:
     """Act on a printable character, or on another key in Textual's spelling."""
     cockpit.notice = ""
-    with cockpit.noticing():
+    with cockpit.failure_as_notice():
         if cockpit.input is not None:
             _edit(cockpit, cockpit.input, key)
         elif action := next((each for each in cockpit.view.actions() if each.key == key), None):
@@ -70,9 +70,9 @@ def _scroll(pane: Pane, key: str) -> bool:
         case "home" | "g":
             pane.move(-sys.maxsize)
         case "right":
-            pane.shift += _SIDE_STEP
+            pane.shift += _SIDE_SCROLL_CELLS
         case "left":
-            pane.shift = max(0, pane.shift - _SIDE_STEP)
+            pane.shift = max(0, pane.shift - _SIDE_SCROLL_CELLS)
         case "s" if isinstance(pane, TablePane):
             pane.sort_by_next()
         case "S" if isinstance(pane, TablePane):

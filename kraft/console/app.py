@@ -33,7 +33,7 @@ def create_console(target: Target, options: ConsoleOptions) -> web.Application:
 
 
 async def _send_file(files: PageFiles, request: web.Request) -> web.StreamResponse:
-    if (response := files.answer(request)) is None:
+    if (response := files.respond(request)) is None:
         raise web.HTTPNotFound
     return response
 

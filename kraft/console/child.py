@@ -21,7 +21,7 @@ from kraft.process.parent_exit import die_with_parent
 
 NICENESS: Final = 5
 """Lets the node go first when a search competes for a core."""
-NEW_CONTAINERS: Final = 50_000
+GC_THRESHOLD: Final = 50_000
 """The threshold of a garbage collection. With the default, collections take a quarter of a large sample."""
 
 
@@ -42,7 +42,7 @@ def main() -> None:
     die_with_parent(settings.parent_pid)
     os.nice(NICENESS)
     gc.freeze()
-    gc.set_threshold(NEW_CONTAINERS)
+    gc.set_threshold(GC_THRESHOLD)
     configure_logging(settings.log_format, node_id=settings.node_id)
     with socket.socket(fileno=sys.stdin.fileno()) as control:
         run_with_lookups(_serve(settings, control))

@@ -44,7 +44,7 @@ class PageFiles:
         page = (directory / _PAGE).read_text("utf-8").replace("</head>", f"{links}</head>")
         self._page = page.replace('"static/', f'"static/{self._version}/').encode()
 
-    def answer(self, request: web.BaseRequest) -> web.Response | None:
+    def respond(self, request: web.BaseRequest) -> web.Response | None:
         """The response to a request for the page or a file, or None for any other request."""
         if request.method not in ("GET", "HEAD"):
             return None

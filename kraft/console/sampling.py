@@ -13,7 +13,7 @@ EFFORT: Final = 0.4
 
 
 class SharedSampling:
-    """Watches the cluster until `linger` seconds after the latest look. The history outlasts a pause."""
+    """Watches the cluster until `linger` seconds after the latest call of `view`. Samples outlast a pause."""
 
     def __init__(self, target: Target, linger: float) -> None:
         self.watcher = ClusterWatcher(target, EFFORT)
@@ -29,11 +29,11 @@ class SharedSampling:
         return self._watching is not None and not self._watching.done()
 
     def invalidate(self) -> None:
-        """Make the next look wait for a new sample."""
+        """Make the next call of `view` wait for a new sample."""
         self._changes += 1
 
-    async def look(self, *, fresh: bool = False) -> ClusterView:
-        """The latest view. After a pause or a change, concurrent looks wait for the same new sample."""
+    async def view(self, *, fresh: bool = False) -> ClusterView:
+        """The latest view. After a pause or a change, concurrent calls wait for the same new sample."""
         if fresh:
             self.invalidate()
         needed = self._changes

@@ -29,7 +29,7 @@ V = TypeVar("V")
 MAX_IDS: Final = 2000
 """Ids in one round of requests, which bounds the size of a response."""
 
-PASSING: Final = MOVED | {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.CONCURRENT_TRANSACTIONS}
+RETRIABLE: Final = MOVED | {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.CONCURRENT_TRANSACTIONS}
 """Errors after which the coordinator is looked up again, and the request is repeated."""
 _STATE_TOPICS: Final = {
     CoordinatorType.GROUP: "__consumer_offsets",
@@ -93,7 +93,7 @@ class Coordinators:
                     self.brokers.pop(name, None)
             for start in range(0, len(pending), MAX_IDS):
                 await self._ask_once(pending[start : start + MAX_IDS], query, results)
-            pending = [name for name, error in results.failures.items() if error.code in PASSING]
+            pending = [name for name, error in results.failures.items() if error.code in RETRIABLE]
             return not pending
 
         await repeat_until(attempt, bool, self._timeout)

@@ -81,7 +81,7 @@ async def repeat_until(
     return result
 
 
-async def outlast_outage(target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
+async def retry_while_unavailable(target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
     """Repeat `attempt` while the cluster is unavailable, within the timeout. The attempt may act twice."""
 
     async def outcome() -> R | OperationError:
@@ -120,7 +120,9 @@ async def ask_broker(
             try:
                 result = await connection.call(key, request, seconds)
             except CONNECTION_FAILURES as error:
-                raise _silence(target, broker_id, error, may_have_acted=not _is_read(key)) from error
+                raise _no_response_error(
+                    target, broker_id, error, may_have_acted=not _is_read(key)
+                ) from error
         assert isinstance(result, response)
         return result
 
@@ -137,8 +139,8 @@ async def ask_brokers(
     codes: Codes[R] | None = None,
     timeout: float | None = None,
 ) -> BrokerResponses[R]:
-    """Send each broker its request, concurrently. By default, a broker has `target.patience` to respond."""
-    seconds = target.patience if timeout is None else timeout
+    """Send each broker its request, concurrently. The default `timeout` is `target.broker_timeout`."""
+    seconds = target.broker_timeout if timeout is None else timeout
 
     async def outcome(broker_id: int) -> R | OperationError:
         try:
@@ -280,7 +282,7 @@ async def _connect(target: Target, broker_id: int, key: ApiKey) -> Connection:
                 await target.cluster.metadata(())
             return await target.cluster.connection(broker_id, "reads" if _is_read(key) else "changes")
         except CONNECTION_FAILURES as error:
-            raise _silence(target, broker_id, error, may_have_acted=False) from error
+            raise _no_response_error(target, broker_id, error, may_have_acted=False) from error
 
 
 async def _reachable(target: Target, key: ApiKey) -> tuple[int, Connection]:
@@ -294,7 +296,9 @@ async def _reachable(target: Target, key: ApiKey) -> tuple[int, Connection]:
     raise failure
 
 
-def _silence(target: Target, broker_id: int, error: OSError, *, may_have_acted: bool) -> OperationError:
+def _no_response_error(
+    target: Target, broker_id: int, error: OSError, *, may_have_acted: bool
+) -> OperationError:
     broker = target.cluster.brokers.get(broker_id)
     if broker is None:
         reason, advice = f"broker {broker_id} is down or unknown", "See `kraft brokers list`."

@@ -37,14 +37,14 @@ class Target:
             {"bootstrap.servers": settings} if isinstance(settings, str) else settings
         )
         self.timeout = timeout
-        self.patience = min(timeout, max(3.0, timeout / 4))
+        self.broker_timeout = min(timeout, max(3.0, timeout / 4))
         """Seconds after which a silent broker counts as a gap."""
         with translated():
             parsed = parse_settings({k: v for k, v in self.settings.items() if k not in REGISTRY_KEYS}, {})
             parsed.setdefault("client_id", "kraft-admin")
             parsed.setdefault("allow_auto_create_topics", False)
             parsed.setdefault("request_timeout_ms", timeout * 1000)
-            parsed.setdefault("socket_connection_setup_timeout_ms", self.patience * 1000)
+            parsed.setdefault("socket_connection_setup_timeout_ms", self.broker_timeout * 1000)
             self._runtime = ClientRuntime(parsed)
         self.address = parsed["bootstrap_servers"]
         for host, port in parse_bootstrap(self.address):

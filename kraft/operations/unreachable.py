@@ -33,15 +33,15 @@ async def explain_unreachable(
         advice = "Check --bootstrap-server, security.protocol and the firewall, or raise --timeout."
     else:
         for host, port in parse_bootstrap(bootstrap):
-            greeting = await _greeting(host, port, options.connect_timeout)
-            if greeting is not None:
-                finding, advice = _mismatch(greeting, options.security)
+            response = await _probe_listener(host, port, options.connect_timeout)
+            if response is not None:
+                finding, advice = _mismatch(response, options.security)
                 reason = f"{host}:{port} {finding}"
                 break
     return OperationError(FailureKind.UNAVAILABLE, reason, advice)
 
 
-async def _greeting(host: str, port: int, timeout: float) -> bytes | None:
+async def _probe_listener(host: str, port: int, timeout: float) -> bytes | None:
     """The first bytes in response to a plain ApiVersions; None without a listener."""
     request = encode_client_request(ApiKey.API_VERSIONS, 0, _CORRELATION_ID, ApiVersionsRequest("", ""), None)
     try:
@@ -60,16 +60,16 @@ async def _greeting(host: str, port: int, timeout: float) -> bytes | None:
         await asyncio.sleep(0)  # the socket closes in the loop's next turn
 
 
-def _mismatch(greeting: bytes, security: Security) -> tuple[str, str]:
+def _mismatch(response: bytes, security: Security) -> tuple[str, str]:
     """The finding and the next step."""
-    is_kafka = greeting[4:] == _CORRELATION_ID.to_bytes(4, "big")
-    if greeting and not is_kafka and not greeting.startswith(_TLS_ALERT):
-        protocol = "HTTP" if greeting.startswith(b"HTTP/") else "another protocol"
+    is_kafka = response[4:] == _CORRELATION_ID.to_bytes(4, "big")
+    if response and not is_kafka and not response.startswith(_TLS_ALERT):
+        protocol = "HTTP" if response.startswith(b"HTTP/") else "another protocol"
         return f"speaks {protocol}, not Kafka's protocol", "Use a port from the broker's `listeners`."
     if is_kafka and security.tls:
         return "does not use TLS", f"Pass -X security.protocol={'SASL_' if security.sasl else ''}PLAINTEXT."
     if not is_kafka and not security.tls:
-        finding = "expects TLS" if greeting else "closed the connection, and may expect TLS"
+        finding = "expects TLS" if response else "closed the connection, and may expect TLS"
         return finding, f"Pass -X security.protocol={'SASL_' if security.sasl else ''}SSL, or check the port."
     if security.sasl:
         return "closed the connection", "Check sasl.mechanism, and see the broker's log."

@@ -27,21 +27,21 @@ def dev_cluster(
     ) as process:
         try:
             assert process.stdout is not None
-            said: list[str] = []
+            printed: list[str] = []
             for line in process.stdout:
-                said.append(line)
+                printed.append(line)
                 if line.startswith("bootstrap: "):
                     break
-            assert said[-1].startswith("bootstrap: "), "".join(said)
-            yield process, said
+            assert printed[-1].startswith("bootstrap: "), "".join(printed)
+            yield process, printed
         finally:
             process.send_signal(signal.SIGINT)
             process.wait(30)
 
 
-def bootstrap_in(said: list[str]) -> str:
-    return said[-1].split()[1]
+def bootstrap_in(printed: list[str]) -> str:
+    return printed[-1].split()[1]
 
 
-def pids_in(said: list[str]) -> list[int]:
-    return [int(pid) for line in said for pid in re.findall(r"pid (\d+)", line)]
+def pids_in(printed: list[str]) -> list[int]:
+    return [int(pid) for line in printed for pid in re.findall(r"pid (\d+)", line)]

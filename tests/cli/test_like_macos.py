@@ -26,8 +26,8 @@ LIKE_MACOS = ("env", f"PYTHONPATH={Path(__file__).with_name('like_macos')}", *KR
 async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None:
     value = bytes(range(256)) * 2000  # large enough for sendfile
     arguments = ("--brokers", "2", "--data-dir", str(tmp_path))
-    with dev_cluster(*arguments, temporary=tmp_path, program=LIKE_MACOS) as (process, said):
-        servers = bootstrap_in(said)
+    with dev_cluster(*arguments, temporary=tmp_path, program=LIKE_MACOS) as (process, printed):
+        servers = bootstrap_in(printed)
         async with ClusterClient(servers) as cluster:
             await Admin(cluster).create_topic("t", replication_factor=2, configs={"flush.messages": "1"})
         async with AIOKafkaProducer(bootstrap_servers=servers, acks="all") as producer:
@@ -35,7 +35,7 @@ async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None
         async with AIOKafkaConsumer("t", bootstrap_servers=servers, auto_offset_reset="earliest") as consumer:
             fetched = await consumer.getmany(timeout_ms=30_000)
         assert [record.value for records in fetched.values() for record in records] == [value]
-        soft, hard = resource.prlimit(pids_in(said)[0], resource.RLIMIT_NOFILE)
+        soft, hard = resource.prlimit(pids_in(printed)[0], resource.RLIMIT_NOFILE)
         assert soft == min(hard, 10240)
     assert process.returncode == 0
     for log in tmp_path.glob("*.log"):
@@ -47,12 +47,12 @@ async def test_records_are_synced_replicated_and_fetched(tmp_path: Path) -> None
 def test_commands_console_and_metrics_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (_, said):
+    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (_, printed):
         for line in ("topics create t", "produce t", "consume t --exit"):
-            command = [*LIKE_MACOS, *line.split(), "-b", bootstrap_in(said)]
+            command = [*LIKE_MACOS, *line.split(), "-b", bootstrap_in(printed)]
             output = subprocess.check_output(command, input=b"value\n")
         assert output == b"value\n"
-        (url,) = (line.split()[1] for line in said if line.startswith("console: "))
+        (url,) = (line.split()[1] for line in printed if line.startswith("console: "))
         for path, expected in (("api/topics", b'"t"'), ("metrics", b"process_cpu_seconds_total")):
             with direct.open(url + path, timeout=60) as response:
                 assert expected in response.read()
@@ -60,8 +60,8 @@ def test_commands_console_and_metrics_work(tmp_path: Path, monkeypatch: pytest.M
 
 @pytest.mark.cluster
 def test_nodes_do_not_outlive_a_killed_dev(tmp_path: Path) -> None:
-    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (process, said):
-        node = os.pidfd_open(*pids_in(said))
+    with dev_cluster(temporary=tmp_path, program=LIKE_MACOS) as (process, printed):
+        node = os.pidfd_open(*pids_in(printed))
         process.kill()
     exit_of_node = select.poll()
     exit_of_node.register(node)

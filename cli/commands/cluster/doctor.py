@@ -18,9 +18,9 @@ from kraft.operations.units import format_duration, parse_duration_ms
 
 _SHOWN_SUBJECTS: Final = 8
 SEVERITY_COLOURS: Final = {"critical": "red", "warning": "yellow", "note": "cyan"}
-_USUAL: Final = DoctorLimits()
-_OBSERVATION: Final = format_duration(_USUAL.observe_ms)
-_TRANSACTION_AGE: Final = format_duration(_USUAL.transaction_age_ms)
+_DEFAULTS: Final = DoctorLimits()
+_OBSERVATION: Final = format_duration(_DEFAULTS.observe_ms)
+_TRANSACTION_AGE: Final = format_duration(_DEFAULTS.transaction_age_ms)
 
 noun = Noun()
 
@@ -36,10 +36,10 @@ async def doctor(
     ] = _OBSERVATION,
     max_lag: Annotated[
         int, typer.Option(metavar="RECORDS", min=0, help="Acceptable lag of a group")
-    ] = _USUAL.max_lag,
+    ] = _DEFAULTS.max_lag,
     max_disk: Annotated[
         int, typer.Option(metavar="PERCENT", min=0, max=100, help="Acceptable use of a disk")
-    ] = _USUAL.max_disk_percent,
+    ] = _DEFAULTS.max_disk_percent,
     transaction_age: Annotated[
         str, typer.Option(metavar="DURATION", help="Age from which a transaction may hang")
     ] = _TRANSACTION_AGE,

@@ -43,7 +43,9 @@ _Throttle = Annotated[
     str | None,
     typer.Option("--throttle", metavar="RATE", help="Bytes a second for each broker, such as 50MB"),
 ]
-_GOES_ON: Final = "`kraft reassign wait` follows it and removes throttles, `kraft reassign cancel` stops it"
+_WAIT_OR_CANCEL: Final = (
+    "`kraft reassign wait` follows it and removes throttles, `kraft reassign cancel` stops it"
+)
 _SAVE_EXAMPLE: Final = "kraft reassign plan --topic orders --by size --save plan.json"
 
 noun = Noun()
@@ -100,7 +102,7 @@ async def plan_moves(
         _write(save, _document(plan))
     await _show(session, plan, rate)
     if plan.moves and execute:
-        await _carry_out(session, plan.moves, rate, wait=True)
+        await _execute_moves(session, plan.moves, rate, wait=True)
     elif plan.moves:
         words = [str(save), *(("--throttle", throttle) if throttle else ())]
         step = f"Run `kraft reassign apply {shlex.join(words)}`" if save else "Add --execute"
@@ -136,7 +138,7 @@ async def apply(
         )
     await _show(session, plan, rate)
     if not dry_run:
-        await _carry_out(session, plan.moves, rate, wait=not no_wait, rollback=rollback)
+        await _execute_moves(session, plan.moves, rate, wait=not no_wait, rollback=rollback)
 
 
 @noun.command("status", task="list the reassignments", examples=["kraft reassign status"])
@@ -163,7 +165,7 @@ async def wait_for_moves(
     rate, moves = _rate(throttle), (await _ongoing(session, topics)).moves
     await _confirm_release(session, topics)
     if moves:
-        session.done(f"the reassignment goes on in the cluster: {_GOES_ON}", key="moves")
+        session.done(f"the reassignment goes on in the cluster: {_WAIT_OR_CANCEL}", key="moves")
         if rate is not None:
             session.warn(*await throttle_warnings(session.target, moves))
             session.confirm("change the throttle")
@@ -200,7 +202,7 @@ async def _ongoing(session: Invocation, topics: list[str] | None) -> MoveList:
     return await measure_moves(session.target, await ongoing_moves(session.target, topics or ()))
 
 
-async def _carry_out(
+async def _execute_moves(
     session: Invocation,
     moves: Sequence[PartitionMove],
     rate: int | None,
@@ -217,8 +219,8 @@ async def _carry_out(
         return
     session.done("`kraft reassign status` shows the moves and throttles that were started", key="moves")
     await start_moves(session.target, moves, rate)
-    session.done(f"the reassignment of {partitions} goes on in the cluster: {_GOES_ON}", key="moves")
-    session.note("The reassignment has started" + ("." if wait else f": {_GOES_ON}."))
+    session.done(f"the reassignment of {partitions} goes on in the cluster: {_WAIT_OR_CANCEL}", key="moves")
+    session.note("The reassignment has started" + ("." if wait else f": {_WAIT_OR_CANCEL}."))
     if wait:
         await _finish(session, moves, None if rate is None else topics_of(moves))
 

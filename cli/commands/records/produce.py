@@ -26,7 +26,7 @@ from kraft.operations.units import parse_time_ms
 
 noun = Noun()
 
-_PROGRESS_STEPS: Final = 20
+_PROGRESS_UPDATES: Final = 20
 """Updates of the bar for each chunk of input, which takes long at a low rate."""
 
 _Values = Annotated[list[str] | None, typer.Argument(metavar="[VALUE]...", help="One value for each record")]
@@ -169,7 +169,7 @@ async def _send_lines(
                 if error.kind is FailureKind.NOT_FOUND and maker.flags.partition is None:
                     error.next_step = "Pass --repartition, or add partitions."
                 raise
-            if not index % (len(lines) // _PROGRESS_STEPS + 1):
+            if not index % (len(lines) // _PROGRESS_UPDATES + 1):
                 bar.update(stream.position - len(chunk) * (1 - index / len(lines)))
         number += len(lines)
         if not chunk:

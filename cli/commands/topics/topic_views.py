@@ -9,7 +9,7 @@ from cli.terminal.tables import Block, Cell, Styled, Table, count, ids, size
 from kraft.operations.safe_text import counted
 from kraft.operations.topics.listing import PartitionDetail, TopicDetail, TopicSummary
 
-_MOST_LEADERS: Final = 6
+_MAX_LEADERS: Final = 6
 _PLACEMENT: Final = ("topic", "partition", "leader", "epoch", "replicas", "in sync")
 
 
@@ -83,7 +83,7 @@ def _offset(offset: int | None) -> Cell:
 
 
 def _leaders(topic: TopicSummary) -> Cell:
-    return counted(len(topic.leaders), "broker") if len(topic.leaders) > _MOST_LEADERS else ids(topic.leaders)
+    return counted(len(topic.leaders), "broker") if len(topic.leaders) > _MAX_LEADERS else ids(topic.leaders)
 
 
 def health_cell(topic: TopicSummary) -> Styled:

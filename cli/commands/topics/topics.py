@@ -159,7 +159,7 @@ async def create(
 ) -> None:
     """Create a topic."""
     configs = assignments(config, "--config")
-    await session.connect(patient=True)
+    await session.connect(retry=True)
     topic = await changes.create_topic(
         session.target,
         name,
@@ -241,7 +241,7 @@ async def delete(
 
     Only a protected context asks first. If any topic is unknown, no topic is deleted.
     """
-    await session.connect(patient=True)
+    await session.connect(retry=True)
     measured = session.context.protected or session.output in (OutputFormat.JSON, OutputFormat.YAML)
     plans = []
     for each in dict.fromkeys(name):

@@ -11,18 +11,18 @@ from cli.terminal.tables import Styled, count
 from cli.top.drawing.lines import line
 
 _BLOCKS: Final = " ▁▂▃▄▅▆▇█"
-_STEPS: Final = len(_BLOCKS) - 1
+_LEVELS: Final = len(_BLOCKS) - 1
 _TREND_WIDTH: Final = 10
-_TREND_STEPS: Final = 5
+_TREND_LEVELS: Final = 5
 
 
 def bars(values: Sequence[float], width: int, height: int) -> list[str]:
     """The rows of a chart of the last `width` values, from the top. The scale begins at zero."""
     shown = values[max(0, len(values) - width) :]
     peak = max(shown, default=0) or 1
-    levels = [max(1, round(value / peak * height * _STEPS)) for value in shown]
+    levels = [max(1, round(value / peak * height * _LEVELS)) for value in shown]
     return [
-        "".join(_BLOCKS[max(0, min(_STEPS, level - row * _STEPS))] for level in levels).ljust(width)
+        "".join(_BLOCKS[max(0, min(_LEVELS, level - row * _LEVELS))] for level in levels).ljust(width)
         for row in reversed(range(height))
     ]
 
@@ -32,7 +32,7 @@ def trend(values: Sequence[float], style: str) -> Styled:
     shown = values[-_TREND_WIDTH:]
     lowest = min(shown, default=0)
     span = max(shown, default=0) - lowest
-    blocks = (_BLOCKS[1 + round((value - lowest) / (span or 1) * _TREND_STEPS)] for value in shown)
+    blocks = (_BLOCKS[1 + round((value - lowest) / (span or 1) * _TREND_LEVELS)] for value in shown)
     return Styled("".join(blocks).ljust(_TREND_WIDTH), style if span else "dim")
 
 

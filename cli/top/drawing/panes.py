@@ -79,8 +79,8 @@ class TablePane(Pane, Generic[T]):
     @property
     def position(self) -> str:
         """The selected row, and the number of rows."""
-        place = f"{min(self._cursor + 1, len(self.rows)):,}/{len(self.rows):,}"
-        return f"{place} of {len(self._items):,}" if self.words else place
+        position = f"{min(self._cursor + 1, len(self.rows)):,}/{len(self.rows):,}"
+        return f"{position} of {len(self._items):,}" if self.words else position
 
     def update(self, items: Sequence[T]) -> None:
         """Replace the items. The caller must not change the sequence afterwards."""

@@ -82,7 +82,7 @@ class TopView:
 
     interval: float | None = None
     """Seconds between two calls of `load` while the view is shown. With None, `load` is called once."""
-    keeps_place = False
+    keeps_position = False
     """Whether another `load` would lose the user's place. Otherwise the view is loaded after a command."""
 
     def __init__(self, navigator: Navigator, title: str, pane: Pane) -> None:

@@ -19,7 +19,7 @@ _COLUMNS: Final[Sequence[Column[Finding]]] = (
     Column("SEVERITY", lambda each: Styled(each.severity, SEVERITY_COLOURS[each.severity])),
     Column("FINDING", lambda each: each.summary),
 )
-_MOST_SUBJECTS: Final = 100
+_MAX_SUBJECTS: Final = 100
 
 
 class DoctorView(TableView[Finding]):
@@ -42,7 +42,7 @@ class DoctorView(TableView[Finding]):
             *paragraph(finding.summary, width, "bold"),
             *paragraph(finding.advice, width),
             *paragraph(finding.command, width, "cyan"),
-            *paragraph(", ".join(finding.subjects[:_MOST_SUBJECTS]), width, "dim"),
+            *paragraph(", ".join(finding.subjects[:_MAX_SUBJECTS]), width, "dim"),
         ]
 
     def actions(self) -> Iterator[KeyAction]:

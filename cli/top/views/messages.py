@@ -60,7 +60,7 @@ class MessagesView(TableView[FoundRecord]):
         cursor, self._resume_at = self._resume_at, None
         rows = list(self.loaded or ()) if cursor else []
         self._step, self._is_complete = None, False
-        self.keeps_place = self._is_tailing or cursor is not None
+        self.keeps_position = self._is_tailing or cursor is not None
         query = replace(self._search.query(self._topic), max_text=_ROW_TEXT, limit=PAGE, cursor=cursor)
         self._order = "newest first" if query.newest_first else "oldest first"
         if self._is_tailing:

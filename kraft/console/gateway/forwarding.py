@@ -55,7 +55,7 @@ class ConsoleGateway:
         self._idle_timer: asyncio.TimerHandle | None = None
         self._events = Events("console")
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def respond(self, request: web.Request) -> web.StreamResponse:
         """Check a request, and forward the request to the process."""
         try:
             self._access.check(request)
@@ -71,7 +71,7 @@ class ConsoleGateway:
             with self._slots:
                 body = await read_body(request)
                 process = self._running_process()
-                if (file := process.files.answer(request)) is not None:
+                if (file := process.files.respond(request)) is not None:
                     return file
                 return await relay(process.http, request, body, headers)
         finally:
@@ -86,7 +86,7 @@ class ConsoleGateway:
             advice = "Start a broker, and a majority of the controllers. /status shows this node."
             raise ApiError(503, "unavailable", "this node knows no broker yet", advice)
         if self._process is not None and set(brokers).isdisjoint(self._process.settings.brokers):
-            self._process.dismiss(FINISH_SECONDS)
+            self._process.stop(FINISH_SECONDS)
         if self._process is None or not self._process.is_serving:
             try:
                 self._process = ConsoleProcess(msgspec.structs.replace(self._settings, brokers=brokers))
@@ -107,10 +107,10 @@ class ConsoleGateway:
 
     def _end_if_idle(self) -> None:
         if self._process is not None and not self._slots.taken:
-            self._process.dismiss(FINISH_SECONDS)
+            self._process.stop(FINISH_SECONDS)
 
     async def close(self) -> None:
         """End the process."""
         for process in self._supervisors.values():
-            process.dismiss(0)
+            process.stop(0)
         await asyncio.gather(*self._supervisors)

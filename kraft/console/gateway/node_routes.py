@@ -21,19 +21,19 @@ def add_console_routes(
     """Add the routes. The console's process ends with the application."""
     gateway: ConsoleGateway | None = None
 
-    async def answer(request: web.Request) -> web.StreamResponse:
+    async def respond(request: web.Request) -> web.StreamResponse:
         nonlocal gateway
         if gateway is None:
             from kraft.console.gateway.forwarding import ConsoleGateway
 
             gateway = ConsoleGateway(config, cluster_id, view)
-        return await gateway.answer(request)
+        return await gateway.respond(request)
 
     async def close(_: web.Application) -> None:
         if gateway is not None:
             await gateway.close()
 
     for path in _PATHS:
-        app.router.add_route("*", path, answer)
+        app.router.add_route("*", path, respond)
     app.on_shutdown.append(close)  # ends live tails, for which the server would wait
     app.on_cleanup.append(close)

@@ -65,11 +65,11 @@ class ConsoleProcess:
             auto_decompress=False,
         )
 
-    def dismiss(self, patience: float) -> None:
-        """Ask the process to end, and kill the process after `patience` seconds."""
+    def stop(self, timeout: float) -> None:
+        """Ask the process to end, and kill the process after `timeout` seconds."""
         self.is_serving = False
         self._control.close()
-        asyncio.get_running_loop().call_later(patience, self._child.kill)
+        asyncio.get_running_loop().call_later(timeout, self._child.kill)
 
     async def reap(self) -> int:
         """Wait for the process to end, and release its sockets. Returns the exit status."""

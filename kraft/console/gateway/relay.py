@@ -44,11 +44,13 @@ async def _exchange(
     try:
         async with http.request(
             request.method, url, headers={**headers, **added}, data=io.BytesIO(body)
-        ) as answer:
-            response.set_status(answer.status)
-            response.headers.update({k: v for k, v in answer.headers.items() if k not in _CONNECTION_HEADERS})
+        ) as upstream:
+            response.set_status(upstream.status)
+            response.headers.update(
+                {k: v for k, v in upstream.headers.items() if k not in _CONNECTION_HEADERS}
+            )
             await response.prepare(request)
-            async for chunk in answer.content.iter_any():
+            async for chunk in upstream.content.iter_any():
                 async with asyncio.timeout(WRITE_SECONDS):
                     await response.write(chunk)
     except (aiohttp.ClientError, OSError):

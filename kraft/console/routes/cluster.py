@@ -35,7 +35,7 @@ async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterView:
 
     A node also shows the elections from before the first request.
     """
-    view = await call.console.sampling.look(fresh=given.fresh)
+    view = await call.console.sampling.view(fresh=given.fresh)
     view = replace(view, gaps=visible_gaps(call, view.gaps))
     if not call.console.options.is_behind_node:
         return view

@@ -65,7 +65,7 @@ async def get_groups(call: ApiCall, given: SampleChoice) -> GroupsPage:
 
     A group is listed if the user has DESCRIBE on the group, and on each of its topics.
     """
-    view = await call.console.sampling.look(fresh=given.fresh)
+    view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
     lines = tuple(
         GroupLine(
@@ -91,7 +91,7 @@ async def get_group(call: ApiCall, given: _OneGroup) -> GroupPage:
     """
     group = await describe_group(call.target, given.group)
     _require_on_topics(call, AclOperation.DESCRIBE, group.topics)
-    await call.console.sampling.look()
+    await call.console.sampling.view()
     return GroupPage(group, tuple(call.console.sampling.watcher.history.group_lags.get(given.group, ())))
 
 

@@ -78,7 +78,7 @@ async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:
 
     A topic is listed if the user has DESCRIBE on the topic. Internal topics are included.
     """
-    view = await call.console.sampling.look(fresh=given.fresh)
+    view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
     topics = tuple(each for each in watcher.topics.topics if call.may_describe("TOPIC", each.name))
     rates = watcher.history.topic_rates
@@ -99,7 +99,7 @@ async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:
     detail = await describe_topic(call.target, given.topic)
     if not call.may(ResourceAction(AclOperation.DESCRIBE_CONFIGS, "TOPIC", given.topic)):
         detail = replace(detail, configs={}, gaps=(*detail.gaps, "the configs need DESCRIBE_CONFIGS"))
-    await call.console.sampling.look()
+    await call.console.sampling.view()
     watcher = call.console.sampling.watcher
     groups = tuple(
         _reading(each, given.topic)

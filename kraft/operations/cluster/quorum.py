@@ -42,7 +42,7 @@ async def describe_quorum(target: Target) -> QuorumOverview:
     """Raises OperationError if no controller is active, or if the cluster has no quorum to describe."""
     try:
         with translated():
-            return quorum_overview(await Admin(target.cluster, target.patience).quorum())
+            return quorum_overview(await Admin(target.cluster, target.broker_timeout).quorum())
     except OperationError as error:
         advice = {
             FailureKind.UNAVAILABLE: "Start a majority of the controllers, and see `kraft cluster`.",

@@ -78,12 +78,13 @@ async def take_survey(target: Target, timeout: float | None = None) -> Survey:
 class Surveyor:
     """Takes one survey after another, and keeps its connections between them.
 
-    Each step waits `timeout` seconds at most, by default the target's patience. The target need not be open.
+    Each request waits up to `timeout` seconds, by default `target.broker_timeout`.
+    The target need not be open.
     """
 
     def __init__(self, target: Target, timeout: float | None = None) -> None:
         self._bootstrap = target.address
-        self._timeout = target.patience if timeout is None else timeout
+        self._timeout = target.broker_timeout if timeout is None else timeout
         self._options = replace(
             target.cluster.options,
             connect_timeout=self._timeout,

@@ -133,12 +133,12 @@ async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
     began, pauses = now(), max(_FEWEST_PAUSES, math.ceil(seconds / _LONGEST_PAUSE))
     active = (await list_groups(target, lag=False, where=lambda each: each.is_active)).groups
     brokers = {each.group_id: each.coordinator for each in active}
-    coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, target.patience)
+    coordinators = Coordinators(target, CoordinatorType.GROUP, brokers, target.broker_timeout)
     types = {each.group_id: each.type for each in active}
     latest: dict[str, Roster] = {}
     changes = Counter[str]()
     for sample in range(pauses + 1):
-        if not types or now() > began + seconds + target.patience:
+        if not types or now() > began + seconds + target.broker_timeout:
             break
         await asyncio.sleep(began + seconds * sample / pauses - now())
         for name, roster in (await fetch_rosters(coordinators, types)).values.items():

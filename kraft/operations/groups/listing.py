@@ -129,7 +129,7 @@ async def _with_details(
     """Add members and offsets. With `strict`, a failure to read a group's offsets is raised."""
     brokers = {group.group_id: group.coordinator for group in groups}
     coordinators = partial(
-        Coordinators, target, CoordinatorType.GROUP, brokers, None if strict else target.patience
+        Coordinators, target, CoordinatorType.GROUP, brokers, None if strict else target.broker_timeout
     )
     types = {group.group_id: group.type for group in groups}
     rosters, stored = await asyncio.gather(

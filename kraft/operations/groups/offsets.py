@@ -24,7 +24,7 @@ from kafkawire.protocol.share_groups.describe_share_group_offsets import (
     DescribeShareGroupOffsetsResponse,
 )
 from kraft.client.coordinators import CoordinatorType
-from kraft.operations.coordinators import PASSING, CoordinatorQuery, CoordinatorResults, Coordinators
+from kraft.operations.coordinators import RETRIABLE, CoordinatorQuery, CoordinatorResults, Coordinators
 from kraft.operations.errors import FailureKind, OperationError, refusal
 from kraft.operations.groups.members import SHARE
 from kraft.operations.target import Target
@@ -66,7 +66,7 @@ async def commit_offsets(target: Target, group_id: str, offsets: Mapping[Partiti
         ApiKey.OFFSET_COMMIT,
         OffsetCommitRequest(group_id, -1, "", None, -1, topics),
         OffsetCommitResponse,
-        lambda got: _passing(each.error_code for each in got.results),
+        lambda got: _first_retriable(each.error_code for each in got.results),
     )
     _check_all({f"{each.topic}-{each.partition}": each.error_code for each in response.results})
 
@@ -131,19 +131,19 @@ def _by_topic(partitions: Iterable[PartitionKey]) -> dict[str, list[int]]:
     return topics
 
 
-def _passing(codes: Iterable[int]) -> int:
-    return next((code for code in codes if code in PASSING), 0)
+def _first_retriable(codes: Iterable[int]) -> int:
+    return next((code for code in codes if code in RETRIABLE), 0)
 
 
 def _check_all(codes: Mapping[str, int]) -> None:
     """Raise the first refusal, which says how much of the change has taken effect."""
-    for place, code in codes.items():
+    for subject, code in codes.items():
         if code:
             done = f"{list(codes.values()).count(0)} of {len(codes)} changes took effect"
             if code in _IN_USE:
-                reason = f"the group's members use {place}; {done}"
+                reason = f"the group's members use {subject}; {done}"
                 raise OperationError(FailureKind.CONFLICT, reason, "Stop the group's consumers first.")
-            raise refusal(code, f"the coordinator refused {place}; {done}")
+            raise refusal(code, f"the coordinator refused {subject}; {done}")
 
 
 def _committed(response: OffsetFetchResponse) -> Iterator[tuple[str, int, StoredOffsets]]:

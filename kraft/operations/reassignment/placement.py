@@ -172,8 +172,8 @@ class _Layout:
         ranks = {}
         for number, each in hosted:
             seen[each.topic] += 1
-            turn = seen[each.topic] / (totals[each.topic] + 1)
-            ranks[number] = broker in each.replicas, -self._weights[number], turn, each.size
+            share_of_topic = seen[each.topic] / (totals[each.topic] + 1)
+            ranks[number] = broker in each.replicas, -self._weights[number], share_of_topic, each.size
         return sorted(ranks, key=ranks.__getitem__)
 
     def _try_move(self, number: int, source: int, destination: int, most: float) -> bool:

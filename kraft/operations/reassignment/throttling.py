@@ -36,7 +36,7 @@ async def describe_throttles(target: Target) -> ActiveThrottles:
 async def throttle_moves(target: Target, moves: Sequence[PartitionMove], rate: int) -> None:
     """Limit each broker of the moves to `rate` bytes a second, sent and received."""
     before = await _lists(target)
-    after = {place: set(entries) for place, entries in before.items()}
+    after = {topic_and_key: set(entries) for topic_and_key, entries in before.items()}
     copying = [each for each in moves if each.adding]
     for move in copying:
         for key, brokers in zip(LIST_KEYS, (move.before, move.adding), strict=True):

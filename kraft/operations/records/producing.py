@@ -105,7 +105,7 @@ class TopicWriter:
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         try:
             async with asyncio.timeout(
-                self._target.patience if isinstance(error, asyncio.CancelledError) else None
+                self._target.broker_timeout if isinstance(error, asyncio.CancelledError) else None
             ):
                 await self._producer.flush()
         except (KafkaError, TimeoutError, asyncio.CancelledError) as failure:

@@ -119,10 +119,10 @@ async def apply_replay(
     async with TopicWriter(target, plan.destination, rate) as writer, aclosing(scan.matches()) as steps:
         async for matches in steps:
             for partition, record in matches:
-                place = partition if plan.keep_partitions else None
+                kept_partition = partition if plan.keep_partitions else None
                 timestamp = record.timestamp if plan.keep_timestamps else None
                 await writer.send(
-                    RecordDraft(record.value, record.key, tuple(record.headers), place, timestamp)
+                    RecordDraft(record.value, record.key, tuple(record.headers), kept_partition, timestamp)
                 )
             on_progress(scan)
         if scan.matched < plan.count:

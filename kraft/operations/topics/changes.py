@@ -15,7 +15,7 @@ from kafkawire.protocol.topics.create_topics import CreateTopicsRequest, CreateT
 from kraft.operations.configs.changes import ConfigChange, ConfigPlan, apply_config_change, plan_config_change
 from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.errors import OperationError, check, invalid
-from kraft.operations.requests import ask_controller, check_lengths, outlast_outage, timeout_ms
+from kraft.operations.requests import ask_controller, check_lengths, retry_while_unavailable, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.lookup import (
     refuse_internal,
@@ -102,11 +102,11 @@ async def _request_topic(
         if result.error_code != ErrorCode.TOPIC_ALREADY_EXISTS:
             check(result.error_code, result.error_message)
         elif not exist_ok:
-            doubt = "An attempt without a response may have created the topic. See `kraft topics describe`."
-            check(result.error_code, result.error_message, doubt if attempts > 1 else "")
+            advice = "An attempt without a response may have created the topic. See `kraft topics describe`."
+            check(result.error_code, result.error_message, advice if attempts > 1 else "")
         return result
 
-    return await outlast_outage(target, attempt)
+    return await retry_while_unavailable(target, attempt)
 
 
 async def plan_topic_change(

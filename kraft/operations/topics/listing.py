@@ -150,7 +150,7 @@ async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[Partitio
     if behind.isdisjoint(target.cluster.brokers):
         return {}
     try:  # without a quorum, the request would block a shared connection
-        async with asyncio.timeout(target.patience), target.with_settings() as own:
+        async with asyncio.timeout(target.broker_timeout), target.with_settings() as own:
             return {move.key: move for move in await ongoing_moves(own)}
     except (OperationError, TimeoutError):
         return {}

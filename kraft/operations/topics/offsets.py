@@ -85,7 +85,7 @@ async def list_offsets(
         pending = [key for key, error in found.failures.items() if error.code in LEADER_CHANGES]
         return not pending
 
-    await repeat_until(attempt, bool, target.patience)
+    await repeat_until(attempt, bool, target.broker_timeout)
     return found
 
 
@@ -116,7 +116,7 @@ async def checked_offsets(
     def is_final(left: list[PartitionKey]) -> bool:  # a record above the high watermark is found later
         return all(newest.offsets[key] < ends[key] for key in left)
 
-    for name, index in await repeat_until(ask_again, is_final, target.patience):
+    for name, index in await repeat_until(ask_again, is_final, target.broker_timeout):
         reason = f"{name}-{index}: the leader finds no record from that time on, but has a later timestamp"
         raise OperationError(FailureKind.REFUSED, reason, "Give an offset instead of a time.")
     return offsets

@@ -13,7 +13,7 @@ from kafkawire.protocol.records.delete_records import DeleteRecordsRequest, Dele
 from kafkawire.protocol.topics.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kraft.client.cluster import CachedTopic
 from kraft.operations.errors import OperationError, check, invalid, refusal
-from kraft.operations.requests import ask_brokers, ask_controller, outlast_outage, timeout_ms
+from kraft.operations.requests import ask_brokers, ask_controller, retry_while_unavailable, timeout_ms
 from kraft.operations.target import Target
 from kraft.operations.topics.listing import summarize_topics
 from kraft.operations.topics.lookup import (
@@ -82,7 +82,7 @@ async def apply_topic_deletion(target: Target, plan: TopicDeletionPlan) -> Topic
         if result.error_code != ErrorCode.UNKNOWN_TOPIC_ID:  # an earlier attempt has deleted the topic
             check(result.error_code, result.error_message)
 
-    await outlast_outage(target, attempt)
+    await retry_while_unavailable(target, attempt)
     await wait_for_topic(target, plan.name, lambda shown: shown is None or shown.topic_id != topic.topic_id)
     return plan
 

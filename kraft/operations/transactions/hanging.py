@@ -127,7 +127,7 @@ async def open_transactions(
             pending.extend(key for key, code in codes.items() if code in LEADER_CHANGES)
         return not pending
 
-    await repeat_until(attempt, bool, target.patience)
+    await repeat_until(attempt, bool, target.broker_timeout)
     gaps = tuple(dict.fromkeys(filter(None, failures.values())))
     return PartitionTransactions(tuple(sorted(found, key=lambda each: each.position)), gaps)
 

@@ -60,7 +60,7 @@ async def list_transactions(
     brokers = {
         each.transactional_id: broker for broker, got in responses.items() for each in got.transaction_states
     }
-    coordinators = Coordinators(target, CoordinatorType.TRANSACTION, brokers, target.patience)
+    coordinators = Coordinators(target, CoordinatorType.TRANSACTION, brokers, target.broker_timeout)
     found = await coordinators.ask(list(brokers), _DESCRIBE)
     expired = ErrorCode.TRANSACTIONAL_ID_NOT_FOUND
     gaps += (error.reason for error in found.failures.values() if error.code is not expired)
@@ -80,7 +80,7 @@ async def describe_transaction(target: Target, transactional_id: str) -> Transac
 
 async def hides_transactions(target: Target) -> bool:
     """Whether the caller lacks the permission for an arbitrary id. A listing silently omits such ids."""
-    coordinators = Coordinators(target, CoordinatorType.TRANSACTION, timeout=target.patience)
+    coordinators = Coordinators(target, CoordinatorType.TRANSACTION, timeout=target.broker_timeout)
     found = await coordinators.ask([_ARBITRARY_ID], _DESCRIBE)
     return any(
         each.code is ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED for each in found.failures.values()

@@ -23,12 +23,12 @@ class WorkPace:
         self.pause = SHORTEST_PAUSE
         self.due = 0.0
 
-    def spent(self, cpu: float, items: int, now: float) -> None:
+    def schedule_next(self, cpu: float, items: int, now: float) -> None:
         """Schedule the next round after a round that has just ended."""
         longest = max(SMALL_CLUSTER_PAUSE, items * self._pause_per_item)
         self.pause = min(max(SHORTEST_PAUSE, cpu * BROKERS_FACTOR / self._share), longest)
         self.due = now + self.pause
 
-    def hurry(self, now: float) -> None:
+    def shorten_pause(self, now: float) -> None:
         """Let the next round come as soon as on a small cluster."""
         self.due = min(self.due, now + SMALL_CLUSTER_PAUSE)

@@ -84,7 +84,7 @@ class ClusterWatcher:
     async def run(self) -> None:
         """Watch until cancelled. Failures appear in the view. A later run continues the history."""
         async with Surveyor(self._target) as surveyor, asyncio.TaskGroup() as group:
-            group.create_task(self._repeat(self._probes, lambda: self._look(surveyor)))
+            group.create_task(self._repeat(self._probes, lambda: self._probe_and_survey(surveyor)))
             group.create_task(self._repeat(self._measurements, self._measure))
 
     async def current(self) -> ClusterView:
@@ -118,7 +118,7 @@ class ClusterWatcher:
 
     async def _catch_up(self) -> None:
         async with Surveyor(self._target) as surveyor, asyncio.TaskGroup() as group:
-            group.create_task(self._look(surveyor))
+            group.create_task(self._probe_and_survey(surveyor))
             group.create_task(self._measure())
 
     async def _repeat(self, pace: WorkPace, work: Callable[[], Awaitable[None]]) -> None:
@@ -130,7 +130,7 @@ class ClusterWatcher:
     def _round(self, pace: WorkPace, items: Callable[[], int]) -> Iterator[None]:
         began = time.thread_time()
         yield
-        pace.spent(time.thread_time() - began, items(), self._clock.monotonic())
+        pace.schedule_next(time.thread_time() - began, items(), self._clock.monotonic())
 
     def _announce(self) -> None:
         self._change.set()
@@ -142,7 +142,7 @@ class ClusterWatcher:
     def _measured_count(self) -> int:
         return self._partition_count() + sum(1 + len(each.offsets) for each in self.groups.groups)
 
-    async def _look(self, surveyor: Surveyor) -> None:
+    async def _probe_and_survey(self, surveyor: Surveyor) -> None:
         """Probe and survey, as far as either is due."""
         async with self._surveying:
             now = self._clock.monotonic()
@@ -157,7 +157,7 @@ class ClusterWatcher:
                 self._error, self._surveys.due = explain_failure(failure), 0.0
             self._probes.due = self._clock.monotonic() + self._probes.pause
             if now < self._unsettled_until:
-                self._surveys.hurry(now)
+                self._surveys.shorten_pause(now)
             self._announce()
 
     async def _probe(self, surveyor: Surveyor) -> bool:
@@ -194,7 +194,7 @@ class ClusterWatcher:
                 except FAILURES as failure:
                     self._gaps = (explain_failure(failure).reason,)
             if not self.history.rates:
-                self._measurements.hurry(self._clock.monotonic())
+                self._measurements.shorten_pause(self._clock.monotonic())
             self._announce()
 
     async def _read_traffic(self) -> None:

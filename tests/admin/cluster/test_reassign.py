@@ -113,11 +113,11 @@ def test_a_throttle_holds_a_move_back_until_the_rate_is_raised(cli, heavy):
 
 
 @pytest.mark.parametrize(
-    ("is_interrupted", "status", "said"),
+    ("is_interrupted", "status", "message"),
     [(True, 130, "goes on in the cluster"), (False, 1, "another client has cancelled")],
 )
 async def test_a_move_outlasts_ctrl_c_and_ends_by_cancel(
-    cli, heavy, monkeypatch, is_interrupted, status, said
+    cli, heavy, monkeypatch, is_interrupted, status, message
 ):
     monkeypatch.setenv("TERM", "xterm")
     terminal = seated(plan_for(heavy, [1, 2]))
@@ -130,7 +130,7 @@ async def test_a_move_outlasts_ctrl_c_and_ends_by_cancel(
         await applying
     assert (await cli.run("reassign cancel --topic", heavy)).stdout == "Cancelled 1 move.\n"
     assert await applying == status
-    assert said in terminal.err.getvalue()
+    assert message in terminal.err.getvalue()
     assert await asyncio.to_thread(layout, cli, heavy) == [[1]]
     assert await cli.run_json("reassign status") == NOTHING
 
@@ -156,5 +156,5 @@ def test_a_lasting_rate_is_not_removed_unasked(cli, name, verb):
 @pytest.mark.usefixtures("lasting_rate")
 def test_a_throttle_names_the_lasting_rate_before_replacing_it(cli, name):
     cli("reassign apply - --confirm live", input=plan_for(name, [1]))
-    said = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
-    assert "--broker 3 leader.replication.throttled.rate=5000000" in said
+    message = cli("reassign apply - --throttle 1GB", input=plan_for(name, [3]), status=7).stderr
+    assert "--broker 3 leader.replication.throttled.rate=5000000" in message

@@ -95,7 +95,7 @@ def test_the_time_line_is_bounded():
 )
 def test_the_pause_follows_the_cost_as_far_as_the_size_explains_the_cost(cpu, items, pause):
     pace = WorkPace(share=0.01, pause_per_item=0.01)
-    pace.spent(cpu, items, 1000)
+    pace.schedule_next(cpu, items, 1000)
     assert pace.due == pytest.approx(1000 + pause)
-    pace.hurry(1000)
+    pace.shorten_pause(1000)
     assert pace.due <= 1002

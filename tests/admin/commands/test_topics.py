@@ -78,7 +78,7 @@ async def test_a_list_has_sizes_rates_and_leaders_in_every_format(
     )
 
 
-def test_an_unknown_topic_is_answered_with_the_nearest_name(cli: CommandRunner, name: str) -> None:
+def test_the_error_for_an_unknown_topic_suggests_the_nearest_name(cli: CommandRunner, name: str) -> None:
     cli("topics create", name)
     for command in ("describe", "alter -p 9", "truncate", f"delete {name}"):
         (line,) = cli(f"topics {command}", f"{name}x", status=1).stderr.splitlines()

@@ -125,7 +125,9 @@ async def test_the_documented_curl_commands_work(own_api: ApiClient, tmp_path: P
     script = "".join(re.findall(r"```bash\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL))
     command = ["sh", "-ec", script.replace("curl ", "curl -q --fail-with-body ")]
     environment = {"PATH": os.environ["PATH"], "API": f"{own_api.url}api"}
-    said = await asyncio.to_thread(subprocess.check_output, command, cwd=tmp_path, env=environment, text=True)
-    assert '"type":"record"' in said
+    message = await asyncio.to_thread(
+        subprocess.check_output, command, cwd=tmp_path, env=environment, text=True
+    )
+    assert '"type":"record"' in message
     assert "r-17" in (tmp_path / "refunds.csv").read_text(encoding="utf-8")
     assert (await own_api.get("groups/audit"))["group"]["lag"] == 1

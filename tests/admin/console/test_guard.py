@@ -78,7 +78,7 @@ async def test_every_post_but_a_preview_needs_a_writable_console() -> None:
 
 
 @pytest.mark.parametrize(
-    ("request_line", "body", "status", "said"),
+    ("request_line", "body", "status", "message"),
     [
         ("GET topics/t/records?limt=1", b"", 400, "Did you mean 'limit'?"),
         ("GET topics/t/records?limit=many", b"", 400, "limit"),
@@ -98,11 +98,11 @@ async def test_every_post_but_a_preview_needs_a_writable_console() -> None:
     ],
 )
 async def test_a_failure_has_its_status_and_its_reason(
-    request_line: str, body: bytes, status: int, said: str
+    request_line: str, body: bytes, status: int, message: str
 ) -> None:
     async with console_of(writable=True) as api:
         error = await api.call(*request_line.split(), status, data=io.BytesIO(body), headers=AS_JSON)
-    assert said in f"{error['reason']} {error['next_step']}"
+    assert message in f"{error['reason']} {error['next_step']}"
 
 
 async def test_a_form_is_not_taken_for_json() -> None:

@@ -26,7 +26,7 @@ async def test_the_page_names_every_module_and_only_its_own_version_is_kept() ->
 def test_a_changed_file_changes_the_links(tmp_path: Path) -> None:
     def page_with(module: str) -> bytes:
         (tmp_path / "main.js").write_text(module)
-        return PageFiles(tmp_path).answer(make_mocked_request("GET", "/")).body
+        return PageFiles(tmp_path).respond(make_mocked_request("GET", "/")).body
 
     (tmp_path / "index.html").write_text("<head></head>")
     assert page_with("1") == page_with("1") != page_with("2")

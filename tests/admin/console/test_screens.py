@@ -59,14 +59,14 @@ async def test_pages_share_the_sampling_which_runs_only_while_they_look(target: 
 
     sampling = SharedSampling(target, linger=PATIENCE)
     assert await has_stopped()
-    views = await asyncio.gather(*(sampling.look() for _ in range(10)))
+    views = await asyncio.gather(*(sampling.view() for _ in range(10)))
     assert len({view.measured_ms for view in views}) == 1
     await sampling.close()
 
     sampling = SharedSampling(target, linger=0)
-    before = await sampling.look()
+    before = await sampling.view()
     await until(has_stopped)
-    assert len((await sampling.look()).rates) > len(before.rates)
+    assert len((await sampling.view()).rates) > len(before.rates)
     await sampling.close()
 
 

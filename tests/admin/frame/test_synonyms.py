@@ -11,7 +11,7 @@ from cli.terminal.streams import Terminal
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "message"),
     [
         ("groups reset-offsets billing", "Did you mean 'reset'? See `kraft groups --help`."),
         ("topics delete-records orders", "'truncate'?"),
@@ -23,8 +23,8 @@ from cli.terminal.streams import Terminal
         ("groups delete billing --dry-run", "--dry-run. See"),
     ],
 )
-def test_the_error_names_the_right_word(words, said):
+def test_the_error_names_the_right_word(words, message):
     errors = io.StringIO()
     assert run(words.split(), Terminal(io.StringIO(), errors, io.StringIO())) == 2
     (line,) = errors.getvalue().splitlines()
-    assert said in line
+    assert message in line

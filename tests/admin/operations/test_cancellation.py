@@ -20,7 +20,7 @@ from kraft.processes import reserve_port
 from tests.admin.support import PATIENCE
 from tests.own_nodes import OwnNodes
 
-TURNS = 60
+PASSES = 60
 
 
 def open_connections(address: str) -> list[Connection]:
@@ -39,11 +39,11 @@ async def own_bootstrap(tmp_path):
 
 @pytest.mark.long
 async def test_a_cancelled_examination_leaves_no_socket_and_no_coroutine(own_bootstrap) -> None:
-    """A lost coroutine fails by its warning. The node shares the loop, so the turns are steps."""
-    for turns in range(TURNS):
+    """An unawaited coroutine fails the test by its warning. The node advances with each pass of this loop."""
+    for passes in range(PASSES):
         async with Target(own_bootstrap, timeout=PATIENCE) as target:
             task = asyncio.create_task(examine_cluster(target, DoctorLimits(observe_ms=0)))
-            for _ in range(turns):
+            for _ in range(passes):
                 await asyncio.sleep(0)
             task.cancel()
             await asyncio.wait([task])
@@ -54,9 +54,9 @@ async def test_a_cancelled_examination_leaves_no_socket_and_no_coroutine(own_boo
 
 @pytest.mark.long
 async def test_a_survey_that_is_cancelled_while_it_cleans_up_leaves_no_socket(own_bootstrap) -> None:
-    for turns, pause in itertools.product(range(TURNS), (1, 2, 3)):
+    for passes, pause in itertools.product(range(PASSES), (1, 2, 3)):
         task = asyncio.create_task(take_survey(Target(own_bootstrap, timeout=PATIENCE)))
-        for wait in turns, pause:
+        for wait in passes, pause:
             for _ in range(wait):
                 await asyncio.sleep(0)
             task.cancel()

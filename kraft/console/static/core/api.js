@@ -20,11 +20,11 @@ export function asProblem(error) {
 }
 
 /**
- * Returns the relative URL of a route. The segments may hold any character.
- * @param {(string | number)[]} segments
+ * Returns the relative URL of a route. The parts of the path may hold any character.
+ * @param {(string | number)[]} parts
  */
-export function apiUrl(...segments) {
-  return ["api", ...segments].map(encodeURIComponent).join("/");
+export function apiUrl(...parts) {
+  return ["api", ...parts].map(encodeURIComponent).join("/");
 }
 
 /** @type {(url: string, signal?: AbortSignal) => Promise<string>} */
@@ -32,7 +32,7 @@ export async function getText(url, signal) {
   return (await request(url, { signal })).text().catch(disconnected);
 }
 
-/** @type {<Reply>(url: string, body: object, signal?: AbortSignal) => Promise<Reply>} */
+/** @type {<Data>(url: string, body: object, signal?: AbortSignal) => Promise<Data>} */
 export async function post(url, body, signal) {
   const headers = { "Content-Type": "application/json" };
   const response = await request(url, { method: "POST", headers, body: JSON.stringify(body), signal });
@@ -64,7 +64,7 @@ async function request(url, options) {
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
   const reason = error?.reason ?? `The console's server answered with HTTP status ${response.status}`;
-  // A proxy's failure counts as no answer, because the console may still work on the request.
+  // A proxy's failure counts as no response, because the console may still work on the request.
   throw new Problem(reason, error?.next_step, error || response.status < 500 ? response.status : 0);
 }
 

@@ -5,23 +5,23 @@ import { asProblem, getText } from "./api.js";
 import { keep, redraw } from "./render.js";
 
 const RETRY_MS = 5000;
-/** Large answers are refreshed less often, which bounds the cost of an open page for browser and server. */
+/** Large responses are refreshed less often, which bounds the cost of an open page for browser and server. */
 const CHARACTERS_PER_MS = 10;
 const LONGEST_PAUSE_MS = 60_000;
-const REMEMBERED_ANSWERS = 12;
+const CACHED_RESPONSES = 12;
 
 let reloads = 0;
 const changes = new EventTarget();
 /**
- * The latest answers by URL. Back shows them at once, so the browser can restore the scroll position.
+ * The latest responses by URL. Back shows them at once, so the browser can restore the scroll position.
  * @type {Map<string, string>}
  */
-const remembered = new Map();
+const cache = new Map();
 
 /** @template Data */
 export class Resource {
   /**
-   * The latest answer, which outlasts a failed refresh.
+   * The latest response, which outlasts a failed refresh.
    * @type {Data | null}
    */
   data = null;
@@ -41,7 +41,7 @@ export class Resource {
   constructor(url, everyMs, signal) {
     this.url = url;
     this.everyMs = everyMs;
-    this.#accept(remembered.get(url) ?? "");
+    this.#accept(cache.get(url) ?? "");
     document.addEventListener("visibilitychange", () => this.#due && this.#loadIfVisible(), { signal });
     changes.addEventListener("change", () => this.#load(), { signal });
     signal.addEventListener("abort", () => this.#cancel());
@@ -58,13 +58,13 @@ export class Resource {
   async #load(query = "") {
     this.#cancel();
     const { signal } = this.#attempt;
-    const answer = await getText(this.url + query, signal).catch(asProblem);
+    const result = await getText(this.url + query, signal).catch(asProblem);
     if (signal.aborted) return;
-    if (this.refreshing || this.problem || answer !== this.#text) redraw();
+    if (this.refreshing || this.problem || result !== this.#text) redraw();
     this.refreshing = false;
-    this.problem = typeof answer === "string" ? null : answer;
-    if (typeof answer === "string") this.#accept(answer);
-    else if (answer.status === 404) this.#accept("");
+    this.problem = typeof result === "string" ? null : result;
+    if (typeof result === "string") this.#accept(result);
+    else if (result.status === 404) this.#accept("");
     this.#schedule();
   }
 
@@ -72,9 +72,9 @@ export class Resource {
   #accept(text) {
     if (text !== this.#text) this.data = text ? JSON.parse(text) : null;
     this.#text = text;
-    remembered.delete(this.url);
-    if (this.everyMs) remembered.set(this.url, text);
-    if (remembered.size > REMEMBERED_ANSWERS) remembered.delete([...remembered.keys()][0]);
+    cache.delete(this.url);
+    if (this.everyMs) cache.set(this.url, text);
+    if (cache.size > CACHED_RESPONSES) cache.delete([...cache.keys()][0]);
   }
 
   #schedule() {
@@ -109,6 +109,6 @@ export function reloadCount() {
 /** Reloads everything on the page, after a change to the cluster. */
 export function reloadAll() {
   reloads += 1;
-  remembered.clear();
+  cache.clear();
   changes.dispatchEvent(new Event("change"));
 }

@@ -81,7 +81,7 @@ class ChangeForm {
       await this.#step(values);
     } catch (error) {
       this.#problem = asProblem(error);
-      // Without an answer the plan may have run. The server applies the same plan only once, unlike a new plan.
+      // Without a response, the plan may have run. Keep the plan: the server applies each plan only once.
       if (this.#problem.status) this.#preview = null;
       if (this.#preview)
         this.#problem.nextStep =

@@ -19,9 +19,9 @@ export function chart(label, points, format) {
   const pointer = keep(`chart ${label}`, () => ({ x: /** @type {number | null} */ (null) }));
   const peak = Math.max(...points.map(([, value]) => value));
   const top = axisTop(peak);
-  const places = placed(points, top);
+  const positions = positionsOf(points, top);
   const [start, [end, latest]] = [points[0][0], points[points.length - 1]];
-  const index = pointer.x === null ? null : nearest(places, pointer.x);
+  const index = pointer.x === null ? null : nearest(positions, pointer.x);
   /** @param {PointerEvent & { currentTarget: Element }} event */
   const track = (event) => {
     const box = event.currentTarget.getBoundingClientRect();
@@ -40,8 +40,8 @@ export function chart(label, points, format) {
     h(
       "svg.plot",
       { onpointermove: track, onpointerleave: track },
-      h("svg", STRETCHED, h("path.grid", { d: "M0 0H100M0 50H100M0 100H100" }), curve(places)),
-      index !== null && reading(places[index], `${format(points[index][1])} at ${clock(points[index][0])}`),
+      h("svg", STRETCHED, h("path.grid", { d: "M0 0H100M0 50H100M0 100H100" }), curve(positions)),
+      index !== null && reading(positions[index], `${format(points[index][1])} at ${clock(points[index][0])}`),
     ),
     timeAxis(start, end),
   );
@@ -61,7 +61,7 @@ export function timeAxis(startMs, endMs, format = clock) {
  * @param {number[]} values
  */
 export function sparkline(values) {
-  const line = values.length > 1 && curve(placed([...values.entries()], Math.max(...values, 1)));
+  const line = values.length > 1 && curve(positionsOf([...values.entries()], Math.max(...values, 1)));
   return h("svg.sparkline", { ...STRETCHED, "aria-hidden": "true" }, line);
 }
 
@@ -88,25 +88,25 @@ function axisTop(peak) {
 }
 
 /** @type {(points: Point[], top: number) => number[][]} */
-function placed(points, top) {
+function positionsOf(points, top) {
   const start = points[0][0];
   const span = points[points.length - 1][0] - start || 1;
   return points.map(([time, value]) => [(100 * (time - start)) / span, 100 - (100 * value) / top]);
 }
 
-/** @type {(places: number[][], x: number) => number} */
-function nearest(places, x) {
-  const distances = places.map((place) => Math.abs(place[0] - x));
+/** @type {(positions: number[][], x: number) => number} */
+function nearest(positions, x) {
+  const distances = positions.map((position) => Math.abs(position[0] - x));
   return distances.indexOf(Math.min(...distances));
 }
 
-/** @type {(places: number[][]) => Content} */
-function curve(places) {
-  const line = `M${places.map(([x, y]) => `${x.toFixed(2)} ${y.toFixed(1)}`).join("L")}`;
+/** @type {(positions: number[][]) => Content} */
+function curve(positions) {
+  const line = `M${positions.map(([x, y]) => `${x.toFixed(2)} ${y.toFixed(1)}`).join("L")}`;
   return [h("path.area", { d: `${line}V100H0Z` }), h("path.line", { d: line })];
 }
 
-/** @type {(place: number[], text: string) => Content} */
+/** @type {(position: number[], text: string) => Content} */
 function reading([x, y], text) {
   return h(
     "g.reading",

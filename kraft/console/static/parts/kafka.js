@@ -27,8 +27,8 @@ export const groupState = (state) => badge(state || "Unknown", GROUP_TONES[state
 export function replicaMarks(replicas, leader, lagging) {
   const marks = replicas.map((id) => {
     const healthy = id === leader ? ["leader", "leader"] : ["", "in sync"];
-    const [look, role] = lagging.includes(id) ? ["warn", "lagging"] : healthy;
-    return h("span.replica", { class: look, title: role }, id, spoken(` ${role}`));
+    const [tone, role] = lagging.includes(id) ? ["warn", "lagging"] : healthy;
+    return h("span.replica", { class: tone, title: role }, id, spoken(` ${role}`));
   });
   return h("span.inline", {}, marks);
 }

@@ -103,8 +103,8 @@ async def commit_group(receiver: Target, group: GroupCopy, others: OtherRecords)
         if ahead:
             if known is not None:
                 require_inactive(known)
-            for place, offset in ahead.items():
-                await others.require_none(place, range(current.get(place) or 0, offset))
+            for key, offset in ahead.items():
+                await others.require_none(key, range(current.get(key) or 0, offset))
             await commit_offsets(receiver, group.group_id, ahead)
     except OperationError as error:
         return msgspec.structs.replace(group, problem=str(error))

@@ -120,7 +120,7 @@ class CopyJournal:
                 exist_ok=True,
             )
 
-    async def settle(self) -> None:
+    async def require_stable(self) -> None:
         """Wait until no open transaction hides a committed entry; raises OperationError."""
         if not await wait_until_stable(self._target, JOURNAL_TOPIC, _ABORT_SECONDS):
             reason = f"an open transaction blocks {JOURNAL_TOPIC}"

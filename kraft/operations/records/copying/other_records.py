@@ -28,29 +28,29 @@ class OtherRecords:
     def add(self, topic: str, entry: CopyCheckpoint) -> None:
         """Take the next journal entry of the copy to `topic`."""
         for partition, runs in entry.runs.items():
-            place = topic, partition
+            key = topic, partition
             for index, run in enumerate(runs):
-                gap = range(self._ends.get(place, 0), run.destination)
+                gap = range(self._ends.get(key, 0), run.destination)
                 markers = 0 if index else 1  # the previous entry's commit takes an offset
-                if place not in self._gaps or (self._exactly_once and len(gap) > markers):
-                    self._gaps.setdefault(place, []).append(gap)
-                self._ends[place] = run.destination + run.length
+                if key not in self._gaps or (self._exactly_once and len(gap) > markers):
+                    self._gaps.setdefault(key, []).append(gap)
+                self._ends[key] = run.destination + run.length
 
-    async def require_none(self, place: PartitionKey, skipped: range) -> None:
+    async def require_none(self, key: PartitionKey, skipped: range) -> None:
         """Raise OperationError if a group would skip another producer's record."""
-        topic, partition = place
-        for gap in self._gaps.get(place, ()):
+        topic, partition = key
+        for gap in self._gaps.get(key, ()):
             offsets = range(max(gap.start, skipped.start), min(gap.stop, skipped.stop))
-            if offsets and (offset := await self._first_record(place, offsets)) is not None:
+            if offsets and (offset := await self._first_record(key, offsets)) is not None:
                 raise OperationError(
                     FailureKind.CONFLICT,
                     f"the group would skip offset {offset} of {topic}-{partition}, which is not of this copy",
                     f"Let the group read on, or move the group to {skipped.stop} with `kraft groups reset`.",
                 )
 
-    async def _first_record(self, place: PartitionKey, offsets: range) -> int | None:
+    async def _first_record(self, key: PartitionKey, offsets: range) -> int | None:
         """The first offset with a committed record, or behind an open transaction."""
-        topic, partition = place
+        topic, partition = key
         query = RecordQuery(topic, limit=1, cursor=format_cursor({partition: offsets}))
         scan = await TopicScan.prepare(self._receiver, query)
         async with aclosing(scan.matches()) as steps:

@@ -202,7 +202,7 @@ class _Planner(msgspec.Struct, frozen=True):
         known = self.journal.epochs.get(key, {})
         epochs = {TopicPartition(topic, each): epoch for each, epoch in known.items() if epoch != NO_EPOCH}
         async with asyncio.timeout(self.source.timeout):
-            ends = await OffsetLookup(self.source.cluster, self.source.patience).epoch_ends(epochs)
+            ends = await OffsetLookup(self.source.cluster, self.source.broker_timeout).epoch_ends(epochs)
         for (_, each), end in ends.items():
             if 0 <= end.offset < self.journal.positions[key][each]:
                 reason = f"{topic}-{each} has lost the copied records from offset {end.offset} on"

@@ -84,7 +84,7 @@ class _Run:
             await self._copy(each): TopicPair(each.query.topic, each.destination)
             for each in self._plan.topics
         }
-        await self._journal.settle()
+        await self._journal.require_stable()
         if self._plan.groups:
             others = OtherRecords(self._receiver, exactly_once=self._report.exactly_once)
             for group in await translate_groups(self._receiver, self._plan.groups, copies, others):
@@ -114,14 +114,14 @@ class _Run:
                 self._update(exactly_once=False)
                 self._note(f"the destination refuses transactions ({code.name}), so {_AT_LEAST_ONCE}")
             # The positions are final only after earlier runs are fenced.
-            await self._journal.settle()
+            await self._journal.require_stable()
             await self._journal.read()
             ranges = ranges_after(planned, self._journal.positions.get(key, {}))
             if key not in self._journal.positions:  # tells the next preview whose records the destination has
                 await writer.commit(copy.starts)
             if any(ranges.values()):
                 await self._transfer(copy, ranges, writer)
-        await wait_until_stable(self._receiver, copy.destination, self._receiver.patience)
+        await wait_until_stable(self._receiver, copy.destination, self._receiver.broker_timeout)
         return key
 
     async def _create(self, copy: TopicCopy, new: NewTopicCopy) -> None:
@@ -152,9 +152,9 @@ class _Run:
             self._note(f"{name}: {lost:,} offsets were deleted at the source after the preview")
         async with aclosing(scan.matches()) as steps:
             async for matches in steps:
-                if scan.decoder.doubts and not self._plan.skip_undecodable:
+                if scan.decoder.warnings and not self._plan.skip_undecodable:
                     advice = "Supply the schema, or pass --skip-undecodable."
-                    raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.doubts[0]}", advice)
+                    raise OperationError(FailureKind.REFUSED, f"{name}: {scan.decoder.warnings[0]}", advice)
                 for warning in scan.warnings:
                     self._note(f"{name}: {warning}")
                 await writer.send(matches)

@@ -108,7 +108,7 @@ class CopyWriter:
         try:
             if isinstance(producer.state, Open | Broken):
                 with suppress(KafkaError, TimeoutError):
-                    await asyncio.wait_for(producer.abort(), self._target.patience)
+                    await asyncio.wait_for(producer.abort(), self._target.broker_timeout)
         finally:
             await producer.close()
 

@@ -67,7 +67,7 @@ class ValueDecoder:
     """Decodes either keys or values. Await `prepare` for payloads before decoding them."""
 
     def __init__(self, target: Target, form: ValueFormat, fixed: _Reader | None) -> None:
-        self.doubt: str | None = None
+        self.first_problem: str | None = None
         """The problem of the first value that a filter has seen undecoded."""
         self._format = form
         self._fixed = fixed
@@ -142,9 +142,9 @@ class ValueDecoder:
         if self._is_plain(data):
             return data
         decoded = self.decode(data)
-        self.doubt = self.doubt or decoded.problem
-        if self.doubt is None and decoded.format == "binary" and schema_id_of(data):
-            self.doubt = f"some seem to have a schema id, and {REGISTRY_URL} is not set"
+        self.first_problem = self.first_problem or decoded.problem
+        if self.first_problem is None and decoded.format == "binary" and schema_id_of(data):
+            self.first_problem = f"some seem to have a schema id, and {REGISTRY_URL} is not set"
         return data if decoded.format == "binary" else decoded.text.encode()
 
 
@@ -162,10 +162,12 @@ class RecordDecoder(NamedTuple):
         return cls(query, keys, await ValueDecoder.load(target, query.value_decoding))
 
     @property
-    def doubts(self) -> tuple[str, ...]:
+    def warnings(self) -> tuple[str, ...]:
         """Warnings of the keys and values that the filter could not decode so far."""
         return tuple(
-            f"the filter may miss records: {each.doubt}" for each in (self.keys, self.values) if each.doubt
+            f"the filter may miss records: {each.first_problem}"
+            for each in (self.keys, self.values)
+            if each.first_problem
         )
 
     async def decode(self, records: Sequence[tuple[int, DecodedRecord]]) -> tuple[FoundRecord, ...]:

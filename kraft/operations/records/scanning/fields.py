@@ -12,9 +12,10 @@ import msgspec
 from kraft.operations.errors import invalid
 from kraft.operations.records.decoding.values import MALFORMED, to_json
 
-_STEP: Final = r'\.?(?:"([^"]*)"|([^\s."\[\]=!<>~]++)|\[(-?[0-9]{1,9}|\*?)\])'
+_PATH_ELEMENT: Final = r'\.?(?:"([^"]*)"|([^\s."\[\]=!<>~]++)|\[(-?[0-9]{1,9}|\*?)\])'
 _CONDITION: Final = re.compile(
-    rf"(?:\$(?=[.\[]))?(?P<path>(?:{_STEP})+)\s*(?:(?P<sign>[=!<>]=|[=<>~])\s*(?P<operand>.*))?", re.DOTALL
+    rf"(?:\$(?=[.\[]))?(?P<path>(?:{_PATH_ELEMENT})+)\s*(?:(?P<sign>[=!<>]=|[=<>~])\s*(?P<operand>.*))?",
+    re.DOTALL,
 )
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "<": operator.lt,
@@ -39,7 +40,7 @@ class FieldCondition:
         if found is None:
             advice = "Write it like status=paid, 'total>=10' or 'items[].name~tea'."
             raise invalid(f"{text!r} is not a condition on a field", advice)
-        self._path = [_step(*each.groups()) for each in re.finditer(_STEP, found["path"])]
+        self._path = [_step(*each.groups()) for each in re.finditer(_PATH_ELEMENT, found["path"])]
         self._sign = "=" if found["sign"] == "==" else found["sign"]
         written = found["operand"] or ""
         self._operand = _scalar(written)

@@ -49,14 +49,14 @@ class TimestampMerge:
 
     def release(self, most: int) -> list[Match]:
         """Remove up to `most` matches whose turn has come."""
-        heap = sorted(map(self._turn, self.waiting))
+        heap = sorted(map(self._sort_key, self.waiting))
         released: list[Match] = []
         while heap and len(released) < most and self.waiting[partition := self._sign * heap[0][1]]:
             released.append((partition, self.waiting[partition].popleft()))
-            heapq.heapreplace(heap, self._turn(partition))
+            heapq.heapreplace(heap, self._sort_key(partition))
         return released
 
-    def _turn(self, partition: int) -> tuple[float, int]:
+    def _sort_key(self, partition: int) -> tuple[float, int]:
         if waiting := self.waiting[partition]:
             return self._sign * waiting[0].timestamp, self._sign * partition
         return self._reached[partition] if self.unread[partition] else math.inf, self._sign * partition

@@ -78,7 +78,7 @@ class RangeReader:
         self._silent_seconds = 0.0
         options = FetchOptions(
             partition_max_bytes=size,
-            stall=target.patience,
+            stall=target.broker_timeout,
             committed_only=not uncommitted,
             reset=EARLIEST,
             lazy=True,
@@ -100,12 +100,12 @@ class RangeReader:
 
     async def follow(self, ends: Mapping[int, int]) -> None:
         """Begin to wait for new records. The leaders' epochs reveal a truncation before the first record."""
-        places = [TopicPartition(self._topic.name, each) for each in ends]
+        keys = [TopicPartition(self._topic.name, each) for each in ends]
         epochs: dict[int, int] = {}
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._target.patience):
-                found = await self._fetcher.lookup.by_time(places, LATEST)
-            epochs = {place.partition: each.epoch for place, each in found.items()}
+            async with asyncio.timeout(self._target.broker_timeout):
+                found = await self._fetcher.lookup.by_time(keys, LATEST)
+            epochs = {key.partition: each.epoch for key, each in found.items()}
         for partition, end in ends.items():
             self.read(partition, range(end, ENDLESS), epochs.get(partition, NO_EPOCH))
 
@@ -134,9 +134,9 @@ class RangeReader:
             assert isinstance(fetched.records, LazyRecords)
             responses.setdefault(fetched.partition.partition, []).append(fetched.records)
         parts = []
-        for place, (position, epoch) in self._fetcher.exact_positions.items():
-            partition = place.partition
-            if (offset := self._fetcher.take_reset(place)) is not None:
+        for key, (position, epoch) in self._fetcher.exact_positions.items():
+            partition = key.partition
+            if (offset := self._fetcher.take_reset(key)) is not None:
                 self._follow_reset(partition, offset)
             self._trail.epochs[partition] = epoch
             wanted = self.unread[partition]
@@ -145,17 +145,17 @@ class RangeReader:
                 self.unread[partition] = range(covered.stop, wanted.stop)
             if position >= wanted.stop:
                 del self.unread[partition]
-                self._fetcher.remove([place])
+                self._fetcher.remove([key])
         return parts
 
     def _follow_reset(self, partition: int, offset: int) -> None:
-        wanted, place = self.unread[partition], f"{self._topic.name}-{partition}"
+        wanted, name = self.unread[partition], f"{self._topic.name}-{partition}"
         if gap := range(wanted.start, min(offset, wanted.stop)):
             self._trail.add_loss(
-                f"offsets {gap[0]} to {gap[-1]} of {place} were deleted before they were read"
+                f"offsets {gap[0]} to {gap[-1]} of {name} were deleted before they were read"
             )
         elif offset < wanted.start:
-            reason = f"{place} has lost records, as after an unclean election"
+            reason = f"{name} has lost records, as after an unclean election"
             if wanted.stop != ENDLESS:
                 raise OperationError(FailureKind.CONFLICT, reason, "Start again.")
             self._trail.add_loss(f"{reason}; the tail goes back to offset {offset}")

@@ -90,7 +90,7 @@ class TopicScan:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Notes on the records that have vanished, or that the filter could not decode, so far."""
-        return self.trail.losses + self.decoder.doubts
+        return self.trail.losses + self.decoder.warnings
 
     @property
     def done(self) -> int:

@@ -25,7 +25,7 @@ def test_a_protected_cluster_asks_before_the_quota_of_an_address_changes(protect
 
 
 def test_mistakes_give_one_line(cli, name):
-    for words, status, said in (
+    for words, status, message in (
         ("set producer_byte_rate=1", 2, "--user"),
         (f"set --user {name} --ip 127.0.0.9 producer_byte_rate=1", 2, "or else --ip"),
         (f"set --user {name} producer_rate=1", 2, "'producer_byte_rate'?"),
@@ -36,4 +36,4 @@ def test_mistakes_give_one_line(cli, name):
         (f"delete --user {name}", 1, "has no quotas"),
     ):
         (line,) = cli(f"quotas {words}", status=status).stderr.splitlines()
-        assert said in line
+        assert message in line

@@ -93,7 +93,7 @@ def test_sasl(cli, name, login, protocol, mechanism):
 @only_apache
 def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
     addresses, folder = apache_kafka.addresses, apache_kafka.certificates
-    for flags, said in (
+    for flags, message in (
         (["-b", addresses["SSL"]], "security.protocol=SSL"),
         (["-b", addresses["SASL_PLAINTEXT"]], "SASL login"),
         (tls_flags(addresses["PLAINTEXT"], folder), "PLAINTEXT"),
@@ -104,7 +104,7 @@ def test_a_wrong_kind_of_security_gives_one_line(cli, apache_kafka, login):
         failed = cli("groups list", *flags, status=None)
         (line,) = failed.stderr.splitlines()
         assert failed.status != 0
-        assert said in line
+        assert message in line
         assert "not-the-secret" not in line
 
 

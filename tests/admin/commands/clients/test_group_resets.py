@@ -61,7 +61,7 @@ def test_a_shift_leaves_out_partitions_without_an_offset(cli, topic):
 
 
 def test_mistakes_give_one_line_and_change_nothing(cli, topic, group):
-    for words, status, said in (
+    for words, status, message in (
         (group, 2, "exactly one goal"),
         (f"{group} --to end --shift-by 0", 2, "exactly one goal"),
         (f"{group} --to soon", 2, "'2h ago'"),
@@ -73,7 +73,7 @@ def test_mistakes_give_one_line_and_change_nothing(cli, topic, group):
         (f"'' --to end --topic {topic}", 2, "empty"),
     ):
         (line,) = cli(f"groups reset --execute {words}", status=status).stderr.splitlines()
-        assert said in line
+        assert message in line
     assert committed(cli, group) == [4, 7]
 
 

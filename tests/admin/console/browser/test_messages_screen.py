@@ -93,7 +93,7 @@ async def test_the_tail_shows_new_matches_and_rests_when_hidden_or_paused(
 
 
 async def test_a_replay_writes_the_previewed_records_once(page: Page, target: Target, orders: str) -> None:
-    async def lose_the_answer(route: Route) -> None:
+    async def lose_the_response(route: Route) -> None:
         await route.fetch()
         await route.abort()
 
@@ -108,7 +108,7 @@ async def test_a_replay_writes_the_previewed_records_once(page: Page, target: Ta
     await preview(dialog)
     await expect(figure(dialog, "Records")).to_have_text("3")
     await expect(rows(page, "Sample")).to_contain_text(numbered(0, 20, 40))
-    await page.route("**/apply", lose_the_answer, times=1)
+    await page.route("**/apply", lose_the_response, times=1)
     await button(dialog, "Replay").click()
     await expect(dialog.get_by_role("alert")).to_contain_text("does not answer")
     await page.route("**/apply", time_out_in_a_proxy, times=1)

@@ -35,7 +35,7 @@ def test_each_part_narrows_a_deletion(part):
 
 
 @pytest.mark.parametrize(
-    ("resource", "operations", "said"),
+    ("resource", "operations", "message"),
     [
         (("topic", "orders"), [], "needs a principal, an operation"),
         (("topic", "orders"), ["reed"], "Did you mean 'read'"),
@@ -44,13 +44,13 @@ def test_each_part_narrows_a_deletion(part):
         (("group", "billing"), ["producer"], "a group has no operation 'producer'"),
     ],
 )
-def test_an_acl_without_effect_is_refused(resource, operations, said):
-    with pytest.raises(OperationError, match=said):
+def test_an_acl_without_effect_is_refused(resource, operations, message):
+    with pytest.raises(OperationError, match=message):
         AclSelection(["alice"], [resource], operations).expand()
 
 
 @pytest.mark.parametrize(
-    ("principal", "topic", "host", "said"),
+    ("principal", "topic", "host", "message"),
     [
         ("bob", "orders", "localhost", "not an IP address"),
         ("bob", "orders", "127.0.0.0/8", "not an IP address"),
@@ -60,8 +60,8 @@ def test_an_acl_without_effect_is_refused(resource, operations, said):
         ("bob", "orders,payments", "*", "no topic"),
     ],
 )
-def test_a_denial_that_no_request_would_match_is_refused(principal, topic, host, said):
-    with pytest.raises(OperationError, match=said):
+def test_a_denial_that_no_request_would_match_is_refused(principal, topic, host, message):
+    with pytest.raises(OperationError, match=message):
         AclSelection([principal], [("topic", topic)], ["read"], [host], "deny").expand()
 
 

@@ -111,8 +111,8 @@ function brokerCard(node, written, scale) {
 function squares(counts) {
   let drawn = 0;
   const nextSquare = () => {
-    const place = drawn++;
-    return `M${(place % SQUARES_IN_A_ROW) * 10 + 1} ${Math.floor(place / SQUARES_IN_A_ROW) * 10 + 1}h7v7h-7z`;
+    const index = drawn++;
+    return `M${(index % SQUARES_IN_A_ROW) * 10 + 1} ${Math.floor(index / SQUARES_IN_A_ROW) * 10 + 1}h7v7h-7z`;
   };
   const paths = counts.map((length, index) =>
     h("path", { class: REPLICA_KINDS[index], d: Array.from({ length }, nextSquare).join("") }),
