@@ -18,7 +18,14 @@ from cli.output import announce
 from kraft.complaints import MISUSE, complain, complaints_in
 from kraft.config import ConfigError
 from kraft.config.sources import from_assignments
-from kraft.local_cluster import DEVELOPMENT_SETTINGS, HOST, PLACED, ClusterPlan, LocalCluster, plan_cluster
+from kraft.local_cluster import (
+    DEVELOPMENT_SETTINGS,
+    HOST,
+    PER_NODE_KEYS,
+    ClusterPlan,
+    LocalCluster,
+    plan_cluster,
+)
 from kraft.operations.safe_text import counted
 from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError
@@ -61,7 +68,7 @@ def run_dev(options: DevOptions) -> int:
 def _given(assignments: tuple[str, ...]) -> dict[str, str]:
     """The settings for all nodes; raises ConfigError."""
     given = {key: setting.text for key, setting in from_assignments(assignments).items()}
-    for key in sorted(PLACED & given.keys()):
+    for key in sorted(PER_NODE_KEYS & given.keys()):
         raise ConfigError(
             f"--set {key}: dev gives each node its own. Use --port or --data-dir, or `kraft-node run`."
         )

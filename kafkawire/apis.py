@@ -1,9 +1,9 @@
 """The API table: which requests this broker answers, and in which versions.
 
-Dispatch, the ApiVersions response, the codec and `docs/protocol.md` derive from it. The minimum versions
-are exactly those of Kafka 4.2, because clients hard-code some of them (kafka-go sends FindCoordinator 0,
-librdkafka OffsetForLeaderEpoch 2). The maximum versions are those of Kafka 4.2. The exceptions are versions
-for use between brokers (AddPartitionsToTxn from 4 on) and unsupported features.
+Dispatch, the ApiVersions response, the codec and `docs/protocol.md` derive from the table. The minimum
+versions are exactly those of Kafka 4.2, because clients hard-code some of them (kafka-go sends
+FindCoordinator 0, librdkafka OffsetForLeaderEpoch 2). The maximum versions are those of Kafka 4.2 or later.
+The exceptions are versions for use between brokers (AddPartitionsToTxn from 4 on) and unsupported features.
 """
 
 from __future__ import annotations
@@ -84,11 +84,11 @@ class ApiKey(IntEnum):
 class Api(msgspec.Struct, frozen=True):
     """One row: a request that is answered in the versions `min_version` to `max_version`, both included.
 
-    `advertised_min` is what ApiVersions says. It differs for Produce alone: older librdkafka switches
-    compression off unless version 0 is advertised, yet never sends it (KAFKA-18659).
-    `flexible_from` is the first version with compact lengths and tagged fields (KIP-482), None without one.
-    `forwarded` marks what the broker sends on to the active controller.
-    `subject` names the folder of the API's declaration and of its handler.
+    `advertised_min` is the minimum in ApiVersions. The two minimums differ for Produce alone: older
+    librdkafka switches compression off unless version 0 is advertised, yet never sends it (KAFKA-18659).
+    `flexible_from` is the first version with compact lengths and tagged fields (KIP-482), or None.
+    `forwarded` marks the requests that the broker forwards to the active controller. `subject` names the
+    folder of the API's declaration and of its handler.
     """
 
     key: ApiKey

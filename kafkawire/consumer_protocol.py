@@ -49,7 +49,7 @@ class EmbeddedAssignment(msgspec.Struct, frozen=True):
 
 
 def read_subscription(metadata: bytes) -> Subscription:
-    """Raises MalformedProtocolError."""
+    """Decode a subscription. Raises MalformedProtocolError."""
     reader = FieldReader(memoryview(metadata), compact=False)
     try:
         version = reader.int16()

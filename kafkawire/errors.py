@@ -196,7 +196,8 @@ MAX_MESSAGE = 1000
 class KafkaError(Exception):
     """A client-visible failure: an error code and an optional message.
 
-    Any package raises it where Kafka responds with an error code. It is not used for disk failures or bugs.
+    Any package raises this error where Kafka responds with an error code. Disk failures and bugs raise other
+    exceptions.
     """
 
     def __init__(self, code: ErrorCode, message: str = "") -> None:

@@ -1,6 +1,6 @@
 """The hand-written codec for Fetch, versions 4 to 18.
 
-A response is a list of segments. A partition's records appear as the caller's payload object, so that the
+A response is a list of parts. A partition's records appear as the caller's payload object, so that the
 server can send them straight from the file.
 
 Source: `FetchRequest.json` and `FetchResponse.json` of Kafka 4.2. Version 5 adds log start offsets, 7 fetch

@@ -50,8 +50,8 @@ class FrameReader:
     `max_frame` is Kafka's `socket.request.max.bytes`. For a large frame the buffer doubles as bytes arrive,
     so an announced size alone cannot exhaust memory.
 
-    A subclass can bound the memory of many readers with `may_grow`. For frames larger than the buffer, it
-    checks `arriving` before requesting more room.
+    A subclass can bound the memory of many readers with `may_grow`. For frames larger than the buffer, the
+    subclass checks `arriving` before requesting more room.
     """
 
     def __init__(self, max_frame: int, capacity: int = 262_144) -> None:
@@ -68,8 +68,7 @@ class FrameReader:
         """Bytes since the start of the stream."""
         self._small_rounds = 0
         self.full = False
-        """True if a whole frame waits and there is hardly room for more: stop reading until frames are
-        taken."""
+        """True if a whole frame waits in an almost full buffer. Stop reading until frames are taken."""
 
     @property
     def buffered(self) -> int:
@@ -130,7 +129,7 @@ class FrameReader:
                     self._move_to(self._capacity)
             if needed >= _READ_EXACTLY and buffered < needed:
                 room = self._view[self._write : min(self._read + needed, self._capacity)]
-                # uvloop reads up to 32 times in one turn, and fresh pages are slow.
+                # uvloop reads up to 32 times in one pass, and fresh pages are slow.
                 return room if needed <= _MAPPED_ABOVE else room[: self._usual // 2]
         if self._capacity - self._write < _LEAST_ROOM and self._read:
             self._move_to(self._capacity)

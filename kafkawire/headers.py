@@ -1,6 +1,6 @@
 """The header in front of every request.
 
-It comes in version 1 (client id) and version 2 (client id, then tagged fields: flexible requests). The
+Header version 1 ends with the client id. Version 2, for flexible requests, adds tagged fields. The
 client id is a plain nullable string even in version 2, so that a broker can read the header of an unknown
 version (KIP-511).
 """

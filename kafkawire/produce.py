@@ -1,7 +1,7 @@
-"""Produce, versions 3 to 13, by hand: the request that a broker reads most often.
+"""The hand-written codec for Produce, versions 3 to 13: the request that a broker reads most often.
 
-The common case, a flexible version with one-byte lengths, takes no function call per field. Record sections
-stay where they are: `ProducePartition.records` is a view into the frame.
+The common case, a flexible version with one-byte lengths, takes no function call per field. Records are not
+copied: `ProducePartition.records` is a view into the frame.
 
 Source: `ProduceRequest.json` and `ProduceResponse.json` of Kafka 4.2. Version 5 adds the log start offset,
 7 allows zstd (KIP-110), 8 the error message, 9 is flexible, 10 adds the current leader (KIP-951), 12 is for

@@ -2,8 +2,7 @@
 
 A batch is a header of 61 bytes and a records section, which is compressed as a whole. A broker works on the
 header: reading it, checking the CRC-32C and stamping offsets copies nothing and decodes no record. The CRC
-covers everything after itself, which leaves base offset and leader epoch outside, so that a broker can set
-both in place.
+covers only the bytes after itself, so a broker can set base offset and leader epoch in place.
 
     offset  0  base_offset        int64      43  producer_id     int64
             8  batch_length       int32      51  producer_epoch  int16

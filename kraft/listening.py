@@ -11,7 +11,7 @@ from kraft.broker.peers.registration import BrokerAddresses
 from kraft.config import Address, NetworkConfig
 from kraft.events import Events
 from kraft.transport.binding import bind_host
-from kraft.transport.client.names import PatientResolver
+from kraft.transport.client.names import SharedLookupResolver
 from kraft.transport.server.server import NodeServer
 from metadata.records import Endpoint, PeerEndpoint
 
@@ -95,7 +95,7 @@ async def advertised_problem(advertised: Address, bound: Address) -> str | None:
 
 async def _resolve(host: str) -> set[str]:
     try:
-        return {each["host"] for each in await PatientResolver().resolve(host, family=socket.AF_UNSPEC)}
+        return {each["host"] for each in await SharedLookupResolver().resolve(host, family=socket.AF_UNSPEC)}
     except (OSError, ValueError):
         return set()
 

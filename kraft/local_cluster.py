@@ -23,7 +23,7 @@ MAX_NODES = 100
 DEVELOPMENT_SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
 """Overrides of production defaults, so that a lone consumer gets its partitions at once."""
 
-PLACED = frozenset(
+PER_NODE_KEYS = frozenset(
     {
         *("process.roles", "node.id", "controller.quorum.voters"),
         *("listeners", "node.listener", "log.dir", "log.dirs"),

@@ -22,12 +22,12 @@ from kraft.complaints import complain
 from kraft.config import Address, NodeConfig
 from kraft.console.gateway.node_routes import add_console_routes
 from kraft.console.gateway.node_view import LocalClusterView
-from kraft.controller.quorum_member import QuorumMember, QuorumPlace
+from kraft.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.discovery import discover_voters
 from kraft.events import Events, configure_logging
 from kraft.formatting import DirectoryIds, FormatError, claim_directories, directories_of, locked_directories
 from kraft.listening import ListenError, NodePorts, local_address
-from kraft.process.huge_pages import gather_heap
+from kraft.process.huge_pages import move_heap_to_huge_pages
 from kraft.process.long_lived import LongLived
 from kraft.process.open_files import raise_limit
 from kraft.process.signals import stop_signals
@@ -217,14 +217,14 @@ class Node:
     def _quorum_member(self) -> QuorumMember:
         config = self._config
         voters = {voter.node_id: (voter.address.host, voter.address.port) for voter in config.cluster.voters}
-        place = QuorumPlace(
+        setup = VoterSetup(
             quorum_config(config),
             voters,
             config.metadata_dir,
             ThreadDiskWorker(),
         )
         controller = ControllerConfig.from_settings(self._identity.cluster_id, config.static)
-        return QuorumMember(place, controller, self._storage, self._clock, self._rng, self._peer, self._fail)
+        return QuorumMember(setup, controller, self._storage, self._clock, self._rng, self._peer, self._fail)
 
     def _broker(self, stack: contextlib.AsyncExitStack, controllers: dict[int, Address]) -> BrokerServer:
         config = self._config
@@ -298,7 +298,7 @@ async def run_node(config: NodeConfig, *, ready: Callable[[NodeAddresses], None]
     # Objects from startup live as long as the node, so later collections can skip them.
     gc.collect()
     gc.freeze()
-    LongLived().spare()
+    LongLived().enable()
     await node.run()
 
 
@@ -319,7 +319,7 @@ def main(config: NodeConfig) -> int:
         if config.process.ready_fd is not None:
             announce_ready(config.process.ready_fd, addresses)
         # Run in a thread, because it is slow and clients may already connect.
-        asyncio.get_running_loop().run_in_executor(None, gather_heap)
+        asyncio.get_running_loop().run_in_executor(None, move_heap_to_huge_pages)
 
     try:
         with locked_directories(directories_of(config)):

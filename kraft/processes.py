@@ -181,10 +181,10 @@ class ManagedProcess:
             return ""
 
     def _start_error(self, error: Exception) -> StartError:
-        said = self.log_tail()
+        tail = self.log_tail()
         what = "was not ready in time" if isinstance(error, TimeoutError) else "did not start"
-        kind = PortInUseError if _IN_USE in said.lower() else StartError
-        return kind(f"{self.name} {what}: {' '.join(complaints_in(said)) or said or 'its log is empty'}")
+        kind = PortInUseError if _IN_USE in tail.lower() else StartError
+        return kind(f"{self.name} {what}: {' '.join(complaints_in(tail)) or tail or 'its log is empty'}")
 
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal: SIGSTOP pauses, SIGCONT resumes. Raises ValueError while nothing runs."""
@@ -197,7 +197,7 @@ class ManagedProcess:
             raise ValueError(f"{self.name} was never started")
         return await asyncio.shield(self._ended)
 
-    def ask_to_end(self) -> None:
+    def send_sigterm(self) -> None:
         """Send SIGTERM without waiting. Does nothing if the process has exited."""
         with contextlib.suppress(ValueError):
             self.send_signal(signal.SIGTERM)

@@ -18,7 +18,7 @@ from replication.follower import FollowerRole, OfflineRole
 from replication.leader import LeaderRole
 from replication.partition import LocalReplica
 
-SHOWN_AT_ONCE: Final = 500
+PARTITIONS_A_STEP: Final = 500
 """Partitions to process before yielding to the event loop: a few milliseconds."""
 
 _ROLE_NAMES: Final = {LeaderRole: "leader", FollowerRole: "follower", OfflineRole: "offline"}
@@ -97,7 +97,7 @@ async def _broker(broker: BrokerServer) -> dict[str, Any]:
     partitions = []
     for number, partition in enumerate(broker.replicas, 1):
         partitions.append(_partition(partition))
-        if number % SHOWN_AT_ONCE == 0:
+        if number % PARTITIONS_A_STEP == 0:
             await asyncio.sleep(0)
     return {
         "serving": broker.serving,

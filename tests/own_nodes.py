@@ -31,7 +31,7 @@ class ShiftedClock(SystemClock):
         return super().wall_ms() + self.wall_ahead_ms
 
 
-class LimpingDisk(LocalStorage):
+class StallingDisk(LocalStorage):
     """Each write to a topic's log takes `stall` seconds more, by the clock of its node."""
 
     def __init__(self, clock: ShiftedClock) -> None:
@@ -40,11 +40,11 @@ class LimpingDisk(LocalStorage):
 
     def open(self, path: str, *, create: bool = False) -> LocalFile:
         file = super().open(path, create=create)
-        return _LimpingFile(self, file)
+        return _StallingFile(self, file)
 
 
-class _LimpingFile(LocalFile):
-    def __init__(self, disk: LimpingDisk, file: LocalFile) -> None:
+class _StallingFile(LocalFile):
+    def __init__(self, disk: StallingDisk, file: LocalFile) -> None:
         super().__init__(file.path, file.fileno())
         self._disk = disk
 
@@ -68,7 +68,7 @@ class OwnNodes:
         self.plan = plan
         self._own_settings = settings or {}
         self._wall_ahead_ms = wall_ahead_ms
-        self.disks: dict[int, LimpingDisk] = {}
+        self.disks: dict[int, StallingDisk] = {}
         self._stack = stack
         self._stops: dict[int, Callable[[], Awaitable[None]]] = {}
         self._directory = directory
@@ -98,7 +98,7 @@ class OwnNodes:
             settings["listeners"] = f"PLAINTEXT://{HOST}:{plan.kafka_port}"
         config = build_config(from_assignments([f"{key}={value}" for key, value in settings.items()]))
         clock = ShiftedClock(self._wall_ahead_ms)
-        disk = self.disks[plan.node_id] = LimpingDisk(clock)
+        disk = self.disks[plan.node_id] = StallingDisk(clock)
         ready: asyncio.Future[NodeAddresses] = asyncio.get_running_loop().create_future()
         node = Node(config, ready.set_result, clock, disk)
         running = asyncio.create_task(node.run())

@@ -31,7 +31,7 @@ VERSION = 9
 CLOCK = SystemClock()
 
 
-class Answer:
+class RecordingConnection:
     """A connection that notes the answer to its latest request."""
 
     closed = False
@@ -45,7 +45,7 @@ class Answer:
         """Begin a request."""
         self._frame: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
-    def defer(self, *, hold: bool) -> Answer:
+    def defer(self, *, hold: bool) -> RecordingConnection:
         return self
 
     def stop_reading(self) -> None:
@@ -53,8 +53,8 @@ class Answer:
 
     keep_frame = read_again = release = stop_reading
 
-    def send(self, segments: Sequence[bytes]) -> None:
-        self._frame.set_result(b"".join(segments))
+    def send(self, response: Sequence[bytes]) -> None:
+        self._frame.set_result(b"".join(response))
 
     async def results(self) -> list[ProduceResult]:
         """The results that the client receives."""
@@ -90,8 +90,11 @@ class OwnHandler:
         return self._by_topic.get(topic)
 
     def send(
-        self, *parts: tuple[str, bytes], transactional_id: str | None = None, connection: Answer | None = None
-    ) -> Answer:
+        self,
+        *parts: tuple[str, bytes],
+        transactional_id: str | None = None,
+        connection: RecordingConnection | None = None,
+    ) -> RecordingConnection:
         """Let the handler begin a request with acks=all and one batch for each (topic, batch)."""
         asked = [ProducePartition(topic, 0, memoryview(batch)) for topic, batch in parts]
         frame = encode_produce_request(
@@ -99,12 +102,12 @@ class OwnHandler:
         )
         view = memoryview(bytearray(frame))[4:]
         header = parse_request_header(view)
-        answer = connection or Answer()
-        answer.expect()
-        segments = self._handler(Request(cast(Any, answer), header, view[header.body :]))
-        if segments is not None:
-            answer.send(cast(Any, segments))
-        return answer
+        connection = connection or RecordingConnection()
+        connection.expect()
+        response = self._handler(Request(cast(Any, connection), header, view[header.body :]))
+        if response is not None:
+            connection.send(cast(Any, response))
+        return connection
 
 
 def led_partition(topic: str, isr: tuple[int, ...] = (1, 2), **config: Any) -> LocalReplica:

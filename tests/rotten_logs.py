@@ -108,7 +108,7 @@ def repair(damaged: Log, healthy: Log, do_all: DoAll, high_watermark: int | None
         do_all(work.finish())
 
 
-def look_at_all(log: Log, do_all: DoAll) -> None:
+def verify_all(log: Log, do_all: DoAll) -> None:
     while do_all(log.integrity.scrub(1000)):
         pass
 

@@ -22,7 +22,7 @@ from chaos.replication.mutants import MUTANTS as REPLICATION_MUTANTS
 from chaos.replication.simulation import run_history as run_replication_history
 from chaos.simulation.planting import MisfitError, Mutant, fits
 from chaos.simulation.scenario import RANDOM, Scenario
-from kraft.process.huge_pages import gather_heap
+from kraft.process.huge_pages import move_heap_to_huge_pages
 
 CHUNK = 32
 """Histories per worker process.
@@ -131,7 +131,7 @@ def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range)
     """Run the seeds. With a mutant, stop at the first failing history."""
     definition = LAYERS[layer]
     if mutant is None and definition.heavy and len(seeds) >= WORTH_GATHERING:
-        gather_heap()
+        move_heap_to_huge_pages()
     if mutant is None:
         return [definition.run(seed, scenario) for seed in seeds]
     outcomes = []

@@ -78,7 +78,7 @@ def build_batch(
 
 
 class _Varints(dict[int, bytes]):
-    """Encodes lengths and offset deltas, and remembers those of up to two bytes."""
+    """Encodes lengths and offset deltas, and caches encodings of up to two bytes."""
 
     def __missing__(self, number: int) -> bytes:
         encoded = zigzag(number)
@@ -93,7 +93,7 @@ _NO_HEADERS = zigzag(0)
 
 
 def _encode_records(records: Sequence[NewRecord]) -> tuple[bytes, int]:
-    """The records section and its highest timestamp. Neighbours share the work for equal fields."""
+    """The records section and its highest timestamp. Adjacent records reuse equal encoded fields."""
     varints = _VARINTS
     base_timestamp = max_timestamp = last_timestamp = records[0][0]
     stamp = bytes(2)  # attributes and timestamp delta

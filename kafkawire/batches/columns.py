@@ -23,7 +23,7 @@ _Fields = tuple[list[int], list[bytes | None], list[bytes | None], list[RecordHe
 """Timestamps, keys, values and headers."""
 
 _LARGE_RECORD = 512
-"""Bytes of a record from which a copy costs more than the slower slices of a memoryview."""
+"""Record size in bytes from which slicing a memoryview is cheaper than copying."""
 
 _NULL = 1
 """The length -1 as a zigzag varint."""
@@ -45,7 +45,7 @@ class Columns(NamedTuple):
     headers: Sequence[RecordHeaders]
 
     def part(self, cut: slice) -> Columns:
-        """The same slice of each field."""
+        """The same range of records from each field."""
         offsets, timestamps, keys, values, headers = self
         return Columns(offsets[cut], timestamps[cut], keys[cut], values[cut], headers[cut])
 

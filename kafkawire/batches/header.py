@@ -1,6 +1,6 @@
 """The header of a record batch: read, checked and stamped without a copy and without decoding a record.
 
-The layout and its source stand in `kafkawire.records`.
+The layout and its source are described in `kafkawire.records`.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def compression(self) -> Compression:
-        """Raises KafkaError(UNSUPPORTED_COMPRESSION_TYPE) for the undefined codes 5 to 7."""
+        """The codec. Raises KafkaError(UNSUPPORTED_COMPRESSION_TYPE) for the undefined codes 5 to 7."""
         number = self.attributes & COMPRESSION_MASK
         if number > Compression.ZSTD:
             raise KafkaError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, f"compression type {number}")
@@ -128,7 +128,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        """Sequence of the last record; sequences go from 2^31-1 back to 0. -1 without sequences."""
+        """Sequence of the last record; sequences wrap from 2^31-1 to 0. -1 without sequences."""
         if self.base_sequence == NO_SEQUENCE:
             return NO_SEQUENCE
         return (self.base_sequence + self.last_offset_delta) & _MAX_INT32
@@ -137,8 +137,8 @@ class BatchHeader(NamedTuple):
 def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
     """The header of the batch at `position`; the records need not be there. Copies nothing.
 
-    Raises KafkaError: CORRUPT_MESSAGE if fewer than 61 bytes are left, or the length or magic is
-    impossible, and UNSUPPORTED_FOR_MESSAGE_FORMAT for the message sets of before 2017 (magic 0 and 1).
+    Raises KafkaError: CORRUPT_MESSAGE if fewer than 61 bytes are left, or the length or magic is invalid;
+    UNSUPPORTED_FOR_MESSAGE_FORMAT for message sets from before 2017 (magic 0 and 1).
     """
     if len(buffer) - position < BATCH_OVERHEAD:
         left = len(buffer) - position

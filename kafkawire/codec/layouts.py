@@ -48,7 +48,7 @@ class Layout(msgspec.Struct, frozen=True, eq=False):
     tagged: dict[int, tuple[str, WireType]]
 
     def runs(self) -> Iterator[tuple[list[str], WireType]]:
-        """The untagged fields. Neighbours of fixed size are merged, so that one call packs them."""
+        """The untagged fields. Adjacent fields of fixed size are merged, so that one call packs them."""
         for is_fixed, group in groupby(self.fields.items(), lambda field: isinstance(field[1], Fixed)):
             if is_fixed:
                 codes = {name: kind.code for name, kind in group if isinstance(kind, Fixed)}

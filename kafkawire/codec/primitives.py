@@ -19,7 +19,7 @@ TopicRef = str | bytes
 """
 
 MAX_SKIPPED_TAGS = 8
-"""Limit of the tagged fields in a header, or in one struct of a frequent message. They are read at once."""
+"""Limit of the tagged fields in a header or in a frequent message's struct, which are read in one step."""
 
 MALFORMED = (IndexError, struct_error, UnicodeDecodeError)
 """The exceptions of readers that `malformed` converts."""
@@ -93,7 +93,7 @@ def compact_nullable(text: str | None) -> bytes:
 def read_unsigned(data: Buffer, position: int) -> tuple[int, int]:
     """The unsigned varint at `position`, and the position after it.
 
-    Raises KafkaError(INVALID_REQUEST) for one of more than 32 bits, IndexError at the end of the data.
+    Raises KafkaError(INVALID_REQUEST) for more than 32 bits, IndexError at the end of the data.
     """
     value = shift = 0
     while shift < 35:

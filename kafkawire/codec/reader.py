@@ -116,7 +116,7 @@ class FieldReader:
         return values
 
     def items(self) -> Iterator[int]:
-        """The indexes of an array's items: read one item in each round. Null counts as empty."""
+        """The indexes of an array's items: read one item in each iteration. Null counts as empty."""
         return iter(self.nullable_items() or ())
 
     def nullable_items(self) -> range | None:
@@ -147,7 +147,7 @@ class FieldReader:
                 self.position = skip_tags(self._data, self.position)
 
     def tags(self) -> dict[int, FieldReader]:
-        """The tagged fields at this place by number; none in the plain encoding."""
+        """The tagged fields at the cursor, by tag; none in the plain encoding."""
         if not self._compact:
             return {}
         if self._data[self.position] == 0:  # hardly anything is tagged

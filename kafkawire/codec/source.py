@@ -33,7 +33,7 @@ class FunctionSource:
 
     @contextmanager
     def block(self, head: str) -> Iterator[None]:
-        """Indent the statements that are appended meanwhile below `head`."""
+        """Indent the statements of this context below `head`."""
         self.line(f"{head}:")
         self._depth += 1
         yield

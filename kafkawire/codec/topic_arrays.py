@@ -35,7 +35,7 @@ PartitionsReader = Callable[[memoryview, int, TopicRef, int, list[T]], int]
 class TopicsReader(Generic[T]):
     """Reads one version's array of at most `most` topics, with at most `most` partitions in all.
 
-    The methods raise as the methods of `Reader` do.
+    The methods raise as the methods of `FieldReader` do.
     """
 
     def __init__(self, partitions: PartitionsReader[T], most: int, *, compact: bool, by_id: bool) -> None:

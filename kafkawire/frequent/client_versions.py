@@ -1,4 +1,4 @@
-"""ApiVersions as a client uses it: the first exchange on every connection, so that it is kept cheap.
+"""The client codec for ApiVersions. Every connection begins with this request, so the codec must be cheap.
 
 Source: `ApiVersionsRequest.json` and `ApiVersionsResponse.json` of Kafka 4.2. Version 3 is flexible, but its
 response has a plain header. A broker that does not know the version responds in version 0 (KIP-511). Features
@@ -32,7 +32,10 @@ class ApiVersionsRequest(NamedTuple):
 
 
 class ApiVersionsResponse(NamedTuple):
-    """`versions` are (API key, first version, last version); `features` are (name, level in force)."""
+    """A broker's API versions and features.
+
+    `versions` are (API key, first version, last version); `features` are (name, finalized level).
+    """
 
     error_code: int
     versions: tuple[tuple[int, int, int], ...]
@@ -40,7 +43,7 @@ class ApiVersionsResponse(NamedTuple):
 
 
 class BrokerVersions(ApiVersionsResponse):
-    """A decoded response. Its further field is no item of the tuple, because callers unpack three items."""
+    """A decoded response. `supported_features` is outside the tuple, because callers unpack three items."""
 
     supported_features: tuple[tuple[str, int, int], ...] = ()
     """(name, lowest level, highest level)."""

@@ -50,7 +50,7 @@ class FetchPartition(NamedTuple):
 
 
 class FetchRequest(NamedTuple):
-    """`replica_id` is -1 for a consumer; `isolation_level` 1 is read_committed.
+    """A Fetch request. `replica_id` is -1 for a consumer; `isolation_level` 1 is read_committed.
 
     Without fetch sessions `session_id` is 0 and `session_epoch` -1. `forgotten` lists (topic, partition) to
     drop from the session. `topic_ids` says that topics are referred to by id.

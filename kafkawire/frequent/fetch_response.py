@@ -21,7 +21,9 @@ _HEAD_FLEXIBLE = Struct(">ixihi")  # with the header's empty tags, without the t
 _HEAD_12 = Struct(">iiBihiB")  # with the frame size in front, and topics + 1 at the end
 _RESULT_4 = Struct(">ihqq")
 _RESULT_5 = Struct(">ihqqq")
-_SINGLE_12 = Struct(">BihqqqBi")  # partitions + 1, the partition up to and with the preferred read replica
+_SINGLE_12 = Struct(
+    ">BihqqqBi"
+)  # partitions + 1, the partition up to and including the preferred read replica
 _RESULT_12 = Struct(">ihqqq")
 _ABORTED = Struct(">qq")
 _LEADER = Struct(">BBBiiB")  # one tag, number 1, 9 bytes: leader id, epoch, no tags
@@ -66,7 +68,7 @@ def encode_fetch_response(
     session_id: int = 0,
     endpoints: Sequence[NodeEndpoint] = (),
 ) -> list[bytes | Payload]:
-    """Encode a frame as a list of segments. The first segment starts with the frame's size.
+    """Encode a frame as a list of parts. The first part starts with the frame's size.
 
     Payload objects take the place of their bytes; empty payloads are omitted. Consecutive results of a topic
     share one topic entry. The caller must keep the frame below 2 GiB. Versions before 7 omit `error_code` and
@@ -94,10 +96,10 @@ def encode_fetch_response(
                 + length
             )
             return [head, records, _END_OF_SINGLE] if size else [head + _END_OF_SINGLE]
-    segments = _Segments(version)
-    for topics in segments.write(results):
-        segments.topics = topics
-    return segments.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
+    parts = _FrameParts(version)
+    for topics in parts.write(results):
+        parts.topics = topics
+    return parts.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
 
 
 def encode_fetch_response_in_steps(
@@ -111,14 +113,14 @@ def encode_fetch_response_in_steps(
     endpoints: Sequence[NodeEndpoint] = (),
 ) -> Generator[None, None, list[bytes | Payload]]:
     """Encode like `encode_fetch_response`, and yield after every few partitions."""
-    segments = _Segments(version)
-    for topics in segments.write(results):
-        segments.topics = topics
+    parts = _FrameParts(version)
+    for topics in parts.write(results):
+        parts.topics = topics
         yield
-    return segments.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
+    return parts.finish(correlation_id, throttle_ms, error_code, session_id, endpoints)
 
 
-class _Segments:
+class _FrameParts:
     """Collects bytes and payloads in order. `out` has the bytes after the last payload."""
 
     def __init__(self, version: int) -> None:
@@ -182,7 +184,7 @@ class _Segments:
         session_id: int,
         endpoints: Sequence[NodeEndpoint],
     ) -> list[bytes | Payload]:
-        """All segments, with the fields before and after the topics."""
+        """All parts, with the fields before and after the topics."""
         if self._version >= _FLEXIBLE:
             head = _HEAD_FLEXIBLE.pack(correlation_id, throttle_ms, error_code, session_id)
             head += unsigned(self.topics + 1)

@@ -57,7 +57,11 @@ class CommittedPartition(NamedTuple):
 
 
 class CommittedTopic(NamedTuple):
-    """`name` from version 2 to 9, `topic_id` (None for zeros) from 10 on; the other one is empty or None."""
+    """A topic's committed offsets.
+
+    Versions 2 to 9 have `name`, later versions `topic_id` (None for zeros). The unused field is empty or
+    None.
+    """
 
     name: str
     topic_id: UUID | None
@@ -76,14 +80,18 @@ class OffsetCommitRequest(NamedTuple):
 
 
 def decode_heartbeat_request(version: int, body: memoryview) -> HeartbeatRequest:
-    """Raises KafkaError: INVALID_REQUEST if lengths do not fit the body, UNSUPPORTED_VERSION. Bytes after the
-    request are ignored."""
+    """Decode a Heartbeat request. Trailing bytes are ignored.
+
+    Raises KafkaError: INVALID_REQUEST for invalid lengths, UNSUPPORTED_VERSION.
+    """
     return _decode(_HEARTBEAT, version, body, _heartbeat)
 
 
 def decode_offset_commit_request(version: int, body: memoryview) -> OffsetCommitRequest:
-    """Raises KafkaError: INVALID_REQUEST if lengths and counts do not fit the body, UNSUPPORTED_VERSION.
-    Bytes after the request are ignored."""
+    """Decode an OffsetCommit request. Trailing bytes are ignored.
+
+    Raises KafkaError: INVALID_REQUEST for invalid lengths or counts, UNSUPPORTED_VERSION.
+    """
     return _decode(_OFFSET_COMMIT, version, body, _offset_commit)
 
 

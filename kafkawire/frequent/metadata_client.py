@@ -55,7 +55,7 @@ class TopicMetadata(NamedTuple):
 
 
 class MetadataResponse(NamedTuple):
-    """`controller_id` is -1 while none is known."""
+    """The brokers and topics. `controller_id` is -1 if unknown."""
 
     brokers: list[NodeEndpoint]
     cluster_id: str | None

@@ -1,7 +1,7 @@
-"""The client's half of EndTxn and TxnOffsetCommit, which a transactional producer sends in every transaction.
+"""Client codecs for EndTxn and TxnOffsetCommit, which a transactional producer sends in every transaction.
 
 Source: `EndTxnRequest.json`, `TxnOffsetCommitRequest.json` and their responses of Kafka 4.2. EndTxn 3 is
-flexible, 5 tells the producer's next epoch (KIP-890). TxnOffsetCommit 2 adds leader epochs, 3 the group's
+flexible, 5 returns the producer's next epoch (KIP-890). TxnOffsetCommit 2 adds leader epochs, 3 the group's
 member (KIP-447) and is flexible.
 """
 

@@ -6,7 +6,7 @@ from enum import IntEnum
 from typing import Final
 
 CLIENT_METRICS: Final = 16
-"""Kafka's number of the config resources that ListConfigResources 0 was made for (KIP-714)."""
+"""The config resource type of client metrics, the only type that ListConfigResources 0 lists (KIP-714)."""
 
 
 _METADATA_BY_ID: Final = 12

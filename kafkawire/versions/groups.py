@@ -9,7 +9,7 @@ def requires_member_id(version: int) -> bool:
 
 
 def skips_assignment(version: int) -> bool:
-    """Whether JoinGroup's reply can tell a leader that it need not assign (KIP-814)."""
+    """Whether JoinGroup's response can tell a leader that it need not assign (KIP-814)."""
     return version >= 9
 
 
@@ -19,7 +19,7 @@ def names_protocol(version: int) -> bool:
 
 
 def tells_missing_group(version: int) -> bool:
-    """Whether OffsetCommit's reply may be GROUP_ID_NOT_FOUND (KIP-848)."""
+    """Whether OffsetCommit's response may be GROUP_ID_NOT_FOUND (KIP-848)."""
     return version >= 9
 
 

@@ -260,7 +260,7 @@ class BrokerServer:
 
     def register(self, handlers: Handlers) -> None:
         """Register the handlers of other brokers' calls."""
-        own = Handlers(handlers.limits, handlers.on_mistake)
+        own = Handlers(handlers.limits, handlers.on_bug)
         own.handle(FETCH, self._fetch_server.fetch)
         own.handle(CHECKSUMS, self._fetch_server.checksums)
         own.handle(COPY, self._copy_server.copy)

@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from kraft.config.cluster import read_cluster, read_place
+from kraft.config.cluster import read_cluster, read_membership
 from kraft.config.machine import MachineDefaults
 from kraft.config.model import NodeConfig, ProcessConfig
 from kraft.config.network import read_network
@@ -29,9 +29,9 @@ def build_config(
     reader = SettingsReader(given)
     keys = {name: key for name in given if (key := find_broker_key(name))}
     of_plugins = [name for name in given if name not in keys and report_unknown(reader, name)]
-    place = read_place(reader)
-    network = read_network(reader, place, machine.host_name)
-    cluster = read_cluster(reader, place, network.advertised_node_listener, machine.local_secret)
+    membership = read_membership(reader)
+    network = read_network(reader, membership, machine.host_name)
+    cluster = read_cluster(reader, membership, network.advertised_node_listener, machine.local_secret)
     log_dirs = reader.take("log.dirs", _parse_directories) or (
         reader.take("log.dir", _parse_directory) or DEFAULT_LOG_DIR,
     )
@@ -41,8 +41,8 @@ def build_config(
     _check_listener_keys(reader, keys, [listener.name for listener in network.listeners])
     reader.finish()
     return NodeConfig(
-        node_id=place.node_id,
-        roles=place.roles,
+        node_id=membership.node_id,
+        roles=membership.roles,
         cluster=cluster,
         network=network,
         log_dirs=log_dirs,
@@ -52,7 +52,7 @@ def build_config(
         static={
             **{name: given[name].text for name, key in keys.items() if _is_kept(key, given[name])},
             **dict.fromkeys(of_plugins, ""),  # the values may be passwords, and are never shown
-            **dict.fromkeys(("node.id", "broker.id"), str(place.node_id)),
+            **dict.fromkeys(("node.id", "broker.id"), str(membership.node_id)),
         },
         ignored=tuple(sorted(name for name, key in keys.items() if not key.obeyed)),
         warnings=tuple(reader.warnings),
@@ -63,7 +63,7 @@ def build_config(
 def _take_value(reader: SettingsReader, key: ConfigKey) -> ConfigValue:
     if key.name in BROKER_KEYS or key.obeyed or isinstance(key.limits, Unsupported):
         return reader.take_key(key)
-    return reader.take_unneeded(key.name, lambda text: checked_value(key, text))
+    return reader.take_or_warn(key.name, lambda text: checked_value(key, text))
 
 
 def _is_kept(key: ConfigKey, setting: Setting) -> bool:

@@ -1,4 +1,4 @@
-"""Reads a node's place in its cluster: id, roles, controllers and the secret."""
+"""Reads a node's cluster membership: id, roles, controllers and the secret."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from kraft.config.values import (
 
 _VOTERS: Final = "controller.quorum.voters"
 _BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
-PLACE_KEYS: Final = ("node.id", "broker.id", "process.roles", _VOTERS, _BOOTSTRAP)
+MEMBERSHIP_KEYS: Final = ("node.id", "broker.id", "process.roles", _VOTERS, _BOOTSTRAP)
 
 _PUBLIC_SECRET: Final = Secret("nodes are not authenticated")
 _SET_SECRET: Final = "to the same 16 or more characters on all nodes"
 
 
-class NodePlace(NamedTuple):
+class NodeMembership(NamedTuple):
     """A node's id and roles, and the controllers that its configuration names."""
 
     node_id: int
@@ -62,21 +62,21 @@ class NodePlace(NamedTuple):
         return bool(self.controllers) and all(address.is_loopback for address in self.controllers)
 
 
-def read_place(reader: SettingsReader) -> NodePlace:
+def read_membership(reader: SettingsReader) -> NodeMembership:
     """Read the node's id, roles and controllers, and check that they agree."""
     roles = reader.take("process.roles", parse_roles) or frozenset(Role)
     voters = reader.take(_VOTERS, parse_voters) or ()
     several = _BOOTSTRAP in reader.given and len(parse_items(reader.given[_BOOTSTRAP].text)) > 1
     if voters or (Role.CONTROLLER in roles and not several):
-        servers = reader.take_unneeded(_BOOTSTRAP, parse_servers)
+        servers = reader.take_or_warn(_BOOTSTRAP, parse_servers)
     else:
         servers = reader.take(_BOOTSTRAP, parse_servers)
     secrets = reader.given.keys() & {"cluster.secret", "cluster.secret.file"}
     for_kafka = all(reader.given[name].source is SettingSource.KAFKA_VARIABLE for name in secrets)
-    place = NodePlace(_node_id(reader), roles, voters, servers or (), for_kafka)
-    if reader.valid(*PLACE_KEYS) and (problem := _problem_with_voters(place)):
+    membership = NodeMembership(_node_id(reader), roles, voters, servers or (), for_kafka)
+    if reader.valid(*MEMBERSHIP_KEYS) and (problem := _problem_with_voters(membership)):
         reader.refuse(_VOTERS, problem)
-    return place
+    return membership
 
 
 def _node_id(reader: SettingsReader) -> int:
@@ -89,27 +89,27 @@ def _node_id(reader: SettingsReader) -> int:
     return (broker_id or 0) if node_id is None else node_id
 
 
-def _problem_with_voters(place: NodePlace) -> str | None:
-    if Role.CONTROLLER in place.roles:
-        if place.voters and place.voter_address is None:
-            return f"controller {place.node_id} is not listed. Add it, or set process.roles=broker"
-        if not place.voters and len(place.bootstrap_servers) > 1:
+def _problem_with_voters(membership: NodeMembership) -> str | None:
+    if Role.CONTROLLER in membership.roles:
+        if membership.voters and membership.voter_address is None:
+            return f"controller {membership.node_id} is not listed. Add it, or set process.roles=broker"
+        if not membership.voters and len(membership.bootstrap_servers) > 1:
             return "not set, and controllers need each other's ids. List all controllers as id@host:port"
-    elif place.voter_address is not None:
-        return f"node {place.node_id} is listed but is not a controller. Change node.id or process.roles"
-    elif not place.voters and not place.bootstrap_servers:
+    elif membership.voter_address is not None:
+        return f"node {membership.node_id} is listed but is not a controller. Change node.id or process.roles"
+    elif not membership.voters and not membership.bootstrap_servers:
         return f"not set, so the broker cannot find its controllers. Set this key or {_BOOTSTRAP}"
     return None
 
 
 def read_cluster(
-    reader: SettingsReader, place: NodePlace, own: Address, local_secret: Callable[[], Secret]
+    reader: SettingsReader, membership: NodeMembership, own: Address, local_secret: Callable[[], Secret]
 ) -> ClusterConfig:
     """Read the cluster's id and secret. A controller without voters is a quorum of one, at address `own`."""
-    voters = place.voters
-    if Role.CONTROLLER in place.roles and not voters:
-        voters = (VoterAddress(place.node_id, own),)
-        named = place.bootstrap_servers[0] if len(place.bootstrap_servers) == 1 else own
+    voters = membership.voters
+    if Role.CONTROLLER in membership.roles and not voters:
+        voters = (VoterAddress(membership.node_id, own),)
+        named = membership.bootstrap_servers[0] if len(membership.bootstrap_servers) == 1 else own
         if named != own and not (named.is_loopback and named.port == own.port):
             reader.warn(
                 _BOOTSTRAP,
@@ -119,26 +119,26 @@ def read_cluster(
     secret = reader.take("cluster.secret", parse_secret, secret=True) or reader.take(
         "cluster.secret.file", read_secret
     )
-    if secret is None and reader.valid(*PLACE_KEYS, "cluster.secret", "cluster.secret.file"):
-        secret = _default_secret(reader, place, local_secret)
+    if secret is None and reader.valid(*MEMBERSHIP_KEYS, "cluster.secret", "cluster.secret.file"):
+        secret = _default_secret(reader, membership, local_secret)
     cluster_id = reader.take("cluster.id", parse_text)
-    return ClusterConfig(voters, secret or random_secret(), cluster_id, place.bootstrap_servers)
+    return ClusterConfig(voters, secret or random_secret(), cluster_id, membership.bootstrap_servers)
 
 
 def _default_secret(
-    reader: SettingsReader, place: NodePlace, local_secret: Callable[[], Secret]
+    reader: SettingsReader, membership: NodeMembership, local_secret: Callable[[], Secret]
 ) -> Secret | None:
-    """The secret of a node that is given none. None if the node needs no peer, or is refused."""
+    """The default of `cluster.secret`. None if the node needs no peer, or the configuration is refused."""
     why = "nodes need it to authenticate each other"
-    if place.has_local_quorum:
+    if membership.has_local_quorum:
         try:
             return local_secret()
         except (OSError, ValueError) as error:
             why = f"a generated secret cannot be shared ({error})"
-    if place.is_whole_cluster:
+    if membership.is_whole_cluster:
         return None
-    quorum = reader.given.get(_VOTERS if place.voters else _BOOTSTRAP)
-    if quorum and quorum.source is SettingSource.KAFKA_VARIABLE and not place.has_local_quorum:
+    quorum = reader.given.get(_VOTERS if membership.voters else _BOOTSTRAP)
+    if quorum and quorum.source is SettingSource.KAFKA_VARIABLE and not membership.has_local_quorum:
         # The compose files of Kafka's image ask for plaintext between nodes, and have no secret.
         reader.warn(
             "cluster.secret",

@@ -54,7 +54,7 @@ def user_secret(environment: Mapping[str, str]) -> Secret:
         raise ValueError("HOME is not set")
     if not path.exists():
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # Nodes may start at the same moment. Only one link succeeds, and its file is complete.
+        # Nodes may start at the same moment. Only one hard link succeeds, and its file is complete.
         with tempfile.NamedTemporaryFile(dir=path.parent, buffering=0) as draft:
             draft.write(random_secret().reveal())
             os.fsync(draft.fileno())
@@ -64,7 +64,7 @@ def user_secret(environment: Mapping[str, str]) -> Secret:
 
 
 class MachineDefaults(NamedTuple):
-    """Each function is called only if the configuration needs its value."""
+    """Sources of defaults. Each function is called only if the configuration needs its value."""
 
     host_name: Callable[[], str] = canonical_host_name
     local_secret: Callable[[], Secret] = random_secret

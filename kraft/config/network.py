@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from itertools import combinations
 from typing import Final
 
-from kraft.config.cluster import PLACE_KEYS, NodePlace
+from kraft.config.cluster import MEMBERSHIP_KEYS, NodeMembership
 from kraft.config.model import NetworkConfig
 from kraft.config.reader import SettingsReader
 from kraft.config.values import (
@@ -32,32 +32,34 @@ _SECURE: Final = ("SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _Named = Mapping[str, Address]
 
 
-def read_network(reader: SettingsReader, place: NodePlace, host_name: Callable[[], str]) -> NetworkConfig:
+def read_network(
+    reader: SettingsReader, membership: NodeMembership, host_name: Callable[[], str]
+) -> NetworkConfig:
     """Read and check all listeners. `host_name` is advertised for listeners on all interfaces."""
     listeners = dict(reader.take("listeners", parse_listeners) or ())
     advertised = dict(reader.take("advertised.listeners", parse_listeners) or ())
     controller_names = [name.upper() for name in reader.take("controller.listener.names", parse_items) or ()]
     inter_broker = reader.take("inter.broker.listener.name", str.upper) or ""
     clients: _Named = {}
-    if Role.BROKER in place.roles and reader.valid("listeners", "process.roles"):
+    if Role.BROKER in membership.roles and reader.valid("listeners", "process.roles"):
         listeners = listeners or {"PLAINTEXT": Address("", DEFAULT_KAFKA_PORT)}
         clients = {name: address for name, address in listeners.items() if name not in controller_names}
         _check_names(reader, clients, advertised.keys() - controller_names, inter_broker)
-    _check_protocols(reader, place, listeners, controller_names)
+    _check_protocols(reader, membership, listeners, controller_names)
     for_clients = {
         name: _advertised(reader, clients[name], advertised.get(name), host_name) for name in clients
     }
 
-    own_name, own = _node_listener(reader, place, listeners, controller_names)
-    if reader.valid(*PLACE_KEYS, "node.listener"):
+    own_name, own = _node_listener(reader, membership, listeners, controller_names)
+    if reader.valid(*MEMBERSHIP_KEYS, "node.listener"):
         _check_ports(reader, {**clients, own_name: own})
     for_nodes = (
         reader.take("advertised.node.listener", parse_address)
-        or place.voter_address
+        or membership.voter_address
         or next((advertised[name] for name in controller_names if name in advertised), own)
     )
     if for_nodes.is_wildcard:
-        for_nodes = for_nodes._replace(host=_host_for_nodes(place, for_clients.get(inter_broker)))
+        for_nodes = for_nodes._replace(host=_host_for_nodes(membership, for_clients.get(inter_broker)))
     return NetworkConfig(
         listeners=tuple(map(ListenerAddress._make, clients.items())),
         advertised_listeners=tuple(map(ListenerAddress._make, for_clients.items())),
@@ -78,7 +80,7 @@ def _check_names(reader: SettingsReader, clients: _Named, advertised: set[str], 
 
 
 def _check_protocols(
-    reader: SettingsReader, place: NodePlace, listeners: _Named, controller_names: list[str]
+    reader: SettingsReader, membership: NodeMembership, listeners: _Named, controller_names: list[str]
 ) -> None:
     """Refuse TLS and SASL, also on the controller listener that a broker only connects to."""
     protocols = reader.take(_PROTOCOLS, parse_protocols) or {}
@@ -87,7 +89,7 @@ def _check_protocols(
         protocol = protocols.get(name, name if name in _SECURE else "PLAINTEXT")
         if protocol != "PLAINTEXT":
             # A configuration with our secret relies on the secret for its links to the controllers.
-            report = reader.refuse if name in listeners or place.written_for_kafka else reader.warn
+            report = reader.refuse if name in listeners or membership.written_for_kafka else reader.warn
             report(
                 key,
                 f"listener {name} asks for {protocol}, which is not supported. "
@@ -112,33 +114,39 @@ def _advertised(
 
 
 def _node_listener(
-    reader: SettingsReader, place: NodePlace, listeners: _Named, controller_names: list[str]
+    reader: SettingsReader, membership: NodeMembership, listeners: _Named, controller_names: list[str]
 ) -> ListenerAddress:
     name = next((name for name in listeners if name in controller_names), None)
     given = reader.take("node.listener", parse_address)
     if given is None and name is not None:
         own = ListenerAddress(name, listeners[name])
     else:
-        own = ListenerAddress("node.listener", given or Address("", _default_node_port(place, listeners)))
-    if Role.CONTROLLER in place.roles and not own.address.port and reader.valid("process.roles"):
+        own = ListenerAddress(
+            "node.listener", given or Address("", _default_node_port(membership, listeners))
+        )
+    if Role.CONTROLLER in membership.roles and not own.address.port and reader.valid("process.roles"):
         key = "node.listener" if given else "listeners"
         reader.refuse(key, "brokers cannot find a controller on port 0. Choose a fixed port")
     return own
 
 
-def _default_node_port(place: NodePlace, listeners: _Named) -> int:
-    if Role.CONTROLLER in place.roles:
-        return place.voter_address.port if place.voter_address else DEFAULT_NODE_PORT
+def _default_node_port(membership: NodeMembership, listeners: _Named) -> int:
+    if Role.CONTROLLER in membership.roles:
+        return membership.voter_address.port if membership.voter_address else DEFAULT_NODE_PORT
     # Kafka's brokers have no such port, so their configs reserve none. A broker registers its port.
-    if place.written_for_kafka and place.has_local_quorum:
+    if membership.written_for_kafka and membership.has_local_quorum:
         return 0
-    taken = (*listeners.values(), *(each for each in place.controllers if each.is_loopback))
+    taken = (*listeners.values(), *(each for each in membership.controllers if each.is_loopback))
     return 0 if any(each.port == DEFAULT_NODE_PORT for each in taken) else DEFAULT_NODE_PORT
 
 
-def _host_for_nodes(place: NodePlace, inter_broker: Address | None) -> str:
+def _host_for_nodes(membership: NodeMembership, inter_broker: Address | None) -> str:
     """The host of Kafka's inter-broker listener if the other nodes can reach it, else the machine's name."""
-    if place.written_for_kafka and inter_broker and (place.has_local_quorum or not inter_broker.is_loopback):
+    if (
+        membership.written_for_kafka
+        and inter_broker
+        and (membership.has_local_quorum or not inter_broker.is_loopback)
+    ):
         return inter_broker.host
     return socket.gethostname()
 

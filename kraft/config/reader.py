@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class SettingsReader:
-    """Each key is taken once. `unread` holds the settings that have not been taken."""
+    """Parses each key once. `unread` holds the settings that have not been taken."""
 
     def __init__(self, given: Mapping[str, Setting]) -> None:
         self.given = given
@@ -32,7 +32,7 @@ class SettingsReader:
         if setting.unreadable or _has_surrogates(setting.text):
             self.refuse(name, setting.unreadable or "the value is not valid Unicode. Write it in UTF-8")
             return None
-        slip = None if secret else _syntax_slip(setting.text)
+        slip = None if secret else _shell_syntax_advice(setting.text)
         try:
             value = parse(setting.text.strip())
         except ValueError as error:
@@ -42,7 +42,7 @@ class SettingsReader:
             self.warn(name, slip)
         return value
 
-    def take_unneeded(self, name: str, parse: Callable[[str], T]) -> T | None:
+    def take_or_warn(self, name: str, parse: Callable[[str], T]) -> T | None:
         """As `take`, for a key that the node can do without: an invalid value is only a warning."""
 
         def parse_or_warn(text: str) -> T | None:
@@ -89,7 +89,7 @@ def _has_surrogates(text: str) -> bool:
     return any("\ud800" <= character <= "\udfff" for character in text)
 
 
-def _syntax_slip(text: str) -> str | None:
+def _shell_syntax_advice(text: str) -> str | None:
     """Advice for a value that is written in the syntax of a shell."""
     if " #" in text.expandtabs():
         return "a comment cannot follow a value. Move it to a line of its own"

@@ -17,7 +17,7 @@ class ConfigError(Exception):
 
 
 class SettingSource(Enum):
-    """The kind of place that a setting comes from."""
+    """The source of a setting: a file, a variable or a flag."""
 
     FILE = auto()
     KAFKA_VARIABLE = auto()

@@ -11,8 +11,8 @@ from kraft.config.setting import ConfigError, Setting, SettingSource
 
 VARIABLE_PREFIXES: Final = {SettingSource.KAFKA_VARIABLE: "KAFKA_", SettingSource.KRAFT_VARIABLE: "KRAFT_"}
 
-_OF_IMAGE: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
-"""Clients and scripts use `KAFKA_…` variables too, so these count only beside a variable of this set."""
+_DOCKER_IMAGE_VARIABLES: Final = frozenset({"KAFKA_NODE_ID", "KAFKA_BROKER_ID", "KAFKA_PROCESS_ROLES"})
+"""`KAFKA_…` variables count only if one of these is set, because clients and scripts use the prefix too."""
 _NOT_CONFIGURATION: Final = re.compile(
     r"KRAFT_(BOOTSTRAP|CONTEXT|TIMEOUT)"  # read by our client commands
     r"|KAFKA_(HOME|VERSION|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)"  # read by Kafka's start scripts
@@ -31,7 +31,7 @@ def collect_settings(
 def from_environment(environment: Mapping[str, str]) -> dict[str, Setting]:
     """Read variables as the `apache/kafka` image does: `_` is a dot, `__` an underscore, `___` a dash."""
     settings = {}
-    of_image = not _OF_IMAGE.isdisjoint(environment)
+    of_image = not _DOCKER_IMAGE_VARIABLES.isdisjoint(environment)
     # Other software uses the name CLUSTER_ID too, so it counts only beside the image's variables.
     if environment.get("CLUSTER_ID") and of_image:
         settings["cluster.id"] = Setting(

@@ -13,7 +13,7 @@ from metadata.configs.types import Unsupported, checked_value
 _TYPO_LENGTH = 4
 """Characters that a typo adds or drops. A vendor's prefix before a familiar name adds more."""
 _SHARED_PREFIXES = {"kafka", "client", "metrics", "config"}
-"""Kafka has keys that begin with these words, and so have plugins."""
+"""Prefixes that Kafka's keys share with the keys of plugins."""
 
 
 def report_unknown(reader: SettingsReader, name: str) -> bool:

@@ -70,7 +70,7 @@ class Address(NamedTuple):
 
 
 class ListenerAddress(NamedTuple):
-    """A named place where Kafka clients connect."""
+    """The name and address of a listener for Kafka clients."""
 
     name: str
     address: Address
@@ -84,7 +84,7 @@ class VoterAddress(NamedTuple):
 
 
 def parse_text(value: str) -> str:
-    """Any text but none."""
+    """Any non-empty text."""
     if not value:
         raise ValueError("the value is empty. Set a value, or remove the key")
     return value
@@ -98,7 +98,7 @@ def parse_node_id(value: str) -> int:
 
 
 def parse_items(value: str) -> list[str]:
-    """The items of a comma-separated list, without blanks and empty ones."""
+    """The items of a comma-separated list, stripped of blanks. Empty items are dropped."""
     return [item.strip() for item in value.split(",") if item.strip()]
 
 
@@ -126,7 +126,7 @@ def parse_address(value: str) -> Address:
 
 
 def _is_name(host: str) -> bool:
-    """Whether the system can be asked for the host: the parts between dots have 1 to 63 characters."""
+    """Whether the resolver accepts the host name: each DNS label has 1 to 63 characters."""
     return all(0 < len(part) < 64 for part in host.removesuffix(".").split("."))
 
 

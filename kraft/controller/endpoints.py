@@ -1,7 +1,7 @@
 """Serves commands, the metadata feed and the quorum state to other nodes, and tracks broker links.
 
-A broker's link to the active controller shows that it is alive. When the link closes, the broker is fenced
-unless it reconnects within `broker.disconnect.grace.ms`.
+A broker's link to the active controller shows that the broker is alive. When the link closes, the broker is
+fenced unless it reconnects within `broker.disconnect.grace.ms`.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class ControllerEndpoints:
         self._snapshots = Snapshots()
 
     def register(self, handlers: Handlers) -> None:
-        """Add to `handlers`."""
+        """Register the controller's methods in `handlers`."""
         for spec in COMMANDS.values():
             handlers.handle(COMMAND_PREFIX + spec.name, partial(self._command, spec))
             handlers.handle(LONG_COMMAND_PREFIX + spec.name, partial(self._long_command, spec))
@@ -116,10 +116,10 @@ class ControllerEndpoints:
     def _take_over_links(self) -> None:
         """Apply the link openings and losses from before this controller became active.
 
-        A broker has a link to every controller. It may need seconds to notice a silent active controller, so
-        its open link counts as proof of life. A broker without a link may have died with that controller.
-        However, a pause or isolation of this process also breaks all links. So a loss counts only if another
-        node's link survived it.
+        A broker has a link to every controller. The broker may need seconds to notice a silent active
+        controller, so its open link counts as proof of life. A broker without a link may have died with that
+        controller. However, a pause or isolation of this process also breaks all links. So a loss counts only
+        if another node's link survived it.
         """
         for link, broker_epoch in tuple(self._broker_epochs.items()):
             self._observe(BrokerConnected(link.peer_id, broker_epoch))
@@ -166,16 +166,19 @@ class ControllerEndpoints:
     # -- the feed ---------------------------------------------------------------------------------
 
     async def _feed(self, _link: Link, value: Any) -> AsyncIterator[CallResult]:
-        """Stream leader changes and batches from offset `value`. A snapshot comes first if it is too old."""
+        """Stream leader changes and batches from offset `value`.
+
+        If the offset is too old, a snapshot comes first.
+        """
         if not isinstance(value, int) or value < 0:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "a metadata feed begins at an offset")
         offset = value
-        told = None
+        sent_leadership = None
         while True:
             changed = self._changed
-            if told != self._service.leadership:
-                told = self._service.leadership
-                yield CallResult({"leader": told.leader_id, "term": told.term})
+            if sent_leadership != self._service.leadership:
+                sent_leadership = self._service.leadership
+                yield CallResult({"leader": sent_leadership.leader_id, "term": sent_leadership.term})
             image = self._service.image
             batches = self._service.batches_from(offset) if offset <= image.next_offset else []
             if batches is None:

@@ -1,6 +1,6 @@
 """Proposes one term's decisions to the metadata log, in order.
 
-Decisions from one event loop turn share a proposal, up to its size limit. The bytes in flight are bounded,
+Decisions from one event loop pass share a proposal, up to its size limit. The bytes in flight are bounded,
 because the log rejects proposals beyond its memory limit. A rejection would invalidate all later decisions.
 """
 
@@ -48,7 +48,7 @@ class _Proposal(msgspec.Struct, eq=False):
 
 
 class CommitTimes(msgspec.Struct):
-    """The number of committed proposals, and their seconds until the commit by the clock `now`."""
+    """The number of committed proposals, and their total commit latency in seconds of the clock `now`."""
 
     now: Callable[[], float]
     count: int = 0
@@ -84,7 +84,7 @@ class Pipeline:
         return self._in_log > 0
 
     def add(self, decided: EncodedStep) -> None:
-        """Queue a step for the proposal of this event loop turn."""
+        """Queue a step for the proposal of this event loop pass."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._propose)
         self._waiting.append(decided)

@@ -44,10 +44,10 @@ class TransportLinks:
         self.on_disconnected: Callable[[int], None] = _ignore_peer
         self.on_message: Callable[[int, RaftMessage], None] = _ignore_message
         self.on_traffic: Callable[[SentOrReceived, RaftMessage], None] | None = None
-        """Sees each message, for metrics."""
+        """Called with each message, for metrics."""
         self.peers: dict[int, Peer] = {}
         self._incoming: dict[int, Link] = {}
-        self._left: set[Link] = set()
+        self._superseded: set[Link] = set()
         """Superseded links that are not closed yet."""
 
     def register(self, handlers: Handlers) -> None:
@@ -80,20 +80,20 @@ class TransportLinks:
             link.close()
 
     def _received(self, link: Link, value: Any) -> None:
-        if link in self._left:
+        if link in self._superseded:
             return
         known = self._incoming.get(link.peer_id)
         if known is not link:
             if known is not None and not known.closed and is_another_process(known, link):
                 # Two processes that share a vote would break the quorum. The likely cause is a restored copy.
-                self._left.add(link)
-                link.on_close(partial(self._left.discard, link))
+                self._superseded.add(link)
+                link.on_close(partial(self._superseded.discard, link))
                 link.close()
                 return
             # A reconnected peer uses its new link. Messages left on the old link would be out of order.
             if known is not None and not known.closed:
-                self._left.add(known)
-                known.on_close(partial(self._left.discard, known))
+                self._superseded.add(known)
+                known.on_close(partial(self._superseded.discard, known))
                 known.close()
             self._incoming[link.peer_id] = link
         if self.on_traffic is not None:

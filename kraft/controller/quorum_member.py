@@ -15,7 +15,7 @@ from kraft.controller.endpoints import ControllerEndpoints
 from kraft.controller.quorum_links import TransportLinks
 from kraft.controller.quorum_watch import QuorumWatch
 from kraft.controller.service import ControllerService
-from kraft.process.loop_watch import LONG_HOLD, TICK, LoopWatch
+from kraft.process.loop_watch import LONG_STALL, TICK, LoopWatch
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.driver import QuorumDriver
 from kraft.quorum.storage.disk import DiskWorker
@@ -29,7 +29,7 @@ from metadata.controller.decision import ControllerConfig
 from metadata.image import BrokerImage
 
 
-class QuorumPlace(msgspec.Struct, frozen=True):
+class VoterSetup(msgspec.Struct, frozen=True):
     """A voter's addresses and storage.
 
     `voters` includes this voter. `disk` writes to `directory`, and is closed with the voter.
@@ -46,7 +46,7 @@ class QuorumMember:
 
     def __init__(
         self,
-        place: QuorumPlace,
+        setup: VoterSetup,
         controller: ControllerConfig,
         storage: Storage,
         clock: Clock,
@@ -54,30 +54,30 @@ class QuorumMember:
         make_peer: MakePeer,
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        self._place = place
+        self._setup = setup
         self._clock = clock
         self.links = TransportLinks()
         self._store = QuorumStore.open(
-            storage, place.directory, max_entry_bytes=place.quorum.max_entry_bytes, now_ms=clock.wall_ms()
+            storage, setup.directory, max_entry_bytes=setup.quorum.max_entry_bytes, now_ms=clock.wall_ms()
         )
         self.service = ControllerService(controller, clock, rng)
         self.driver = QuorumDriver(
-            place.quorum, self._store, self.service, self.links, place.disk, clock.monotonic, rng
+            setup.quorum, self._store, self.service, self.links, setup.disk, clock.monotonic, rng
         )
         self.driver.on_failure = on_failure
         self.driver.on_reschedule = self._reschedule
         self.service.attach(self.driver)
         self.endpoints = ControllerEndpoints(self.service, self.describe_quorum)
-        self.loop_watch = LoopWatch(LONG_HOLD if len(place.voters) > 1 else TICK)
-        """Learns of short stalls from Raft's timer, which only a lone voter lacks."""
-        self._watch = QuorumWatch(place.quorum.node_id, len(place.voters), clock.monotonic())
+        self.loop_watch = LoopWatch(LONG_STALL if len(setup.voters) > 1 else TICK)
+        """Raft's timer reports short stalls. A lone voter has no such timer, so its watch ticks faster."""
+        self._watch = QuorumWatch(setup.quorum.node_id, len(setup.voters), clock.monotonic())
         self._timer: asyncio.TimerHandle | None = None
         self._fires_at = math.inf
         self._loop = asyncio.get_running_loop()
-        for peer_id in place.quorum.peers:
+        for peer_id in setup.quorum.peers:
             self.links.peers[peer_id] = make_peer(
                 peer_id,
-                place.voters[peer_id],
+                setup.voters[peer_id],
                 lambda peer_id=peer_id: self.links.opened(peer_id),  # type: ignore[misc]
                 lambda peer_id=peer_id: self.links.closed(peer_id),  # type: ignore[misc]
             )
@@ -86,7 +86,7 @@ class QuorumMember:
         """Register this controller's handlers."""
         self.links.register(handlers)
         self.endpoints.register(handlers)
-        voters = [[node_id, *address] for node_id, address in self._place.voters.items()]
+        voters = [[node_id, *address] for node_id, address in self._setup.voters.items()]
         handlers.handle(QUORUM_VOTERS, lambda _link, _value: CallResult(voters))
 
     async def run(self) -> None:
@@ -104,14 +104,14 @@ class QuorumMember:
         """Close the links and the journal. Call it after `run` has been cancelled."""
         for peer in self.links.peers.values():
             await peer.close()
-        await asyncio.to_thread(self._place.disk.close)
+        await asyncio.to_thread(self._setup.disk.close)
         self._store.close()
 
     async def hand_over(self) -> None:
         """Transfer leadership before a planned stop, so that the quorum need not detect a failure."""
         if self.driver.resign():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._place.quorum.election_timeout_max):
+                async with asyncio.timeout(self._setup.quorum.election_timeout_max):
                     await self.service.resigned.wait()
 
     def _reschedule(self) -> None:
@@ -127,7 +127,7 @@ class QuorumMember:
         self.loop_watch.note(self._loop.time() - due)
         self._cancel_timer()
         now = self._clock.monotonic()
-        self._watch.look(self.driver.leadership.leader_id, self.links.connected(), now)
+        self._watch.check(self.driver.leadership.leader_id, self.links.connected(), now)
         if self.driver.next_deadline <= now:
             self.driver.tick()
         else:
@@ -153,14 +153,14 @@ class QuorumMember:
                 voter.log_end_offset,
                 wall(voter.last_response),
                 wall(voter.last_caught_up),
-                *self._place.voters[voter.node_id],
+                *self._setup.voters[voter.node_id],
             )
             for voter in status.voters
         )
         observers = tuple(
             self._observer(broker)
             for broker in self.service.image.brokers.values()
-            if broker.broker_id not in self._place.voters
+            if broker.broker_id not in self._setup.voters
         )
         leader_id = -1 if status.leader_id is None else status.leader_id
         return QuorumDescription(leader_id, status.term, status.high_watermark, voters, observers)

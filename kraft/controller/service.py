@@ -23,7 +23,7 @@ from kraft.clock import Clock
 from kraft.controller.pipeline import CommitTimes, DecidedCommand, EncodedStep, Pipeline
 from kraft.controller.step_queue import StepQueue
 from kraft.events import Events
-from kraft.transport.mistakes import MistakeLog
+from kraft.transport.bug_log import BugLog
 from metadata.calls import not_controller
 from metadata.controller.commands.all_commands import (
     BrokerConnected,
@@ -47,11 +47,11 @@ MAX_IN_FLIGHT = 2000
 """Limit of uncommitted commands. Further commands are rejected."""
 MAX_BYTES_IN_FLIGHT = 64 * 1024 * 1024
 """Limit of the record bytes of uncommitted commands."""
-_SIGNS_OF_LIFE = (BrokerHeartbeat, BrokerConnected, BrokerDisconnected, RegisterBroker, Tick)
+_LIVENESS_COMMANDS = (BrokerHeartbeat, BrokerConnected, BrokerDisconnected, RegisterBroker, Tick)
 """Commands exempt from the limits, since rejecting them would get brokers fenced."""
 SHORTEST_WAIT = 0.005
 """Minimum seconds between two ticks."""
-LATE = 0.05
+PAUSE_THRESHOLD = 0.05
 """A tick this many seconds late means that this process was paused, and may have missed heartbeats."""
 MAX_RECENT_BATCHES = 10_000
 MAX_RECENT_BYTES = 16 * 1024 * 1024
@@ -95,7 +95,7 @@ class ControllerService:
         """Set while this node is not active."""
         self.resigned.set()
         self._events = Events("controller")
-        self._mistakes = MistakeLog(self._events)
+        self._bug_log = BugLog(self._events)
 
     def attach(self, log: MetadataLog) -> None:
         """Attach the log that this service listens to."""
@@ -146,9 +146,9 @@ class ControllerService:
         before = self.image
         self._loader.on_committed(batch)
         if before.brokers is not self.image.brokers and self.leadership.leader_id is not None:
-            self._announce(before)
+            self._log_broker_changes(before)
         self._keep(batch)
-        self._tell()
+        self._notify_observers()
 
     def _keep(self, batch: CommittedBatch) -> None:
         kept = self._batches
@@ -165,7 +165,7 @@ class ControllerService:
         replace_image()
         self._batches.clear()
         self._batches_bytes = 0
-        self._tell()
+        self._notify_observers()
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """See `MetadataLogListener`."""
@@ -178,15 +178,15 @@ class ControllerService:
         self._resign()
         if leadership.leader_id == self._log.node_id:
             self._activate()
-        self._tell()
+        self._notify_observers()
 
-    def _announce(self, before: MetadataImage) -> None:
+    def _log_broker_changes(self, before: MetadataImage) -> None:
         for broker_id, broker in self.image.brokers.items():
             was = before.brokers.get(broker_id)
             if was is None or was.state is not broker.state or was.epoch != broker.epoch:
                 self._events.info("broker.is", broker=broker_id, state=broker.state.value, epoch=broker.epoch)
 
-    def _tell(self) -> None:
+    def _notify_observers(self) -> None:
         for changed in tuple(self._observers):  # observers may unsubscribe during the loop
             changed()
 
@@ -206,10 +206,10 @@ class ControllerService:
             term, controller, self.image, pipeline, StepQueue(self._clock.monotonic)
         )
         self.resigned.clear()
-        nobody: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-        nobody.add_done_callback(self._note_mistake)
-        self._go_on(state, DecidedCommand("begin", controller.begin(self.image), nobody))
-        self._look_at(controller, now)
+        unawaited: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        unawaited.add_done_callback(self._log_bug)
+        self._decide_step(state, DecidedCommand("begin", controller.begin(self.image), unawaited))
+        self._reschedule_tick(controller, now)
         self._events.info("controller.active", term=term, offset=self.image.offset)
 
     def _resign(self) -> None:
@@ -218,7 +218,7 @@ class ControllerService:
         if isinstance(state, _Active):
             self._events.info("controller.resigned", term=state.term)
             for decided in state.pipeline.stop():
-                self._give_up(decided.command, self.not_active())
+                self._abort(decided.command, self.not_active())
 
     def not_active(self) -> KafkaError:
         """NOT_CONTROLLER; the message is the id of the controller that is active, or empty."""
@@ -239,7 +239,7 @@ class ControllerService:
         if not isinstance(state, _Active):
             future.set_exception(self.not_active())
             return future
-        if isinstance(command, _SIGNS_OF_LIFE):
+        if isinstance(command, _LIVENESS_COMMANDS):
             self._begin(state, command, future)
         elif (
             state.pipeline.count + len(state.steps) >= MAX_IN_FLIGHT
@@ -256,37 +256,37 @@ class ControllerService:
         deciding = state.controller.decide(
             state.speculative, command, self._clock.monotonic(), self._clock.wall_ms()
         )
-        urgent = isinstance(command, _SIGNS_OF_LIFE)
-        self._go_on(state, DecidedCommand(type(command).__name__, deciding, future, urgent))
+        urgent = isinstance(command, _LIVENESS_COMMANDS)
+        self._decide_step(state, DecidedCommand(type(command).__name__, deciding, future, urgent))
 
-    def _continue(self, state: _Active, command: DecidedCommand) -> None:
+    def _schedule_step(self, state: _Active, command: DecidedCommand) -> None:
         """Schedule the command's next step for a later turn of the event loop."""
-        step = partial(self._go_on, state, command)
+        step = partial(self._decide_step, state, command)
         asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.run, step))
 
-    def _go_on(self, state: _Active, command: DecidedCommand) -> None:
+    def _decide_step(self, state: _Active, command: DecidedCommand) -> None:
         """Decide a command's next step.
 
         The following step waits for this step's commit, so that other commands get their turn.
         """
         if self._state is not state:
-            self._give_up(command, self.not_active())
+            self._abort(command, self.not_active())
             return
         try:
             records = command.deciding.step(state.speculative)
-            decided = self._fitting(command, records)
+            decided = self._encode_step(command, records)
             if records:
                 state.speculative = replay(state.speculative, records, state.speculative.next_offset)
         except Exception as error:  # noqa: BLE001 - the root of every decision: a mistake fails its command alone
-            self._give_up(command, error)
+            self._abort(command, error)
             return
         if records or decided.reply is not None:
             state.pipeline.add(decided)
         else:
-            self._continue(state, command)
-        self._look_at(state.controller, self._clock.monotonic())
+            self._schedule_step(state, command)
+        self._reschedule_tick(state.controller, self._clock.monotonic())
 
-    def _fitting(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
+    def _encode_step(self, command: DecidedCommand, records: Sequence[MetadataRecord]) -> EncodedStep:
         """Encode a step. Raises KafkaError(POLICY_VIOLATION) if it is too large for the log."""
         assert self._log is not None
         encoded = [encode_record(record) for record in records]
@@ -299,14 +299,14 @@ class ControllerService:
         return EncodedStep(command, command.deciding.reply, encoded, size)
 
     @staticmethod
-    def _give_up(command: DecidedCommand, error: Exception) -> None:
+    def _abort(command: DecidedCommand, error: Exception) -> None:
         command.deciding.stop()
         _fail(command.future, error)
 
     def _committed(self, state: _Active, decided: EncodedStep) -> None:
         future = decided.command.future
         if decided.reply is None:
-            self._continue(state, decided.command)
+            self._schedule_step(state, decided.command)
         elif not future.done():
             future.set_result(decided.reply)
 
@@ -318,17 +318,17 @@ class ControllerService:
         else:
             self._void(state, outcome)
             for decided in share:
-                self._give_up(decided.command, self.not_active())
-        self._begin_again(state)
+                self._abort(decided.command, self.not_active())
+        self._reactivate(state)
 
     def _void(self, state: _Active, outcome: ProposalOutcome) -> None:
         """Invalidate all decisions that depend on a lost proposal."""
         if self._state is state:
             self._events.warning("controller.proposal_lost", term=state.term, outcome=outcome.name)
             self._resign()
-            self._tell()
+            self._notify_observers()
 
-    def _begin_again(self, state: _Active) -> None:
+    def _reactivate(self, state: _Active) -> None:
         """Restart from the committed image after a lost proposal, if this node still leads.
 
         All earlier proposals must have an outcome first, since they may still commit. Otherwise a new
@@ -339,7 +339,7 @@ class ControllerService:
             return
         if self._log.leadership == Leadership(state.term, self._log.node_id):
             self._activate()
-            self._tell()
+            self._notify_observers()
 
     # -- time -------------------------------------------------------------------------------------
 
@@ -354,7 +354,7 @@ class ControllerService:
                 async with asyncio.timeout(None if delay == math.inf else delay):
                     await self._wake.wait()
 
-    def _look_at(self, controller: Controller, now: float) -> None:
+    def _reschedule_tick(self, controller: Controller, now: float) -> None:
         if controller.next_deadline(now) < self._wakes_at:
             self._wakes_at = -math.inf  # one wake-up suffices until `run` resumes
             self._wake.set()
@@ -364,21 +364,21 @@ class ControllerService:
         match self._state:
             case _Active(controller=controller):
                 now = self._clock.monotonic()
-                if now - due > LATE:
+                if now - due > PAUSE_THRESHOLD:
                     controller.was_paused(now, now - due)
                 if controller.next_deadline(now) <= now:
-                    self.execute(Tick()).add_done_callback(self._note_mistake)
+                    self.execute(Tick()).add_done_callback(self._log_bug)
                 return controller.next_deadline(now)
             case _Standby():
                 return math.inf
             case _:
                 assert_never(self._state)
 
-    def _note_mistake(self, future: asyncio.Future[Reply]) -> None:
+    def _log_bug(self, future: asyncio.Future[Reply]) -> None:
         """Log an unexpected failure of a command that has no waiting caller."""
         error = None if future.cancelled() else future.exception()
         if error is not None and not isinstance(error, KafkaError):
-            self._mistakes(error)
+            self._bug_log(error)
 
 
 def _fail(future: asyncio.Future[Reply], error: Exception) -> None:

@@ -18,7 +18,7 @@ _MAPPINGS: Final = Path("/proc/self/smaps")
 _MOSTLY: Final = 0.9
 
 
-def gather_heap() -> int:
+def move_heap_to_huge_pages() -> int:
     """Move the current heap into huge pages, and return the number of bytes covered.
 
     Takes about two milliseconds per huge page. Does nothing where unsupported.

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-LONG: Final = 0.003
+LONG_COLLECTION: Final = 0.003
 """CPU seconds from which a full collection counts as long: about ten thousand containers."""
 MOST_EXEMPTIONS: Final = 400
 """Freezes before all objects are collected again. Ten thousand new partitions cause some dozens."""
@@ -32,7 +32,7 @@ class LongLived:
         self._processor_time = processor_time
         self._began = 0.0
 
-    def spare(self) -> None:
+    def enable(self) -> None:
         """Enable the exemptions for the life of the process."""
         young, _, _ = gc.get_threshold()
         gc.set_threshold(young, NEW_CONTAINERS // young, FULL_COLLECTION_AFTER)
@@ -44,7 +44,7 @@ class LongLived:
             return
         if phase == "start":
             self._began = self._processor_time()
-        elif self._processor_time() - self._began >= LONG:
+        elif self._processor_time() - self._began >= LONG_COLLECTION:
             if self.exemptions < MOST_EXEMPTIONS:
                 self.exemptions += 1
                 gc.freeze()

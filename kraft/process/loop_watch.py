@@ -10,7 +10,7 @@ from kraft.events import Events
 TICK = 0.1
 """Seconds between checks. A stall may be underestimated by up to this much."""
 
-LONG_HOLD = 0.5
+LONG_STALL = 0.5
 """Stalls of at least this many seconds are logged, since clients and other nodes notice them."""
 
 MINUTE = 60.0
@@ -52,32 +52,32 @@ class LoopWatch:
         self._loop = asyncio.get_running_loop()
         now = self._loop.time()
         self._minute_ends = now + MINUTE
-        self._wait(now)
+        self._schedule(now)
 
     def stop(self) -> None:
         """Stop measuring."""
         if self._timer is not None:
             self._timer.cancel()
 
-    def _wait(self, now: float) -> None:
+    def _schedule(self, now: float) -> None:
         self._due = now + self._interval
-        self._timer = self._loop.call_at(self._due, self._look)
+        self._timer = self._loop.call_at(self._due, self._check)
 
-    def note(self, held: float) -> None:
-        """Count a timer that fired `held` seconds late."""
-        if held > self._this_minute:
-            self._this_minute = held
-            self.longest = max(self.longest, held)
+    def note(self, stall: float) -> None:
+        """Count a timer that fired `stall` seconds late."""
+        if stall > self._this_minute:
+            self._this_minute = stall
+            self.longest = max(self.longest, stall)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now = self._loop.time()
-        held = now - self._due
+        stall = now - self._due
         if now >= self._minute_ends:
             self._last_minute, self._this_minute = self._this_minute, 0.0
             self._minute_ends = now + MINUTE
-        self.note(held)
-        if held >= LONG_HOLD:
-            self._events.warning("loop.held", seconds=round(held, 3))
-        self._wait(now)
+        self.note(stall)
+        if stall >= LONG_STALL:
+            self._events.warning("loop.held", seconds=round(stall, 3))
+        self._schedule(now)
         if self._on_tick is not None:
             self._on_tick()

@@ -16,7 +16,7 @@ from typing import Final, Literal, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
-FRESH: Final = 2.0
+CACHE_SECONDS: Final = 2.0
 """Seconds to cache a result; longer than the reconnect backoff."""
 
 _IPv6Address = tuple[str, int, int, int] | tuple[int, bytes]
@@ -24,39 +24,39 @@ _Addresses = list[
     tuple[Literal[socket.AddressFamily.AF_INET], socket.SocketKind, int, str, tuple[str, int]]
     | tuple[Literal[socket.AddressFamily.AF_INET6], socket.SocketKind, int, str, _IPv6Address]
 ]
-_Question = tuple[bytes | str | None, bytes | str | int | None, int, int, int, int]
+_LookupArguments = tuple[bytes | str | None, bytes | str | int | None, int, int, int, int]
 """The arguments of `socket.getaddrinfo`."""
 
 
-class _LookUp(NamedTuple):
+class _Lookup(NamedTuple):
     addresses: Future[_Addresses]
     ended_at: list[float]
     """The monotonic time, once there is a result."""
 
 
-_LOOK_UPS: Final[dict[_Question, _LookUp]] = {}
+_LOOKUPS: Final[dict[_LookupArguments, _Lookup]] = {}
 
 
-def _look_up(question: _Question) -> _LookUp:
+def _look_up(arguments: _LookupArguments) -> _Lookup:
     """Reuse a running or recent lookup, or start a new lookup. Any thread may call this function."""
     now = time.monotonic()
-    for other, known in _LOOK_UPS.copy().items():
-        if known.ended_at and now - known.ended_at[0] > FRESH:
-            _LOOK_UPS.pop(other, None)
-    if earlier := _LOOK_UPS.get(question):
+    for other, known in _LOOKUPS.copy().items():
+        if known.ended_at and now - known.ended_at[0] > CACHE_SECONDS:
+            _LOOKUPS.pop(other, None)
+    if earlier := _LOOKUPS.get(arguments):
         return earlier
-    begun = _LookUp(Future(), [])
+    begun = _Lookup(Future(), [])
     begun.addresses.set_running_or_notify_cancel()  # keeps waiters from cancelling the lookup
 
     def work() -> None:
         try:
-            begun.addresses.set_result(socket.getaddrinfo(*question))
+            begun.addresses.set_result(socket.getaddrinfo(*arguments))
         except Exception as error:  # noqa: BLE001 - the root of the thread; the waiters get the error
             begun.addresses.set_exception(error)
         begun.ended_at.append(time.monotonic())
 
-    threading.Thread(target=work, name=f"look up {question[0]!r}", daemon=True).start()
-    _LOOK_UPS[question] = begun
+    threading.Thread(target=work, name=f"look up {arguments[0]!r}", daemon=True).start()
+    _LOOKUPS[arguments] = begun
     return begun
 
 
@@ -73,11 +73,11 @@ async def getaddrinfo(
     return list(await asyncio.wrap_future(_look_up((host, port, family, type, proto, flags)).addresses))
 
 
-class _LookUpLoop(asyncio.SelectorEventLoop):
+class _LookupLoop(asyncio.SelectorEventLoop):
     getaddrinfo = staticmethod(getaddrinfo)
 
 
 def run_with_lookups(work: Coroutine[object, object, T]) -> T:
     """Run `work` on a new event loop. Under `asyncio.run`, abandoned lookups would hold the default pool."""
-    with asyncio.Runner(loop_factory=_LookUpLoop) as runner:
+    with asyncio.Runner(loop_factory=_LookupLoop) as runner:
         return runner.run(work)

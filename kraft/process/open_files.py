@@ -17,7 +17,7 @@ KEPT_SHARE: Final = 4
 """Clients leave a quarter of the limit to logs and to links between nodes."""
 HTTP_SHARE: Final = 16
 """Unauthenticated connections to the node's HTTP port may take a sixteenth of the limit."""
-COUNTED_FOR: Final = 1.0
+RECOUNT_INTERVAL: Final = 1.0
 """Seconds until open files are counted again."""
 _MACOS_OPEN_MAX: Final = 10240
 """macOS starts with 256 files, reports no hard limit, and may refuse more than this."""
@@ -76,7 +76,7 @@ class FilesForClients:
     def take(self) -> bool:
         """Reserve a descriptor for a connection; False if the client must wait for a free descriptor."""
         now = self._now()
-        if self._left <= 0 or now - self._counted_at >= COUNTED_FOR:
+        if self._left <= 0 or now - self._counted_at >= RECOUNT_INTERVAL:
             self._counted_at = now
             self._left = self._count_what_is_left()
         self._left -= 1

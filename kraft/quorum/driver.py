@@ -22,7 +22,7 @@ from kraft.quorum.raft.heartbeats import QuorumHeartbeats
 from kraft.quorum.raft.messages import MalformedMessageError, parse
 from kraft.quorum.raft.raft import Raft
 from kraft.quorum.raft.reception import Incoming, Reception
-from kraft.quorum.status import Counters, QuorumStatus, VoterStatus, in_sight
+from kraft.quorum.status import Counters, QuorumStatus, VoterStatus, reachable_leader
 from kraft.quorum.storage.compaction import RaftLogCompaction
 from kraft.quorum.storage.disk import DiskWorker
 from kraft.quorum.storage.journal import Journal
@@ -84,7 +84,7 @@ class QuorumDriver:
         self._notices: deque[Callable[[], None]] = deque()
         self._inside = False
         self._stopped = False
-        self._flight_began = math.inf
+        self._write_began = math.inf
         self._now = clock()
 
     # The MetadataLog interface.
@@ -134,7 +134,7 @@ class QuorumDriver:
         """Stop handling events. Pending proposals become UNKNOWN. Started disk writes may still finish."""
         if not self._stopped:
             self._stopped = True
-            self._notices.extend(resolved.tell for resolved in self._proposals.abandon())
+            self._notices.extend(resolved.notify for resolved in self._proposals.abandon())
             self._report()
 
     @property
@@ -169,7 +169,7 @@ class QuorumDriver:
     @property
     def next_deadline(self) -> float:
         """When to call `tick` next; a time that has passed means at once."""
-        if self._stopped or not self._may_go_on():
+        if self._stopped or not self._may_tick():
             return math.inf
         if self._notices or self._proposals.has_queued:
             return PASSED
@@ -177,7 +177,7 @@ class QuorumDriver:
             return self._raft.election_deadline + _TICK
         if not self._peers:
             return math.inf
-        return min(self._raft.heartbeat_due, self._flight_began + self._config.disk_stall_timeout) + _TICK
+        return min(self._raft.heartbeat_due, self._write_began + self._config.disk_stall_timeout) + _TICK
 
     def tick(self) -> None:
         """Handle expired deadlines."""
@@ -217,7 +217,7 @@ class QuorumDriver:
                 voters.append(VoterStatus(peer, end, response, self._reception.caught_up_at(peer)))
         return QuorumStatus(
             node_id=own,
-            leader_id=in_sight(self._leadership.leader_id, own, self._links.connected()),
+            leader_id=reachable_leader(self._leadership.leader_id, own, self._links.connected()),
             term=raft.term,
             high_watermark=raft.commit_index + 1,
             next_offset=self.next_offset,
@@ -283,19 +283,19 @@ class QuorumDriver:
 
     # After each event.
 
-    def _may_go_on(self) -> bool:
+    def _may_tick(self) -> bool:
         """A quorum of one waits for its disk before the tick that commits."""
         return bool(self._peers) or guard.may_commit_alone(self._journal.written, self._journal.synced)
 
     def _disk_stalled(self, now: float) -> bool:
-        return now - self._flight_began >= self._config.disk_stall_timeout
+        return now - self._write_began >= self._config.disk_stall_timeout
 
     def _advance(self, now: float) -> None:
         stalled = self._disk_stalled(now)
         if stalled and self._raft.is_leader and self._peers:
             self._raft.step_down(now + self._config.election_timeout_max)
-        if self._may_go_on():
-            self._heartbeats.excuse_own_absence(now)
+        if self._may_tick():
+            self._heartbeats.allow_for_own_pause(now)
             self._elections.before_tick(now, stalled)
             self._compaction.outgoing.allow_round(now)
             if self._raft.election_deadline == PASSED and not self._peers and not self._raft.is_leader:
@@ -324,7 +324,7 @@ class QuorumDriver:
             if guard.accepts_proposal(proposal.term, leading):
                 accepted.append(proposal)
             else:
-                self._notices.append(self._proposals.forget(proposal, ProposalOutcome.REJECTED).tell)
+                self._notices.append(self._proposals.forget(proposal, ProposalOutcome.REJECTED).notify)
         if accepted:
             first = self._raft.append([proposal.command for proposal in accepted])
             for index, proposal in enumerate(accepted, first):
@@ -336,7 +336,7 @@ class QuorumDriver:
         outcome = ProposalOutcome.REJECTED
         batch = decode_batch(command)
         if batch is not None:
-            if guard.lands(batch.term, batch.expected_offset, term, self.next_offset):
+            if guard.is_deliverable(batch.term, batch.expected_offset, term, self.next_offset):
                 committed = CommittedBatch(self.next_offset, term, batch.records)
                 self._compaction.applied(index, len(batch.records), len(command))
                 self._listener.on_committed(committed)
@@ -345,13 +345,13 @@ class QuorumDriver:
                 self.counters.skipped_entries += 1
         resolved = self._proposals.applied(index, term, outcome)
         if resolved is not None:
-            self._notices.append(resolved.tell)
+            self._notices.append(resolved.notify)
 
     def _note_leadership(self) -> None:
         raft = self._raft
         leading = self.leading_term
         if leading != self._leading:
-            self._notices.extend(resolved.tell for resolved in self._proposals.abandon())
+            self._notices.extend(resolved.notify for resolved in self._proposals.abandon())
             self._reception.forget_acknowledgements()
             self._leading = leading
         leader = None if raft.is_leader and not raft.has_applied_own_no_op else raft.leader_id
@@ -362,14 +362,14 @@ class QuorumDriver:
     # The disk.
 
     def _flush(self, now: float) -> None:
-        if self._journal.has_changes and not self._journal.is_flying:
+        if self._journal.has_changes and not self._journal.is_writing:
             changes = self._journal.take()
-            self._flight_began = now
-            self._disk.run(partial(self._store.apply, changes), partial(self._done, self._landed))
+            self._write_began = now
+            self._disk.run(partial(self._store.apply, changes), partial(self._done, self._write_finished))
 
-    def _landed(self) -> None:
-        self._journal.landed()
-        self._flight_began = math.inf
+    def _write_finished(self) -> None:
+        self._journal.mark_synced()
+        self._write_began = math.inf
         self._reception.count_acknowledgements()
 
     def _compact(self) -> None:

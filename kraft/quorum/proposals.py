@@ -25,7 +25,7 @@ class ResolvedProposal(NamedTuple):
     done: ProposalDone
     outcome: ProposalOutcome
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Notify the proposer."""
         self.done(self.outcome)
 

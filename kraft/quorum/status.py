@@ -7,7 +7,7 @@ from collections.abc import Container
 import msgspec
 
 
-def in_sight(leader: int | None, own: int, connected: Container[int]) -> int | None:
+def reachable_leader(leader: int | None, own: int, connected: Container[int]) -> int | None:
     """The leader, if it is this node or a connected peer.
 
     A disconnected leader may be long dead, with no successor elected.

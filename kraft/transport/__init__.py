@@ -13,7 +13,7 @@ from kraft.transport.errors import (
     ProtocolError,
 )
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
-from kraft.transport.messages import Attachment, CallResult, FileSlice, Response
+from kraft.transport.messages import Attachment, CallReply, CallResult, FileSlice
 from kraft.transport.server.link import Link
 from kraft.transport.server.server import NodeServer
 
@@ -21,6 +21,7 @@ __all__ = [
     "DEFAULT_LIMITS",
     "Attachment",
     "AuthenticationError",
+    "CallReply",
     "CallResult",
     "FileSlice",
     "Limits",
@@ -32,5 +33,4 @@ __all__ = [
     "PeerTimeout",
     "PeerUnavailable",
     "ProtocolError",
-    "Response",
 ]

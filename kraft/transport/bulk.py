@@ -70,17 +70,17 @@ async def _copy(response: web.StreamResponse, part: FileSlice, done: int) -> int
     return len(piece)
 
 
-async def read_exactly(content: StreamReader, size: int, moved: Callable[[], None]) -> bytes:
+async def read_exactly(content: StreamReader, size: int, on_progress: Callable[[], None]) -> bytes:
     """The whole body of `size` bytes; ProtocolError when there are fewer or more.
 
-    `moved` is called with each chunk. Joining the chunks costs less than copying each into a buffer that had
-    to be cleared first.
+    `on_progress` is called after each chunk. Joining the chunks costs less than copying them into a zeroed
+    buffer.
     """
     chunks = []
     received = 0
     async for chunk in content.iter_any():
         received += len(chunk)
-        moved()
+        on_progress()
         if received > size:
             raise ProtocolError(f"more than the {size} bytes that were announced")
         chunks.append(chunk)

@@ -191,7 +191,7 @@ def parse_authorization(text: str) -> tuple[bytes, int, bytes]:
     return bytes.fromhex(found[1]), int(found[2]), bytes.fromhex(found[3])
 
 
-class Gatekeeper:
+class ServerHandshake:
     """The server's side of the handshake: plain calls, no I/O; `now` is monotonic seconds."""
 
     def __init__(
@@ -218,15 +218,15 @@ class Gatekeeper:
         mine = self._identity
         server_nonce = self._random_bytes(NONCE_SIZE)
         incarnation = mine.incarnation if client.incarnation else ""
-        told = (incarnation,) if incarnation else ()
-        answer = cbor2.dumps([mine.cluster_id, mine.node_id, server_nonce, *told])
+        optional = (incarnation,) if incarnation else ()
+        challenge = cbor2.dumps([mine.cluster_id, mine.node_id, server_nonce, *optional])
         if client.cluster_id != mine.cluster_id or expected not in {mine.node_id, ANY_NODE}:
             wanted = f"looks for node {expected} of its cluster and found {mine}"
-            return answer, AuthenticationError(f"{client} {wanted}. {_advice(client, mine)}")
+            return challenge, AuthenticationError(f"{client} {wanted}. {_advice(client, mine)}")
         server = Identity(mine.node_id, mine.cluster_id, "", incarnation)
         transcript = Transcript(client, server, client_nonce, server_nonce)
         self._keep(self._challenges, server_nonce, transcript, now)
-        return answer, None
+        return challenge, None
 
     def prove(self, body: bytes, now: float) -> bytes:
         """Answer step 2; the session waits for its link. AuthenticationError, ProtocolError."""
@@ -295,7 +295,7 @@ def _parse_hello(body: bytes) -> tuple[Identity, int, bytes]:
     raise ProtocolError("a hello that is not [version, cluster id, node id, role, node id, nonce]")
 
 
-class Introduction:
+class ClientHandshake:
     """The client's side of the handshake: plain calls, no I/O."""
 
     def __init__(

@@ -95,7 +95,7 @@ class CallResult(NamedTuple):
     payload: Sequence[Attachment] = ()
 
 
-class Response(NamedTuple):
+class CallReply(NamedTuple):
     """A reply's value and joined payload. The payload may be a view, and belongs to the caller."""
 
     value: Any

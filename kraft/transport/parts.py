@@ -114,52 +114,52 @@ class PartsSender:
             self._sending = None
 
 
-class _Growing:
+class _PartialMessage:
     """A partly received message."""
 
-    __slots__ = ("buffer", "moved", "size")
+    __slots__ = ("buffer", "progressed", "size")
 
     def __init__(self, size: int) -> None:
         self.buffer = bytearray()
         self.size = size
-        self.moved = True
+        self.progressed = True
 
 
-class Assembly:
+class Reassembly:
     """Reassembles a link's large incoming messages, by call id."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._growing: dict[int, _Growing] = {}
+        self._incomplete: dict[int, _PartialMessage] = {}
 
     def take(self, part: LinkMessage) -> Buffer | None:
         """The whole message when this was its last part, else None. Raises ProtocolError."""
         size = part.name
-        growing = self._growing.get(part.id)
-        if growing is None:
+        incomplete = self._incomplete.get(part.id)
+        if incomplete is None:
             if not isinstance(size, int) or not 0 < size <= self._limits.max_message:
                 raise ProtocolError(f"a message of {size} bytes where {self._limits.max_message} are allowed")
-            if len(self._growing) >= self._limits.calls_per_link:
+            if len(self._incomplete) >= self._limits.calls_per_link:
                 raise ProtocolError(f"more than {self._limits.calls_per_link} messages in parts at once")
-            growing = self._growing[part.id] = _Growing(size)
-        end = len(growing.buffer) + len(part.payload)
-        if size != growing.size or end > size or not part.payload:
+            incomplete = self._incomplete[part.id] = _PartialMessage(size)
+        end = len(incomplete.buffer) + len(part.payload)
+        if size != incomplete.size or end > size or not part.payload:
             raise ProtocolError("a part that does not fit its message")
-        growing.buffer += part.payload
-        growing.moved = True
+        incomplete.buffer += part.payload
+        incomplete.progressed = True
         if end < size:
             return None
-        del self._growing[part.id]
-        return growing.buffer
+        del self._incomplete[part.id]
+        return incomplete.buffer
 
-    def has_moved(self, id_: int) -> bool:
+    def has_progressed(self, id_: int) -> bool:
         """Whether a part of this message has arrived since the last check."""
-        growing = self._growing.get(id_)
-        if growing is None or not growing.moved:
+        incomplete = self._incomplete.get(id_)
+        if incomplete is None or not incomplete.progressed:
             return False
-        growing.moved = False
+        incomplete.progressed = False
         return True
 
     def forget(self, id_: int) -> None:
         """Discard a partly received message."""
-        self._growing.pop(id_, None)
+        self._incomplete.pop(id_, None)

@@ -33,13 +33,13 @@ def test_a_scenario_with_an_unknown_field_is_refused() -> None:
         LAYERS["quorum"].run(0, Scenario({"votes": 3}))
 
 
-def may_leave() -> bool:
+def may_send() -> bool:
     """An earlier version of the guard, with different parameters."""
     return True
 
 
 def test_a_planted_bug_that_does_not_fit_is_not_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    misfit = Mutant("held back no more", ((guard, "may_leave", may_leave),))
+    misfit = Mutant("held back no more", ((guard, "may_send", may_send),))
     monkeypatch.setitem(MUTANTS, "misfit", misfit)  # type: ignore[arg-type]
     with pytest.raises(MisfitError, match=r"^misfit does not fit the code: seed 0 came to TypeError: "):
         find("quorum", "misfit", 0, 1, jobs=1)

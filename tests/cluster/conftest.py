@@ -89,14 +89,14 @@ class Load:
         self._partitions = partitions
         self._history = ProducerHistory("load", topic, asyncio.get_running_loop().time)
         self._acknowledged = 0
-        self._news = asyncio.Event()
+        self._progress = asyncio.Event()
         self._stopping = False
         self._task = asyncio.create_task(self._run())
 
     def _on_acknowledged(self, acknowledged: Acknowledged) -> None:
         self._history.acknowledged(acknowledged.partition, acknowledged.count, acknowledged.base_offset)
         self._acknowledged += acknowledged.count
-        self._news.set()
+        self._progress.set()
 
     async def _run(self) -> None:
         async with (
@@ -121,8 +121,8 @@ class Load:
         wanted = self._acknowledged + count
         async with asyncio.timeout(TIMEOUT):
             while self._acknowledged < wanted:
-                self._news.clear()
-                waiting = asyncio.ensure_future(self._news.wait())
+                self._progress.clear()
+                waiting = asyncio.ensure_future(self._progress.wait())
                 await asyncio.wait([waiting, self._task], return_when=asyncio.FIRST_COMPLETED)
                 waiting.cancel()
                 if self._task.done():

@@ -19,7 +19,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 BATCH = 750
-PATIENCE = 30.0
+TIMEOUT = 30.0
 TRANSACTION_TIMEOUT_MS = 10_000
 STUCK_AFTER = 6.0
 PARTITIONS = 3
@@ -57,7 +57,7 @@ class Copier:
 
     def run(self, records: int) -> None:
         """Raises KafkaException when anything fails."""
-        self._producer.init_transactions(PATIENCE)
+        self._producer.init_transactions(TIMEOUT)
         self._consumer.subscribe([self._source], on_revoke=self._forget, on_lost=self._forget)
         while True:
             self._collect()
@@ -96,14 +96,14 @@ class Copier:
         self._producer.send_offsets_to_transaction(
             [TopicPartition(self._source, partition, offset) for partition, offset in positions.items()],
             self._consumer.consumer_group_metadata(),
-            PATIENCE,
+            TIMEOUT,
         )
-        self._producer.commit_transaction(PATIENCE)
+        self._producer.commit_transaction(TIMEOUT)
         say(f"copied {len(self._read)}")
 
     def _committed(self) -> int:
         every = [TopicPartition(self._source, partition) for partition in range(PARTITIONS)]
-        return sum(max(found.offset, 0) for found in self._consumer.committed(every, PATIENCE))
+        return sum(max(found.offset, 0) for found in self._consumer.committed(every, TIMEOUT))
 
 
 def give_up(reason: object) -> None:

@@ -38,7 +38,7 @@ TIMEOUT = 120.0
 SCRIPT = Path(__file__).with_name("copying_process.py")
 
 
-def tell(*what: object) -> None:
+def log_line(*what: object) -> None:
     """Print a line for diagnosing failures."""
     print(f"{time.monotonic():.2f}", *what)
 
@@ -53,7 +53,7 @@ class Copying:
         self.allowed = 0
         self._processes: dict[str, asyncio.subprocess.Process] = {}
         self._waiting: set[str] = set()
-        self._news = asyncio.Event()
+        self._progress = asyncio.Event()
         self._tasks = [asyncio.create_task(self._keep(name)) for name in COPIERS]
 
     async def _keep(self, name: str) -> None:
@@ -73,14 +73,14 @@ class Copying:
         self._processes[name] = process
         assert process.stdout is not None
         async for line in process.stdout:
-            tell(name, line.decode().strip())
+            log_line(name, line.decode().strip())
             word, _, rest = line.decode().strip().partition(" ")
             if word == "ready":
                 self._waiting.add(name)
                 self._grant()
             elif word == "copied":
                 self.copied += int(rest)
-                self._news.set()
+                self._progress.set()
             else:
                 self.failures.append(rest)
         self._waiting.discard(name)
@@ -100,8 +100,8 @@ class Copying:
         self._grant()
         async with asyncio.timeout(TIMEOUT):
             while self.copied < min(copied, RECORDS):
-                self._news.clear()
-                await self._news.wait()
+                self._progress.clear()
+                await self._progress.wait()
 
     def begin_another(self) -> None:
         """Let ready copiers begin one more transaction."""
@@ -137,7 +137,7 @@ class StableOffsets:
         self._topic = topic
         self._since: dict[int, tuple[int, float]] = {}
         self.longest = 0.0
-        self.looks = 0
+        self.samples = 0
 
     async def watch(self) -> None:
         """Watch until cancelled."""
@@ -150,7 +150,7 @@ class StableOffsets:
                     since = now
                 self._since[partition] = (stable, since)
                 self.longest = max(self.longest, now - since)
-                self.looks += 1
+                self.samples += 1
 
     async def _latest(self, partition: int, isolation: int) -> int:
         request = messages.request_class(ApiKey.LIST_OFFSETS)
@@ -246,13 +246,13 @@ async def test_a_copy_in_transactions_survives_kills_exactly_once(world: Any) ->
                 hurt = await victim(world, source, target, rng)
                 copying.begin_another()
                 killed.append(hurt)
-                tell("kill", hurt)
+                log_line("kill", hurt)
                 if isinstance(hurt, str):
                     copying.kill(hurt)
                 else:
                     await world.faults.kill(hurt)
                     await world.faults.restart(hurt)
-                    tell("restarted", hurt)
+                    log_line("restarted", hurt)
             await copying.finish()
     finally:
         await copying.close()
@@ -260,7 +260,7 @@ async def test_a_copy_in_transactions_survives_kills_exactly_once(world: Any) ->
     for partition, copied in enumerate(values):
         assert copied == list(range(partition, RECORDS, PARTITIONS)), (killed, copying.failures)
     assert len(killed) == KILLS
-    assert stable.looks > KILLS
+    assert stable.samples > KILLS
     assert stable.longest < TRANSACTION_TIMEOUT + 5, (killed, copying.failures)
     print(f"killed {killed}; the last stable offset stood for {stable.longest:.2f} s at most")
     print("copiers that gave up:", *copying.failures, sep="\n  ")

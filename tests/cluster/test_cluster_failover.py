@@ -93,8 +93,8 @@ async def test_a_paused_leader_is_replaced_and_fenced(world: Any, start_load: Ca
     world.faults.resume(leader)
     try:
         async with asyncio.timeout(20):
-            answer = await to_zombie
-        assert answer.results[0].error_code in (
+            response = await to_zombie
+        assert response.results[0].error_code in (
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
             ErrorCode.REQUEST_TIMED_OUT,
             ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -176,9 +176,7 @@ async def test_a_killed_leader_is_replaced_within_a_second(
     assert verdict.held, verdict
 
 
-async def test_a_silent_controller_costs_no_broker_its_place(
-    world: Any, start_load: Callable[..., Any]
-) -> None:
+async def test_a_silent_controller_gets_no_broker_fenced(world: Any, start_load: Callable[..., Any]) -> None:
     """The controller's links stay open, so brokers switch to its successor only after a timeout of seconds.
 
     Their links show that the brokers are alive, so the successor must not fence them.
@@ -203,7 +201,7 @@ async def test_a_silent_controller_costs_no_broker_its_place(
     await load.stop()
 
 
-async def leader_told_by(world: Any, broker: int, name: str) -> bool:
+async def knows_topic(world: Any, broker: int, name: str) -> bool:
     """Whether this broker knows the topic yet; brokers learn of it at different times."""
     response = await world.client.call(broker, ApiKey.METADATA, MetadataRequest((name,)), 5.0)
     (topic,) = response.topics
@@ -217,7 +215,7 @@ async def test_the_wrong_broker_names_the_right_one(world: Any) -> None:
     partition = (await world.topic(topic)).partitions[0]
     batch = build_batch([(0, b"k", b"v")])
     for other in {1, 2, 3} - {leader}:
-        await world.until(partial(leader_told_by, world, other, topic))
+        await world.until(partial(knows_topic, world, other, topic))
         refused = await world.client.call(other, ApiKey.PRODUCE, produce_request(topic, batch), 5.0)
         (result,) = refused.results
         assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -226,13 +224,13 @@ async def test_the_wrong_broker_names_the_right_one(world: Any) -> None:
         assert (endpoint.node_id, endpoint.port) == (leader, world.client.brokers[leader].port)
         (described,) = (await world.client.metadata([topic])).topics
         by_id = FetchPartition(described.topic_id, 0, -1, 0, -1, -1, 1000)
-        told = await fetch_by_id(world.client.brokers[other], by_id)
-        (unread,) = told.results
+        redirect = await fetch_by_id(world.client.brokers[other], by_id)
+        (unread,) = redirect.results
         assert (unread.error_code, unread.leader) == (
             ErrorCode.NOT_LEADER_OR_FOLLOWER,
             (leader, partition.leader_epoch),
         )
-        assert [(each.node_id, each.port) for each in told.endpoints] == [(leader, endpoint.port)]
+        assert [(each.node_id, each.port) for each in redirect.endpoints] == [(leader, endpoint.port)]
 
 
 async def fetch_by_id(broker: Any, partition: FetchPartition) -> FetchResponse:

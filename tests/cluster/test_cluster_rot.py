@@ -80,8 +80,8 @@ async def test_a_leader_gets_what_its_disk_has_damaged_from_its_followers(
     assert [record.value for _, record in await read_back(world.bootstrap, topic, 1)] == values
 
     async def repaired() -> bool:
-        said = process.log_path.read_text()[seen:]
-        return said.count(f"log.repaired topic={topic} partition=0") == len(rotten)
+        output = process.log_path.read_text()[seen:]
+        return output.count(f"log.repaired topic={topic} partition=0") == len(rotten)
 
     await world.until(repaired)
     assert [record.value for _, record in await read_back(world.bootstrap, topic, 1)] == values

@@ -70,10 +70,10 @@ def test_large_records_come_one_at_a_time_to_a_topic_that_takes_them(tmp_path: P
 @pytest.mark.long
 def test_a_cluster_gets_over_it(nemesis: str, nodes: str, tmp_path: Path) -> None:
     options = options_of(tmp_path / "out", nodes=nodes, nemesis=nemesis, duration="2s")
-    with open(tmp_path / "said", "w+") as said:
-        status = run_chaos(options, Console(file=said, width=200))
-        said.seek(0)
-        text = said.read()
+    with open(tmp_path / "output", "w+") as output:
+        status = run_chaos(options, Console(file=output, width=200))
+        output.seek(0)
+        text = output.read()
     assert status == HELD, text
     assert nemesis in text
 

@@ -60,8 +60,8 @@ async def run(*options: str, tmp_path: Path, **environment: str) -> tuple[int | 
         stderr=asyncio.subprocess.STDOUT,
         env={**os.environ, **environment, "TMPDIR": str(tmp_path)},
     )
-    said = await finished(process)
-    return process.returncode, said
+    output = await finished(process)
+    return process.returncode, output
 
 
 def processes_in(directory: Path) -> list[str]:
@@ -81,18 +81,18 @@ def processes_in(directory: Path) -> list[str]:
 async def test_a_short_run_holds_and_leaves_nothing_behind(tmp_path: Path) -> None:
     scratch = tmp_path / "scratch"
     scratch.mkdir()
-    status, said = await run(
+    status, output = await run(
         *("--nemesis", "kill,pause,isolate-controller", "--for", "12s", "--every", "4s", "--seed", "4"),
         *("--records", "3000", "--workload", "produce", "--out", str(tmp_path / "out")),
         tmp_path=scratch,
     )
-    assert status == 0, said
-    assert said.splitlines()[-2] == "it held: nothing lost, nothing doubled, nothing out of order"
+    assert status == 0, output
+    assert output.splitlines()[-2] == "it held: nothing lost, nothing doubled, nothing out of order"
     assert {path.name for path in (tmp_path / "out").iterdir()} == {"report.html", "report.png"}
-    figures = dict(re.findall(r"^([a-z ]+?) +([\d,]+)$", said, re.MULTILINE))
+    figures = dict(re.findall(r"^([a-z ]+?) +([\d,]+)$", output, re.MULTILINE))
     assert figures["acknowledged"] == figures["sent"] == figures["read"] == "3,000"
     assert int(figures["faults"]) >= 2
-    if "isolate-controller" in said.partition("seed 4:")[0]:
+    if "isolate-controller" in output.partition("seed 4:")[0]:
         assert int(figures["failovers"]) >= 1
     assert list(scratch.iterdir()) == []
     assert processes_in(scratch) == []
@@ -130,7 +130,7 @@ os.execv(sys.argv[2], sys.argv[2:])
     def __init__(self) -> None:
         self._keys, self._screen = os.openpty()
         termios.tcsetwinsize(self._screen, (50, 200))
-        self._said = b""
+        self._output = b""
         self._more = asyncio.Event()
 
     async def run(self, *arguments: str, **environment: str) -> asyncio.subprocess.Process:
@@ -142,7 +142,7 @@ os.execv(sys.argv[2], sys.argv[2:])
         )
 
     def _read(self) -> None:
-        self._said += os.read(self._keys, 65536)
+        self._output += os.read(self._keys, 65536)
         self._more.set()
 
     async def until(self, pattern: str) -> None:
@@ -155,7 +155,7 @@ os.execv(sys.argv[2], sys.argv[2:])
     @property
     def text(self) -> str:
         """The output so far, without colours and cursor movements."""
-        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._said.decode(errors="replace"))
+        return re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", self._output.decode(errors="replace"))
 
     def press(self, keys: bytes) -> None:
         os.write(self._keys, keys)
@@ -178,12 +178,12 @@ async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_p
         terminal.press(b"\x03")
         async with asyncio.timeout(60):
             assert await process.wait() == 130
-        said = terminal.text.split("\r\n")
-    assert said[-3:] == ["not finished: interrupted", f"report: {out / 'report.html'}", ""]
+        output = terminal.text.split("\r\n")
+    assert output[-3:] == ["not finished: interrupted", f"report: {out / 'report.html'}", ""]
     page = reported(out)
     assert "INTERRUPTED" in page
     assert "kill controller-broker-1" in page, "what was done until then"
-    (acknowledged,) = [line.split()[1] for line in said if re.fullmatch(r"acknowledged +[\d,]+", line)]
+    (acknowledged,) = [line.split()[1] for line in output if re.fullmatch(r"acknowledged +[\d,]+", line)]
     assert acknowledged != "0"
     assert f">{acknowledged}<" in page
     assert nothing_is_left(scratch)
@@ -208,9 +208,9 @@ async def test_a_run_that_is_interrupted_again_and_again_ends_none_the_less(tmp_
     while not ended.done() and not any(out.iterdir()):
         process.send_signal(next(numbers))
         await asyncio.wait([ended], timeout=0.02)
-    said = await ended
+    output = await ended
     assert process.returncode == 130
-    assert said.splitlines() == ["not finished: interrupted", f"report: {out / 'report.html'}"]
+    assert output.splitlines() == ["not finished: interrupted", f"report: {out / 'report.html'}"]
     assert "INTERRUPTED" in reported(out)
     assert nothing_is_left(scratch)
 
@@ -226,9 +226,9 @@ async def test_a_node_that_does_not_come_up_again_is_named(tmp_path: Path) -> No
     scratch, out = tmp_path / "scratch", tmp_path / "out"
     scratch.mkdir()
     path = python_path(tmp_path / "site", BROKEN_IN_THE_MIDDLE)
-    status, said = await run(*SMALL, "--out", str(out), tmp_path=scratch, PYTHONPATH=path)
+    status, output = await run(*SMALL, "--out", str(out), tmp_path=scratch, PYTHONPATH=path)
     assert status == 1
-    assert said.splitlines()[-2:] == [
+    assert output.splitlines()[-2:] == [
         "not finished: controller-broker-1 did not start: once is enough",
         f"report: {out / 'report.html'}",
     ]
@@ -243,11 +243,11 @@ async def test_a_node_that_does_not_come_up_is_named(tmp_path: Path) -> None:
     scratch = tmp_path / "scratch"
     scratch.mkdir()
     path = python_path(tmp_path / "site", BROKEN_NODE)
-    status, said = await run(
+    status, output = await run(
         "--nodes", "1+2", "--out", str(tmp_path / "out"), tmp_path=scratch, PYTHONPATH=path
     )  # fmt: skip
     assert status == 1
-    first, second = said.splitlines()
+    first, second = output.splitlines()
     assert first == "not finished: broker-2 did not start: it has no wish to"
     assert second == f"report: {tmp_path / 'out' / 'report.html'}"
     page = (tmp_path / "out" / "report.html").read_text()
@@ -283,11 +283,11 @@ async def test_without_a_free_port_it_ends_with_a_line_and_a_report(tmp_path: Pa
         stderr=asyncio.subprocess.STDOUT,
         env={**os.environ, "TMPDIR": str(scratch)},
     )
-    said = await finished(process)
+    output = await finished(process)
     if process.returncode == 77:
         pytest.skip("no network of one's own is allowed here")
-    assert process.returncode == 1, said
-    first, second = said.splitlines()
+    assert process.returncode == 1, output
+    first, second = output.splitlines()
     assert re.fullmatch(
         "not finished: no free ports: .*([Aa]ddress already in use|assign requested .*)", first
     )

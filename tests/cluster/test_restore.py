@@ -137,9 +137,9 @@ async def test_controllers_without_their_directories_are_refused_and_older_ones_
     async with running(plan, secret):
         await write(plan.bootstrap, "old", [b"6"])
         assert await values(read_back, plan, "old") == [b"1", b"2", b"3", b"4", b"5", b"6"]
-    said = "".join((plan.directory / f"{node.name}.log").read_text() for node in plan.nodes)
-    assert "metadata.restored" in said
-    assert "log.damaged" not in said
+    output = "".join((plan.directory / f"{node.name}.log").read_text() for node in plan.nodes)
+    assert "metadata.restored" in output
+    assert "log.damaged" not in output
 
     # With the newest directory the younger topic is there again.
     shutil.rmtree(controller)

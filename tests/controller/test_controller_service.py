@@ -103,7 +103,7 @@ class Quorum:
         for node in self.nodes:
             node.start()
 
-    async def turn(self) -> None:
+    async def run_callbacks(self) -> None:
         """Run the due callbacks, including proposals."""
         loop = asyncio.get_running_loop()
         passed = loop.create_future()
@@ -112,16 +112,16 @@ class Quorum:
 
     async def until(self, holds: Callable[[], bool], bound: float = 10.0) -> None:
         end = self.queue.time() + bound
-        await self.turn()
+        await self.run_callbacks()
         while not holds():
             assert self.queue.step(end), f"not within {bound} virtual seconds"
-            await self.turn()
+            await self.run_callbacks()
 
     async def active(self) -> ControllerNode:
         await self.until(lambda: any(node.service.active for node in self.nodes))
         return next(node for node in self.nodes if node.service.active)
 
-    async def answer(self, future: asyncio.Future[Reply]) -> Reply:
+    async def reply_of(self, future: asyncio.Future[Reply]) -> Reply:
         await self.until(future.done)
         return future.result()
 
@@ -146,10 +146,10 @@ async def with_broker(**settings: int) -> tuple[Quorum, ControllerNode]:
     """A quorum with one broker that may lead."""
     quorum = Quorum(**settings)
     node = await quorum.active()
-    registered = await quorum.answer(node.service.execute(registration()))
+    registered = await quorum.reply_of(node.service.execute(registration()))
     assert isinstance(registered, RegisterBrokerReply)
     offset = node.service.image.offset
-    await quorum.answer(node.service.execute(BrokerHeartbeat(1, registered.broker_epoch, offset)))
+    await quorum.reply_of(node.service.execute(BrokerHeartbeat(1, registered.broker_epoch, offset)))
     assert node.service.image.is_active(1)
     return quorum, node
 
@@ -168,8 +168,8 @@ async def test_the_second_command_sees_the_first_before_it_is_committed() -> Non
     first = node.service.execute(create("orders"))
     second = node.service.execute(create("orders"))
     assert "orders" not in node.service.image.topics
-    assert result_of(await quorum.answer(first)) is ErrorCode.NONE
-    assert result_of(await quorum.answer(second)) is ErrorCode.TOPIC_ALREADY_EXISTS
+    assert result_of(await quorum.reply_of(first)) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(second)) is ErrorCode.TOPIC_ALREADY_EXISTS
 
 
 async def test_commands_of_one_turn_share_one_proposal() -> None:
@@ -177,7 +177,7 @@ async def test_commands_of_one_turn_share_one_proposal() -> None:
     before = node.service.image.next_offset
     futures = [node.service.execute(create(f"topic-{number}")) for number in range(200)]
     for future in futures:
-        assert result_of(await quorum.answer(future)) is ErrorCode.NONE
+        assert result_of(await quorum.reply_of(future)) is ErrorCode.NONE
     batches = node.service.batches_from(before)
     assert batches is not None
     assert [batch.first_offset for batch in batches] == [before]
@@ -191,7 +191,7 @@ async def test_a_decision_of_many_records_is_split_from_the_others(monkeypatch: 
     large = CreateTopics(tuple(NewTopic(f"large-{number}", 1, 1) for number in range(5)))
     futures = [node.service.execute(large), node.service.execute(create("small"))]
     for future in futures:
-        assert result_of(await quorum.answer(future)) is ErrorCode.NONE
+        assert result_of(await quorum.reply_of(future)) is ErrorCode.NONE
     batches = node.service.batches_from(before)
     assert batches is not None
     assert [len(batch.records) for batch in batches] == [6, 2]
@@ -217,8 +217,8 @@ async def test_a_deposed_controller_drops_what_it_had_decided() -> None:
     await quorum.until(lambda: any(other.service.active for other in others))
     successor = next(other for other in others if other.service.active)
     heartbeat = BrokerHeartbeat(1, successor.service.image.brokers[1].epoch, successor.service.image.offset)
-    await quorum.answer(successor.service.execute(heartbeat))
-    assert result_of(await quorum.answer(successor.service.execute(create("contested")))) is ErrorCode.NONE
+    await quorum.reply_of(successor.service.execute(heartbeat))
+    assert result_of(await quorum.reply_of(successor.service.execute(create("contested")))) is ErrorCode.NONE
     quorum.network.mend_all()
     await quorum.until(lambda: node.service.image.next_offset == successor.service.image.next_offset)
     assert node.service.image == successor.service.image
@@ -229,14 +229,14 @@ async def test_the_first_active_controller_settles_the_minimum_of_replicas() -> 
     quorum = Quorum()
     node = await quorum.active()
     settled = {"min.insync.replicas": str(node.node_id)}
-    await quorum.answer(node.service.execute(registration()))
+    await quorum.reply_of(node.service.execute(registration()))
     assert node.service.image.configs.cluster_defaults == settled
     assert node.service.image.brokers[1].epoch == 2, "behind the id of the metadata and the minimum"
     quorum.isolate(node)
     others = [other for other in quorum.nodes if other is not node]
     await quorum.until(lambda: any(other.service.active for other in others))
     successor = next(other for other in others if other.service.active)
-    await quorum.answer(successor.service.execute(registration(2)))
+    await quorum.reply_of(successor.service.execute(registration(2)))
     assert successor.service.image.configs.cluster_defaults == settled
     assert successor.service.image.brokers[2].epoch == 3
 
@@ -254,12 +254,12 @@ async def test_a_standby_names_the_active_controller() -> None:
 async def test_a_reply_that_changes_nothing_waits_for_what_it_rests_on() -> None:
     quorum, node = await with_broker()
     created = node.service.execute(create("orders"))
-    await quorum.turn()
+    await quorum.run_callbacks()
     again = node.service.execute(create("orders"))
-    await quorum.turn()
+    await quorum.run_callbacks()
     assert not created.done()
     assert not again.done()
-    assert result_of(await quorum.answer(again)) is ErrorCode.TOPIC_ALREADY_EXISTS
+    assert result_of(await quorum.reply_of(again)) is ErrorCode.TOPIC_ALREADY_EXISTS
     assert created.done()
 
 
@@ -268,11 +268,11 @@ async def test_all_replies_that_wait_for_the_same_commit_leave_with_it() -> None
     created = node.service.execute(create("orders"))
     again = []
     for _ in range(3):
-        await quorum.turn()
+        await quorum.run_callbacks()
         again.append(node.service.execute(create("orders")))
-    await quorum.turn()
-    await quorum.answer(created)
-    await quorum.turn()
+    await quorum.run_callbacks()
+    await quorum.reply_of(created)
+    await quorum.run_callbacks()
     assert [future.done() for future in again] == [True, True, True]
 
 
@@ -298,7 +298,7 @@ async def test_commands_beyond_the_limit_are_refused() -> None:
     for future in futures[:-1]:
         await quorum.until(future.done)
     assert len(node.service.image.topics) == service_module.MAX_IN_FLIGHT
-    assert result_of(await quorum.answer(node.service.execute(create("one-more")))) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(node.service.execute(create("one-more")))) is ErrorCode.NONE
 
 
 def plugin_keys(count: int, size: int) -> IncrementalAlterConfigs:
@@ -329,14 +329,14 @@ async def test_what_is_too_large_for_the_log_is_refused_and_nothing_else_is_lost
     before = node.service.image
     in_flight = node.service.execute(create("orders"))
     refused = node.service.execute(command)
-    assert result_of(await quorum.answer(in_flight)) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(in_flight)) is ErrorCode.NONE
     await quorum.until(refused.done)
     with pytest.raises(KafkaError) as refusal:
         refused.result()
     assert refusal.value.code is ErrorCode.POLICY_VIOLATION
     assert node.service.image.configs == before.configs
     assert node.service.image.brokers == before.brokers
-    assert result_of(await quorum.answer(node.service.execute(create("invoices")))) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(node.service.execute(create("invoices")))) is ErrorCode.NONE
 
 
 async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart() -> None:
@@ -344,7 +344,7 @@ async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart(
     term = node.service.leadership.term
     futures = [node.service.execute(plugin_keys(20, size)) for size in (32_000, 31_000, 30_000)]
     for future in futures:
-        await quorum.answer(future)
+        await quorum.reply_of(future)
     assert node.service.active
     assert node.service.leadership.term == term
 
@@ -352,7 +352,7 @@ async def test_commands_of_one_turn_that_do_not_fit_together_are_proposed_apart(
 async def test_batches_bring_an_image_up_to_date_and_only_whole_ones() -> None:
     quorum, node = await with_broker()
     image = node.service.image
-    await quorum.answer(node.service.execute(create("orders")))
+    await quorum.reply_of(node.service.execute(create("orders")))
     assert node.service.batches_from(node.service.image.next_offset) == []
     assert node.service.batches_from(node.service.image.next_offset + 1) is None
     batches = node.service.batches_from(image.next_offset)
@@ -368,7 +368,7 @@ async def test_a_controller_keeps_so_many_bytes_of_batches_for_brokers_and_no_mo
     before = node.service.image.next_offset
     for number in range(4):
         topics = CreateTopics((NewTopic(f"topic-{number}", 60, 1),))
-        assert result_of(await quorum.answer(node.service.execute(topics))) is ErrorCode.NONE
+        assert result_of(await quorum.reply_of(node.service.execute(topics))) is ErrorCode.NONE
     assert node.service.batches_from(before) is None
     kept = node.service.batches_from(node.service.image.next_offset - 1)
     assert kept is not None
@@ -379,5 +379,5 @@ async def test_the_last_batch_is_kept_however_large_it_is(monkeypatch: pytest.Mo
     monkeypatch.setattr(service_module, "MAX_RECENT_BYTES", 1)
     quorum, node = await with_broker()
     before = node.service.image.next_offset
-    await quorum.answer(node.service.execute(create("orders")))
+    await quorum.reply_of(node.service.execute(create("orders")))
     assert node.service.batches_from(before) is not None

@@ -15,7 +15,7 @@ from kraft.controller import endpoints
 from kraft.controller.endpoints import ControllerEndpoints
 from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
-from kraft.transport.messages import Response
+from kraft.transport.messages import CallReply
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
 from metadata.calls import METADATA_FEED
@@ -49,7 +49,7 @@ class Follower:
 
 async def items_of(node: ControllerNode) -> list[Any]:
     """The feed's items up to the newest record or the end of a snapshot."""
-    handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
+    handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
     ControllerEndpoints(node.service, describe_quorum=lambda: None).register(handlers)  # type: ignore[arg-type,return-value]
     link = Link(PeerSession(bytes(16), b"", Identity(1, "a-cluster", "broker")), lambda: None)
     items: list[Any] = []
@@ -68,7 +68,7 @@ async def test_who_is_far_behind_gets_many_batches_together() -> None:
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.execute(CreateTopics((topic,))))
+        await quorum.reply_of(node.service.execute(CreateTopics((topic,))))
     leader, *items = await items_of(node)
     assert leader == {"leader": node.node_id, "term": node.service.leadership.term}
     batches = [batch for item in items for batch in item["batches"]]
@@ -85,7 +85,7 @@ async def test_who_is_far_behind_gets_many_batches_together() -> None:
 
 async def test_a_broker_takes_an_item_as_one_change() -> None:
     quorum, node = await with_broker()
-    await quorum.answer(node.service.execute(CreateTopics((NewTopic("orders", 3, 1),))))
+    await quorum.reply_of(node.service.execute(CreateTopics((NewTopic("orders", 3, 1),))))
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     items = await items_of(node)
@@ -99,7 +99,7 @@ async def test_a_snapshot_comes_in_pieces_and_is_taken_as_one_change() -> None:
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.execute(CreateTopics((topic,))))
+        await quorum.reply_of(node.service.execute(CreateTopics((topic,))))
     node.service.load_snapshot(node.service.take_snapshot()(), node.service.image.next_offset)()
     _, *pieces = await items_of(node)
     assert max(len(item["snapshot"]) for item in pieces) <= ITEM < len(node.service.take_snapshot()())
@@ -118,7 +118,7 @@ async def test_a_snapshot_is_decoded_off_the_loop_and_shares_unchanged_topics() 
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     images = []
     for name in ("old", "new"):
-        await quorum.answer(node.service.execute(CreateTopics((NewTopic(name, 1, 1),))))
+        await quorum.reply_of(node.service.execute(CreateTopics((NewTopic(name, 1, 1),))))
         snapshot, next_offset = node.service.take_snapshot()(), node.service.image.next_offset
         served = asyncio.Event()
         asyncio.get_running_loop().call_soon(served.set)
@@ -138,30 +138,30 @@ class Controller:
     def __init__(self, items: list[Any]) -> None:
         self._items = items
 
-    async def stream(self, method: str, value: Any) -> AsyncIterator[Response]:
+    async def stream(self, method: str, value: Any) -> AsyncIterator[CallReply]:
         assert method == METADATA_FEED
         for item in self._items:
-            yield Response(item, b"")
+            yield CallReply(item, b"")
 
 
-async def test_a_broker_that_starts_over_is_not_told_of_what_was_before() -> None:
+async def test_a_broker_that_starts_over_publishes_no_older_image() -> None:
     """The broker would treat topics newer than the image as deleted, and delete their data."""
     quorum, node = await with_broker()
     for number in range(TOPICS):
         topic = NewTopic(f"topic-{number}", PARTITIONS, 1)
-        await quorum.answer(node.service.execute(CreateTopics((topic,))))
+        await quorum.reply_of(node.service.execute(CreateTopics((topic,))))
     follower = Follower()
     feed = MetadataFeed({}, follower, on_leader=lambda leader_id: None)
     items = await items_of(node)
     await feed._follow(Controller(["no item of a feed"]))  # type: ignore[arg-type]
     await feed._follow(Controller([*items, "no item of a feed"]))  # type: ignore[arg-type]
-    told = follower.images
+    published = follower.images
     assert follower.offset == node.service.image.offset
     for end in range(2, len(items)):
         await feed._follow(Controller([*items[:end], "no item of a feed"]))  # type: ignore[arg-type]
-        assert follower.images == told
+        assert follower.images == published
     await feed._follow(Controller(items))  # type: ignore[arg-type]
-    assert (follower.images, follower.offset) == (told + 1, node.service.image.offset)
+    assert (follower.images, follower.offset) == (published + 1, node.service.image.offset)
 
 
 class Silent:
@@ -174,11 +174,11 @@ class Silent:
         self.followed = asyncio.Event()
         self.left = asyncio.Event()
 
-    async def stream(self, method: str, value: Any) -> AsyncIterator[Response]:
+    async def stream(self, method: str, value: Any) -> AsyncIterator[CallReply]:
         self.followed.set()
         try:
             await asyncio.get_running_loop().create_future()
-            yield Response(None, b"")
+            yield CallReply(None, b"")
         finally:
             self.left.set()
 

@@ -19,8 +19,8 @@ async def test_a_controller_gives_the_log_no_more_at_a_time_than_that_takes() ->
     large = [node.service.execute(plugin_keys(20, 32_000 + number)) for number in range(30)]
     small = node.service.execute(create("orders"))
     for future in large:
-        await quorum.answer(future)
-    assert result_of(await quorum.answer(small)) is ErrorCode.NONE
+        await quorum.reply_of(future)
+    assert result_of(await quorum.reply_of(small)) is ErrorCode.NONE
     assert (node.service.active, node.service.leadership.term) == (True, term)
 
 
@@ -30,7 +30,7 @@ async def test_after_a_lost_proposal_a_controller_waits_for_those_that_are_in_th
     monkeypatch.setattr(pipeline, "MAX_BYTES_IN_LOG", 1 << 30)
     quorum, node = await with_broker(max_pending_bytes=20_000)
     created = node.service.execute(create("orders"))
-    await quorum.turn()
+    await quorum.run_callbacks()
     lost = node.service.execute(plugin_keys(1, 22_000))
     await quorum.until(lost.done)
     assert isinstance(lost.exception(), KafkaError)
@@ -38,32 +38,32 @@ async def test_after_a_lost_proposal_a_controller_waits_for_those_that_are_in_th
     # Decided without "orders", the second command would land after it and create the topic again.
     for name in ("invoices", "orders"):
         node.service.execute(create(name))
-        await quorum.turn()
-    assert result_of(await quorum.answer(created)) is ErrorCode.NONE
+        await quorum.run_callbacks()
+    assert result_of(await quorum.reply_of(created)) is ErrorCode.NONE
     await quorum.until(lambda: node.service.active)
     assert (
-        result_of(await quorum.answer(node.service.execute(create("orders"))))
+        result_of(await quorum.reply_of(node.service.execute(create("orders"))))
         is ErrorCode.TOPIC_ALREADY_EXISTS
     )
-    assert result_of(await quorum.answer(node.service.execute(create("payments")))) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(node.service.execute(create("payments")))) is ErrorCode.NONE
 
 
-async def test_brokers_are_heard_while_too_many_commands_are_in_flight(
+async def test_heartbeats_are_served_while_too_many_commands_are_in_flight(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(service_module, "MAX_BYTES_IN_FLIGHT", 100)
     quorum, node = await with_broker()
     first, refused = node.service.execute(create("orders")), node.service.execute(create("invoices"))
     heartbeat = BrokerHeartbeat(1, node.service.image.brokers[1].epoch, node.service.image.offset)
-    heard = node.service.execute(heartbeat)
+    accepted = node.service.execute(heartbeat)
     with pytest.raises(KafkaError) as refusal:
         refused.result()
     assert refusal.value.code is ErrorCode.THROTTLING_QUOTA_EXCEEDED
-    assert result_of(await quorum.answer(first)) is ErrorCode.NONE
-    assert isinstance(await quorum.answer(heard), BrokerHeartbeatReply)
+    assert result_of(await quorum.reply_of(first)) is ErrorCode.NONE
+    assert isinstance(await quorum.reply_of(accepted), BrokerHeartbeatReply)
 
 
-async def test_a_mistake_in_a_decision_fails_its_command_alone() -> None:
+async def test_a_bug_in_a_decision_fails_its_command_alone() -> None:
     quorum, node = await with_broker()
     before = node.service.image
     nobody_can_encode = QuotaAlteration(
@@ -71,5 +71,5 @@ async def test_a_mistake_in_a_decision_fails_its_command_alone() -> None:
     )
     failing = node.service.execute(AlterClientQuotas((nobody_can_encode,)))
     assert isinstance(failing.exception(), UnicodeEncodeError)
-    assert result_of(await quorum.answer(node.service.execute(create("orders")))) is ErrorCode.NONE
+    assert result_of(await quorum.reply_of(node.service.execute(create("orders")))) is ErrorCode.NONE
     assert node.service.image.client_quotas == before.client_quotas

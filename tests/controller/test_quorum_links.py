@@ -11,7 +11,7 @@ from kraft.transport.server.link import Link
 
 
 async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -> None:
-    handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
+    handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
     links = TransportLinks()
     links.register(handlers)
     received: list[RaftMessage] = []
@@ -31,8 +31,8 @@ async def test_what_is_left_in_a_link_after_its_peer_dialled_anew_is_dropped() -
     assert cut == ["old"]
 
 
-async def test_a_second_process_with_the_same_vote_is_not_heard_while_the_first_is_there() -> None:
-    handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
+async def test_a_second_process_with_the_same_vote_is_ignored_while_the_first_is_there() -> None:
+    handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
     links = TransportLinks()
     links.register(handlers)
     received: list[RaftMessage] = []

@@ -38,7 +38,7 @@ async def pass_time(quorum: Quorum, seconds: float) -> None:
 async def beat(quorum: Quorum, node: ControllerNode, broker_id: int) -> None:
     image = node.service.image
     heartbeat = BrokerHeartbeat(broker_id, image.brokers[broker_id].epoch, image.offset)
-    await quorum.answer(node.service.execute(heartbeat))
+    await quorum.reply_of(node.service.execute(heartbeat))
 
 
 def in_sync(node: ControllerNode, broker_id: int) -> int:
@@ -52,7 +52,7 @@ async def test_a_heartbeat_does_not_wait_for_a_large_command() -> None:
     await beat(quorum, node, 1)
     assert not created.done()
     assert 0 < len(node.service.image.topics) < len(topics)
-    reply = await quorum.answer(created)
+    reply = await quorum.reply_of(created)
     assert isinstance(reply, CreateTopicsReply)
     assert all(topic.error_code is ErrorCode.NONE for topic in reply.topics)
     assert len(node.service.image.topics) == len(topics)
@@ -61,11 +61,11 @@ async def test_a_heartbeat_does_not_wait_for_a_large_command() -> None:
 async def test_a_successor_finishes_what_the_active_controller_began(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_changes, "EFFORT_PER_STEP", 100)
     quorum, node = await with_broker()
-    registered = await quorum.answer(node.service.execute(registration(2)))
+    registered = await quorum.reply_of(node.service.execute(registration(2)))
     assert isinstance(registered, RegisterBrokerReply)
     await beat(quorum, node, 2)
-    await quorum.answer(node.service.execute(CreateTopics((NewTopic("t", PARTITIONS, 2),))))
-    await quorum.answer(node.service.execute(BrokerDisconnected(1, node.service.image.brokers[1].epoch)))
+    await quorum.reply_of(node.service.execute(CreateTopics((NewTopic("t", PARTITIONS, 2),))))
+    await quorum.reply_of(node.service.execute(BrokerDisconnected(1, node.service.image.brokers[1].epoch)))
     await pass_time(quorum, 0.3)
     fencing = node.service.execute(Tick())
     others = [other for other in quorum.nodes if other is not node]
@@ -81,7 +81,7 @@ async def test_a_successor_finishes_what_the_active_controller_began(monkeypatch
     assert successor.service.image.is_active(1)
     await beat(quorum, successor, 2)
     await pass_time(quorum, 1.1)
-    await quorum.answer(successor.service.execute(Tick()))
+    await quorum.reply_of(successor.service.execute(Tick()))
     assert successor.service.image.brokers[1].fenced
     assert in_sync(successor, 1) == 0
     assert in_sync(successor, 2) == PARTITIONS
@@ -98,7 +98,7 @@ async def test_a_deposed_controller_does_not_stop_a_broker_that_knows_more(regis
     else:
         heartbeat = BrokerHeartbeat(1, image.brokers[1].epoch, image.next_offset)
     with pytest.raises(KafkaError, match="NOT_CONTROLLER"):
-        await quorum.answer(node.service.execute(heartbeat))
+        await quorum.reply_of(node.service.execute(heartbeat))
 
 
 async def test_many_commands_at_once_do_not_hold_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -108,4 +108,4 @@ async def test_many_commands_at_once_do_not_hold_the_loop(monkeypatch: pytest.Mo
     assert len(node.service._state.speculative.topics) == 1
     node.service.execute(BrokerHeartbeat(1, node.service.image.brokers[1].epoch, 0))
     assert node.service.metadata_offset(1) == 0, "a heartbeat does not queue"
-    assert {result_of(await quorum.answer(each)) for each in created} == {ErrorCode.NONE}
+    assert {result_of(await quorum.reply_of(each)) for each in created} == {ErrorCode.NONE}

@@ -22,7 +22,7 @@ class Standby:
 
     def __init__(self, node: ControllerNode) -> None:
         self.node = node
-        self.handlers = Handlers(DEFAULT_LIMITS, on_mistake=lambda error: None)
+        self.handlers = Handlers(DEFAULT_LIMITS, on_bug=lambda error: None)
         ControllerEndpoints(node.service, lambda: None).register(self.handlers)  # type: ignore[arg-type,return-value]
         self._numbers = iter(range(1, 100))
 
@@ -39,10 +39,10 @@ async def standbys() -> tuple[Quorum, list[Standby]]:
     quorum = Quorum()
     active = await quorum.active()
     for broker_id in (DEAD, ALIVE):
-        registered = await quorum.answer(active.service.execute(registration(broker_id)))
+        registered = await quorum.reply_of(active.service.execute(registration(broker_id)))
         assert isinstance(registered, RegisterBrokerReply)
         beat = BrokerHeartbeat(broker_id, registered.broker_epoch, active.service.image.offset)
-        await quorum.answer(active.service.execute(beat))
+        await quorum.reply_of(active.service.execute(beat))
     others = [node for node in quorum.nodes if node is not active]
     await quorum.until(lambda: all(node.service.image.is_active(ALIVE) for node in others))
     return quorum, [Standby(node) for node in others]
@@ -57,7 +57,7 @@ async def fenced_after(quorum: Quorum, seconds: float) -> set[int]:
     looked_at = quorum.queue.time() + seconds
     quorum.queue.call_at(looked_at, lambda: None)
     await quorum.until(lambda: quorum.queue.time() >= looked_at)
-    await quorum.answer(new.service.execute(Tick()))
+    await quorum.reply_of(new.service.execute(Tick()))
     return {broker_id for broker_id in (DEAD, ALIVE) if not new.service.image.is_active(broker_id)}
 
 

@@ -293,7 +293,7 @@ def test_commits(key: ApiKey, version: int, topics: Any) -> None:
 @versions(ApiKey.HEARTBEAT, ApiKey.END_TXN)
 @settings(max_examples=10)
 @given(code=INT16, producer_id=INT64, epoch=INT16)
-def test_replies_of_one_error(key: ApiKey, version: int, code: int, producer_id: int, epoch: int) -> None:
+def test_responses_of_one_error(key: ApiKey, version: int, code: int, producer_id: int, epoch: int) -> None:
     fields: dict[str, int] = {"throttle_time_ms": 5, "error_code": code}
     wanted: tuple[int, ...] = (code,)
     if key is ApiKey.END_TXN:

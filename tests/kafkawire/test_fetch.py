@@ -128,12 +128,12 @@ def result_in_version(version: int, result: FetchResult) -> FetchResult:
     )
 
 
-def joined(segments: list[bytes | Payload]) -> bytes:
-    parts = []
-    for segment in segments:
-        assert isinstance(segment, bytes | Received)
-        parts.append(segment if isinstance(segment, bytes) else bytes(segment.view))
-    return b"".join(parts)
+def joined(parts: list[bytes | Payload]) -> bytes:
+    pieces = []
+    for part in parts:
+        assert isinstance(part, bytes | Received)
+        pieces.append(part if isinstance(part, bytes) else bytes(part.view))
+    return b"".join(pieces)
 
 
 @every_version
@@ -264,7 +264,7 @@ def test_response_is_byte_for_byte_that_of_kio(
     )
     body = kio_oracle.encode(theirs)
     header = struct.pack(">i", -9) + (b"\x00" if version >= 12 else b"")
-    segments = encode_fetch_response(
+    parts = encode_fetch_response(
         version,
         -9,
         results,
@@ -273,17 +273,17 @@ def test_response_is_byte_for_byte_that_of_kio(
         session_id=session_id,
         endpoints=endpoints,
     )
-    assert isinstance(segments[0], bytes)
-    frame = joined(segments)
+    assert isinstance(parts[0], bytes)
+    frame = joined(parts)
     assert frame == struct.pack(">i", len(header) + len(body)) + header + body
-    payloads = [segment for segment in segments if not isinstance(segment, bytes)]
+    payloads = [part for part in parts if not isinstance(part, bytes)]
     assert payloads == [result.records for result in results if result.records.size]
     if version < 7:
         error_code, session_id = 0, 0
     expected = [result_in_version(version, result) for result in results]
     read = decode_fetch_response(version, memoryview(frame)[4:])
-    told = endpoints if version >= 16 else []
-    assert read == FetchResponse(throttle_ms, error_code, session_id, expected, told)
+    sent_endpoints = endpoints if version >= 16 else []
+    assert read == FetchResponse(throttle_ms, error_code, session_id, expected, sent_endpoints)
 
 
 def test_payload_of_any_kind_is_passed_through() -> None:
@@ -294,11 +294,11 @@ def test_payload_of_any_kind_is_passed_through() -> None:
     for version in VERSIONS:
         topic = "t" if version < 13 else b"t" * 16
         result = FetchResult(topic, 0, 0, 5, 5, 0, None, -1, payload, None)
-        segments = encode_fetch_response(version, 1, [result, result])
-        assert sum(segment is payload for segment in segments) == 2
-        total = sum(len(segment) for segment in segments if isinstance(segment, bytes)) + 2 * Slice.size
-        assert isinstance(segments[0], bytes)
-        assert struct.unpack_from(">i", segments[0])[0] == total - 4
+        parts = encode_fetch_response(version, 1, [result, result])
+        assert sum(part is payload for part in parts) == 2
+        total = sum(len(part) for part in parts if isinstance(part, bytes)) + 2 * Slice.size
+        assert isinstance(parts[0], bytes)
+        assert struct.unpack_from(">i", parts[0])[0] == total - 4
 
 
 def refusal(version: int, body: bytes) -> ErrorCode | None:

@@ -258,7 +258,7 @@ def test_topics_to_delete_stand_in_one_place(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", range(7))
-def test_coordinator_keys_and_answers_stand_in_one_place(version: int) -> None:
+def test_coordinator_keys_and_results_stand_in_one_place(version: int) -> None:
     key = ApiKey.FIND_COORDINATOR
     request = messages.request_class(key)(coordinator_keys=["group"], key_type=0)
     frame = messages.encode_request(key, version, 1, request)
@@ -267,8 +267,8 @@ def test_coordinator_keys_and_answers_stand_in_one_place(version: int) -> None:
     response_class = messages.response_class(key)
     found = response_class.Coordinator(key="group", node_id=3, host="h", port=9, error_code=ErrorCode.NONE)
     frame = messages.encode_response(key, version, 1, response_class(coordinators=[found]))
-    (answer,) = messages.decode_response(key, version, frame[4:]).coordinators
-    assert (answer.node_id, answer.host, answer.port, answer.error_code) == (3, "h", 9, 0)
+    (coordinator,) = messages.decode_response(key, version, frame[4:]).coordinators
+    assert (coordinator.node_id, coordinator.host, coordinator.port, coordinator.error_code) == (3, "h", 9, 0)
 
 
 @pytest.mark.parametrize("version", range(2, 10))

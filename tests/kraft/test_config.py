@@ -62,7 +62,7 @@ def test_every_key_of_kafka_is_accepted_at_its_default_and_documented() -> None:
     assert [name for name in keys if f"| `{name}` |" not in page] == []
 
 
-def test_a_node_that_is_told_nothing_but_its_id_is_a_whole_cluster() -> None:
+def test_a_node_with_only_an_id_is_a_whole_cluster() -> None:
     config = configured(node_id="7")
     host = socket.gethostname()
     assert config.roles == {Role.BROKER, Role.CONTROLLER}

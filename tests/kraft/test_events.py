@@ -62,7 +62,7 @@ def test_a_traceback_stays_inside_its_json_line() -> None:
     assert "ValueError: invalid literal" in json.loads(line)["trace"]
 
 
-def test_other_libraries_are_heard_from_warning_up() -> None:
+def test_other_libraries_are_logged_from_warning_up() -> None:
     out = io.StringIO()
     configure_logging(LogFormat.JSON, stream=out)
     logging.getLogger("elsewhere").info("quiet")

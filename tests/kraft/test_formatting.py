@@ -111,7 +111,7 @@ def test_an_unreadable_meta_properties_is_one_line(tmp_path: Path) -> None:
         claim_directories(LocalStorage(), config(log_dirs=str(tmp_path)))
 
 
-def test_a_place_where_nothing_can_be_is_one_line(tmp_path: Path) -> None:
+def test_an_unusable_path_is_reported_in_one_line(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     directory = f"{tmp_path}/file/data"
     with pytest.raises(FormatError, match="file/data: Not a directory"):

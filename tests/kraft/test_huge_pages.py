@@ -7,7 +7,7 @@ import mmap
 from pathlib import Path
 
 from kraft.process import huge_pages
-from kraft.process.huge_pages import HUGE_PAGE, gather_heap
+from kraft.process.huge_pages import HUGE_PAGE, move_heap_to_huge_pages
 
 SMAPS = """\
 00400000-00600000 r-xp 00000000 00:00 0
@@ -41,6 +41,6 @@ def test_what_is_gathered_stays_as_it_was() -> None:
         address = ctypes.addressof(ctypes.c_char.from_buffer(memory))
         first, last = -(-address // HUGE_PAGE) * HUGE_PAGE, (address + len(memory)) // HUGE_PAGE * HUGE_PAGE
         assert (first, last) in huge_pages._full_ranges(Path("/proc/self/smaps").read_text())
-        gathered = gather_heap()
+        gathered = move_heap_to_huge_pages()
         assert gathered % HUGE_PAGE == 0
         assert memory[:] == pattern

@@ -53,7 +53,7 @@ def test_done_is_called_once_and_not_from_inside_propose(make_cluster, size):
     assert sorted(outcomes, key=str) == [ProposalOutcome.COMMITTED, ProposalOutcome.REJECTED]
 
 
-def test_committed_is_told_after_the_batch_was_delivered(make_cluster, size):
+def test_a_commit_is_reported_after_the_batch_was_delivered(make_cluster, size):
     cluster = make_cluster(size)
     leader = cluster.leader()
     delivered: list[list[bytes]] = []

@@ -185,9 +185,9 @@ def test_a_vote_that_is_repeated_counts_once(make_cluster):
     for node in cluster.nodes:
         node.received = partial(received, node.node_id)
     cluster.run(5.0)
-    told = [each for node in cluster.nodes for each in node.leaderships]
-    assert max(each.term for each in told) > 1, "somebody stood for election"
-    assert {each.leader_id for each in told} == {None}
+    reported = [each for node in cluster.nodes for each in node.leaderships]
+    assert max(each.term for each in reported) > 1, "somebody stood for election"
+    assert {each.leader_id for each in reported} == {None}
     for node in cluster.nodes:
         node.received = arrives[node.node_id]
     cluster.commit([b"a"])

@@ -154,10 +154,10 @@ def test_snapshots_are_admitted_for_what_the_log_lacks(index, term, admitted):
 
 
 @pytest.mark.parametrize(
-    ("term", "expected", "lands"), [(3, 10, True), (2, 10, False), (3, 9, False), (3, 11, False)]
+    ("term", "expected", "is_deliverable"), [(3, 10, True), (2, 10, False), (3, 9, False), (3, 11, False)]
 )
-def test_a_batch_lands_in_its_term_at_its_offset_only(term, expected, lands):
-    assert guard.lands(term, expected, entry_term=3, next_offset=10) is lands
+def test_a_batch_lands_in_its_term_at_its_offset_only(term, expected, is_deliverable):
+    assert guard.is_deliverable(term, expected, entry_term=3, next_offset=10) is is_deliverable
 
 
 def test_only_the_leader_of_the_term_accepts_a_proposal():

@@ -20,7 +20,7 @@ def test_nothing_is_durable_before_it_has_landed():
     assert (journal.written, journal.synced, journal.synced_index) == (3, 0, 0)
     journal.take()
     assert journal.synced == 0
-    journal.landed()
+    journal.mark_synced()
     assert (journal.synced, journal.synced_index) == (3, 3)
 
 
@@ -28,7 +28,7 @@ def test_what_is_added_during_a_flight_waits_for_the_next():
     journal = journal_with(2)
     journal.take()
     journal.add(b"\x00", 3, 1)
-    journal.landed()
+    journal.mark_synced()
     assert journal.synced_index == 2
     assert journal.written > journal.synced
     assert journal.take() == [Append([(b"\x00", 3, 1)])]
@@ -39,17 +39,17 @@ def test_entries_that_are_truncated_during_a_flight_are_not_durable():
     journal.take()
     journal.deleteEntriesFrom(2)
     journal.add(b"\x00", 3, 2)
-    journal.landed()
+    journal.mark_synced()
     assert journal.synced_index == 2
     journal.take()
-    journal.landed()
+    journal.mark_synced()
     assert journal.synced_index == 3
 
 
 def test_truncation_takes_durable_entries_back():
     journal = journal_with(5)
     journal.take()
-    journal.landed()
+    journal.mark_synced()
     journal.deleteEntriesFrom(1)
     assert journal.synced_index == 1
 
@@ -74,7 +74,7 @@ def test_changes_keep_their_order():
 def test_the_same_vote_is_written_once():
     journal = journal_with(1)
     journal.take()
-    journal.landed()
+    journal.mark_synced()
     journal.setCurrentTerm(2, 1)
     journal.setCurrentTerm(2, 1)
     assert journal.take() == [Vote(2, 1)]
@@ -85,7 +85,7 @@ def test_the_term_is_durable_when_its_vote_has_landed():
     journal.setCurrentTerm(2, 1)
     assert not journal.term_is_durable
     journal.take()
-    journal.landed()
+    journal.mark_synced()
     journal.add(b"\x00", 2, 2)
     assert journal.term_is_durable
 
@@ -95,7 +95,7 @@ def test_a_snapshot_that_is_installed_is_durable_with_its_entries():
     journal.take()
     snapshot = Snapshot(((b"\x00", 8, 2), (b"\x00", 9, 2)), 5, b"")
     journal.install(snapshot)
-    journal.landed()
+    journal.mark_synced()
     assert (journal.first_index, journal.last_index, journal.synced_index) == (8, 9, 9)
     assert journal.take() == [Reset(list(snapshot.entries))]
 
@@ -110,4 +110,4 @@ def test_entries_below_the_first_are_not_there():
 
 def test_landing_without_a_flight_is_a_mistake():
     with pytest.raises(AssertionError):
-        journal_with(1).landed()
+        journal_with(1).mark_synced()

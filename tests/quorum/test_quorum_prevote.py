@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kraft.quorum.raft.prevote import PreVote, VoterStanding, would_vote
+from kraft.quorum.raft.prevote import PreVote, PreVoteState, would_vote
 
-OWN = VoterStanding(
+OWN = PreVoteState(
     node_id=2,
     term=5,
     last_log_term=4,
     last_log_index=10,
     leads=False,
     follows=None,
-    asks_itself=False,
+    is_prospective=False,
     disk_stalled=False,
 )
 
@@ -31,9 +31,9 @@ OWN = VoterStanding(
         ({"leads": True}, 1, 5, (9, 99), False),
         ({"follows": 3}, 1, 5, (9, 99), False),
         ({"follows": 1}, 1, 5, (4, 10), True),
-        ({"asks_itself": True}, 1, 5, (4, 10), False),
-        ({"asks_itself": True}, 3, 5, (4, 10), True),
-        ({"asks_itself": True}, 1, 5, (4, 11), True),
+        ({"is_prospective": True}, 1, 5, (4, 10), False),
+        ({"is_prospective": True}, 3, 5, (4, 10), True),
+        ({"is_prospective": True}, 1, 5, (4, 11), True),
         ({"disk_stalled": True}, 1, 5, (9, 99), False),
     ],
     ids=[
@@ -73,7 +73,7 @@ def test_the_same_voter_counts_once():
     assert not pre_vote.won()
 
 
-def test_answers_to_an_earlier_round_count_for_nothing():
+def test_replies_to_an_earlier_round_count_for_nothing():
     pre_vote = PreVote(majority=2)
     earlier = pre_vote.begin(own_id=1)
     pre_vote.begin(own_id=1)

@@ -27,7 +27,7 @@ def open_store(storage):
 def write(store, journal):
     """Write the journal's changes to disk and complete the write."""
     store.apply(journal.take())
-    journal.landed()
+    journal.mark_synced()
 
 
 def filled(storage, terms=(1, 1, 2)):

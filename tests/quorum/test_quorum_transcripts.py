@@ -80,7 +80,7 @@ def power_cut_follows_a_failed_sync(cluster):
 
 
 def stand_at_any_price(self, *args, before_tick=Elections.before_tick):
-    if not self._raft.was_asked_to_stand:
+    if not self._raft.is_transfer_target:
         before_tick(self, *args)
 
 

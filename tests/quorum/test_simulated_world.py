@@ -137,7 +137,7 @@ def test_a_reset_loses_what_was_under_way_and_comes_back(queue, net, ends):
     assert ends[0].seen == [("disconnected", 2), ("connected", 2)]
 
 
-def test_a_node_that_leaves_is_told_nothing_and_the_other_is(queue, net, ends):
+def test_only_the_peer_of_a_node_that_leaves_is_notified(queue, net, ends):
     net.leave(1)
     drain(queue)
     assert ends[0].seen == []

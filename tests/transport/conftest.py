@@ -19,30 +19,30 @@ CLUSTER = "cluster-1"
 SERVER_ID = 7
 CLIENT_ID = 3
 ROOT = str(Path(__file__).resolve().parents[2])
-PATIENCE = 60.0
+TIMEOUT = 60.0
 """Seconds after which a test that waits for an event has failed."""
 
 
 class Loopback:
     """Starts servers and peers and remembers to close them."""
 
-    secret, cluster, server_id, client_id, patience = SECRET, CLUSTER, SERVER_ID, CLIENT_ID, PATIENCE
+    secret, cluster, server_id, client_id, timeout = SECRET, CLUSTER, SERVER_ID, CLIENT_ID, TIMEOUT
 
     def __init__(self) -> None:
-        self.mistakes: list[BaseException] = []
+        self.bugs: list[BaseException] = []
         self.failed = asyncio.Event()
         self._servers: list[NodeServer] = []
         self._peers: list[Peer] = []
         self._processes: list[asyncio.subprocess.Process] = []
 
-    def _on_mistake(self, error: BaseException) -> None:
-        self.mistakes.append(error)
+    def _on_bug(self, error: BaseException) -> None:
+        self.bugs.append(error)
         self.failed.set()
 
     def server(self, **options: Any) -> NodeServer:
         identity = {"node_id": SERVER_ID, "cluster_id": CLUSTER, "secret": SECRET, "incarnation": "0f" * 16}
         options = identity | options
-        server = NodeServer(**{"on_mistake": self._on_mistake, **options})
+        server = NodeServer(**{"on_bug": self._on_bug, **options})
         self._servers.append(server)
         return server
 
@@ -66,7 +66,7 @@ class Loopback:
         return peer
 
     async def soon(self, event: asyncio.Event) -> None:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             await event.wait()
 
     async def process(self, source: str, *arguments: object) -> asyncio.subprocess.Process:
@@ -130,7 +130,7 @@ class Watched:
         self._first.set()
 
     async def first(self) -> dict[str, Any]:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             await self._first.wait()
         return self.all[0]
 

@@ -46,7 +46,7 @@ CARRIED = re.compile(r"(?!queued\.)(.*\.)?(message|request|fetch|response)\.(.*\
 """Config keys that limit the size of data sent between nodes."""
 KEY = (bytes(16), 0)
 NOW_MS = 1_700_000_000_000
-PATIENCE = 60.0
+TIMEOUT = 60.0
 HEADROOM = 64 * 1024
 
 
@@ -111,14 +111,14 @@ async def test_the_largest_record_that_a_client_can_send_is_replicated(
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
 
     request = ReplicaFetch(3, 0, 0, 1, 0, 1 << 20, [FetchFrom(*KEY, 0, 0, -1, 0)], [])
-    answer = await peer.call(FETCH, request.to_wire(), timeout=loopback.patience, bulk=bulk)
-    (fetched,) = ReplicaFetchReply.from_wire(answer.value).partitions
-    assert fetched.size == len(batch) == len(answer.payload)
+    reply = await peer.call(FETCH, request.to_wire(), timeout=loopback.timeout, bulk=bulk)
+    (fetched,) = ReplicaFetchReply.from_wire(reply.value).partitions
+    assert fetched.size == len(batch) == len(reply.payload)
     (tmp_path / "follower").mkdir()
     config = LogConfig(max_message_bytes=INT_MAX)
     copy = Log.open(LocalStorage(), str(tmp_path / "follower"), config, now_ms=NOW_MS)
-    assert copy.append_as_follower(answer.payload).last_offset == 0
-    assert loopback.mistakes == []
+    assert copy.append_as_follower(reply.payload).last_offset == 0
+    assert loopback.bugs == []
 
 
 def smallest(key: ConfigKey) -> int:
@@ -143,8 +143,8 @@ async def two_brokers(directory: Path, settings: dict[str, str]) -> AsyncIterato
         async with ClusterClient(nodes.plan.bootstrap) as client:
             await Admin(client).create_topic("t", partitions=1, replication_factor=2)
             leader = (await client.leader("t", 0)).node_id
-            async with asyncio.timeout(PATIENCE):
-                while (await client.call(leader, ApiKey.FETCH, fetch_of(1), PATIENCE)).results[0].error_code:
+            async with asyncio.timeout(TIMEOUT):
+                while (await client.call(leader, ApiKey.FETCH, fetch_of(1), TIMEOUT)).results[0].error_code:
                     pass  # the leader has not opened its log yet
             yield client, leader
 
@@ -162,9 +162,9 @@ async def test_a_record_passes_a_cluster_with_extreme_sizes(
     produce = ProduceRequest(None, -1, INT_MAX, [ProducePartition("t", 0, memoryview(batch))])
     fetch = fetch_of(1)._replace(max_wait_ms=INT_MAX)
     async with two_brokers(tmp_path, settings) as (client, leader):
-        (produced,) = (await client.call(leader, ApiKey.PRODUCE, produce, PATIENCE)).results
+        (produced,) = (await client.call(leader, ApiKey.PRODUCE, produce, TIMEOUT)).results
         assert produced.error_code == 0
-        (fetched,) = (await client.call(leader, ApiKey.FETCH, fetch, PATIENCE)).results
+        (fetched,) = (await client.call(leader, ApiKey.FETCH, fetch, TIMEOUT)).results
         assert fetched.records.size == len(batch)
 
 
@@ -177,8 +177,8 @@ async def test_the_longest_lists_pass_a_cluster(tmp_path: Path) -> None:
     parts = [ProducePartition("t", index, None) for index in range(MAX_PRODUCED)]
     fetch = fetch_of(MAX_FETCHED)
     async with two_brokers(tmp_path, {}) as (client, leader):
-        created = await client.call(leader, ApiKey.CREATE_TOPICS, create, PATIENCE)
+        created = await client.call(leader, ApiKey.CREATE_TOPICS, create, TIMEOUT)
         assert [each.error_code for each in created.topics] == [0] * len(topics)
-        produced = await client.call(leader, ApiKey.PRODUCE, ProduceRequest(None, -1, 0, parts), PATIENCE)
+        produced = await client.call(leader, ApiKey.PRODUCE, ProduceRequest(None, -1, 0, parts), TIMEOUT)
         assert len(produced.results) == MAX_PRODUCED
-        assert len((await client.call(leader, ApiKey.FETCH, fetch, PATIENCE)).results) == MAX_FETCHED
+        assert len((await client.call(leader, ApiKey.FETCH, fetch, TIMEOUT)).results) == MAX_FETCHED

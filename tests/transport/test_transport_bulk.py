@@ -62,10 +62,10 @@ async def test_slices_of_files_and_memory_arrive_in_order(
     ]
     server.handlers.handle("fetch", lambda link, value: CallResult({"epoch": 4}, parts))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    answer = await peer.call("fetch", None, timeout=10, bulk=bulk)
-    assert answer.value == {"epoch": 4}
+    reply = await peer.call("fetch", None, timeout=10, bulk=bulk)
+    assert reply.value == {"epoch": 4}
     expected = DATA[100:3_000_100] + b"between" + DATA[5:6] + DATA[7:70_007]
-    assert bytes(answer.payload) == expected
+    assert bytes(reply.payload) == expected
 
 
 @pytest.mark.parametrize("name", ["asyncio", "uvloop"])
@@ -79,8 +79,8 @@ def test_both_event_loops_send_files_and_memory(loopback_class: Any, tmp_path: P
         server.handlers.handle("fetch", lambda link, value: CallResult(None, parts))
         peer = await loopback.connect(await server.start("127.0.0.1", 0))
         for bulk in (False, True):
-            answer = await peer.call("fetch", None, timeout=10, bulk=bulk)
-            assert bytes(answer.payload) == DATA[3:2_000_003] + b"between" + DATA[9:100_009]
+            reply = await peer.call("fetch", None, timeout=10, bulk=bulk)
+            assert bytes(reply.payload) == DATA[3:2_000_003] + b"between" + DATA[9:100_009]
         await loopback.close()
 
     run = asyncio.run if name == "asyncio" else pytest.importorskip("uvloop").run
@@ -100,12 +100,12 @@ async def test_bulk_calls_run_side_by_side_and_their_connections_are_used_again(
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     for _ in range(5):
         sizes = range(1, 2_000_000, 200_001)
-        answers = await asyncio.gather(*(peer.call("fetch", size, timeout=20, bulk=True) for size in sizes))
-        assert [bytes(answer.payload) for answer in answers] == [DATA[size : 2 * size] for size in sizes]
+        replies = await asyncio.gather(*(peer.call("fetch", size, timeout=20, bulk=True) for size in sizes))
+        assert [bytes(reply.payload) for reply in replies] == [DATA[size : 2 * size] for size in sizes]
     assert len(connections) <= Limits().bulk_connections + 1
 
 
-async def test_an_answer_without_payload_is_an_answer(loopback: Any) -> None:
+async def test_a_reply_without_payload_is_a_reply(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("fetch", lambda link, value: CallResult(None))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
@@ -123,10 +123,10 @@ async def test_a_file_shorter_than_its_slice_fails_the_call_and_nothing_else(
     with pytest.raises(PeerUnavailable):
         await peer.call("fetch", None, timeout=5, bulk=True)
     assert (await peer.call("echo", 5, timeout=5, bulk=True)).value == 5
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
 
 
-async def test_an_answer_beyond_the_callers_limit_is_refused_before_it_is_read(loopback: Any) -> None:
+async def test_a_reply_beyond_the_callers_limit_is_refused_before_it_is_read(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("fetch", lambda link, value: CallResult(None, [b"x" * 500_000]))
     small = PeerOptions(limits=Limits(max_header=1000, max_payload=100_000))
@@ -148,7 +148,7 @@ async def test_a_bulk_call_fails_when_its_link_is_lost(loopback: Any) -> None:
     await loopback.soon(began)
     server.links[0].close()
     with pytest.raises(PeerUnavailable):
-        async with asyncio.timeout(loopback.patience):
+        async with asyncio.timeout(loopback.timeout):
             await call
 
 
@@ -158,7 +158,7 @@ async def test_a_bulk_call_that_is_too_large_for_a_request_goes_over_the_link(lo
     server.handlers.handle("size", lambda link, value: CallResult(len(value)))
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(limits=limits))
     for size in (1000, 200_000):
-        assert (await peer.call("size", bytes(size), timeout=loopback.patience, bulk=True)).value == size
+        assert (await peer.call("size", bytes(size), timeout=loopback.timeout, bulk=True)).value == size
 
 
 class WatchedFile(NamedTuple):
@@ -181,9 +181,7 @@ def interrupted(file: File, event: Callable[[], None]) -> Any:
     return WatchedFile(file, lambda: asyncio.get_running_loop().call_soon(event))
 
 
-async def test_a_topic_deleted_during_the_response_fails_the_call_at_once(
-    loopback: Any, tmp_path: Path
-) -> None:
+async def test_a_topic_deleted_during_the_reply_fails_the_call_at_once(loopback: Any, tmp_path: Path) -> None:
     """A small file.delete.delay.ms closes the file early. The other partitions wait for this call."""
     file, server = real_file(tmp_path), loopback.server()
     deleted = interrupted(file, file.close)
@@ -193,7 +191,7 @@ async def test_a_topic_deleted_during_the_response_fails_the_call_at_once(
         await peer.call("fetch", None, timeout=10, bulk=True)
 
 
-async def test_a_link_lost_during_the_response_leaves_no_descriptor_in_the_loop(
+async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
     loopback: Any, tmp_path: Path
 ) -> None:
     """The next connection gets the same descriptor number, which the loop then fails to watch."""
@@ -246,9 +244,9 @@ async def test_a_call_that_waits_for_its_body_fails_with_the_link(loopback: Any)
         return response
 
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    call = asyncio.create_task(peer.call("fetch", None, timeout=2 * loopback.patience, bulk=True))
+    call = asyncio.create_task(peer.call("fetch", None, timeout=2 * loopback.timeout, bulk=True))
     await loopback.soon(began)
     server.links[0].close()
     with pytest.raises(PeerUnavailable):
-        await asyncio.wait_for(call, loopback.patience)
+        await asyncio.wait_for(call, loopback.timeout)
     released.set()

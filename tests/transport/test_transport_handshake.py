@@ -8,7 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kraft.transport import AuthenticationError, Limits, ProtocolError
-from kraft.transport.handshake import LINK_PATH, Gatekeeper, Identity, Introduction, ReplayWindow, Signer
+from kraft.transport.handshake import (
+    LINK_PATH,
+    ClientHandshake,
+    Identity,
+    ReplayWindow,
+    ServerHandshake,
+    Signer,
+)
 
 SECRET = b"s" * 32
 SERVER = Identity(7, "cluster-1")
@@ -16,42 +23,42 @@ CLIENT = Identity(3, "cluster-1", "broker")
 LIMITS = Limits(pending_handshakes=4, handshake_seconds=5.0)
 
 
-def gatekeeper(secret: bytes = SECRET, identity: Identity = SERVER) -> Gatekeeper:
-    return Gatekeeper(identity, secret, LIMITS)
+def server_handshake(secret: bytes = SECRET, identity: Identity = SERVER) -> ServerHandshake:
+    return ServerHandshake(identity, secret, LIMITS)
 
 
-def introduce(keeper: Gatekeeper, client: Introduction, now: float = 0.0) -> Signer:
-    answer, mismatch = keeper.hello(client.hello(), now)
+def authenticate(server: ServerHandshake, client: ClientHandshake, now: float = 0.0) -> Signer:
+    challenge, mismatch = server.hello(client.hello(), now)
     assert mismatch is None
-    transcript, proof = client.challenged(answer)
-    return client.accepted(transcript, keeper.prove(proof, now))
+    transcript, proof = client.challenged(challenge)
+    return client.accepted(transcript, server.prove(proof, now))
 
 
 def test_both_sides_learn_who_the_other_is() -> None:
-    keeper = gatekeeper()
-    signer = introduce(keeper, Introduction(CLIENT, SECRET, 7))
-    session = keeper.open(signer.sign(LINK_PATH, b"")[1], 0.0)
+    server = server_handshake()
+    signer = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
+    session = server.open(signer.sign(LINK_PATH, b"")[1], 0.0)
     assert session.client == CLIENT
 
 
 def test_a_client_without_the_secret_is_refused() -> None:
-    keeper, client = gatekeeper(), Introduction(CLIENT, b"x" * 32, 7)
-    _, proof = client.challenged(keeper.hello(client.hello(), 0.0)[0])
+    server, client = server_handshake(), ClientHandshake(CLIENT, b"x" * 32, 7)
+    _, proof = client.challenged(server.hello(client.hello(), 0.0)[0])
     with pytest.raises(AuthenticationError, match="node 3 of cluster 'cluster-1' does not hold"):
-        keeper.prove(proof, 0.0)
+        server.prove(proof, 0.0)
 
 
 def test_a_server_without_the_secret_is_refused() -> None:
-    client = Introduction(CLIENT, SECRET, 7)
-    transcript, _ = client.challenged(gatekeeper().hello(client.hello(), 0.0)[0])
+    client = ClientHandshake(CLIENT, SECRET, 7)
+    transcript, _ = client.challenged(server_handshake().hello(client.hello(), 0.0)[0])
     forged = cbor2.dumps([b"i" * 16, transcript.server_proof(b"x" * 32, b"i" * 16)])
     with pytest.raises(AuthenticationError, match="node 7 of cluster 'cluster-1' does not hold"):
         client.accepted(transcript, forged)
 
 
 def test_a_client_proof_is_no_server_proof() -> None:
-    client = Introduction(CLIENT, SECRET, 7)
-    transcript, proof = client.challenged(gatekeeper().hello(client.hello(), 0.0)[0])
+    client = ClientHandshake(CLIENT, SECRET, 7)
+    transcript, proof = client.challenged(server_handshake().hello(client.hello(), 0.0)[0])
     reflected = cbor2.dumps([b"i" * 16, cbor2.loads(proof)[1]])
     with pytest.raises(AuthenticationError):
         client.accepted(transcript, reflected)
@@ -63,62 +70,62 @@ def test_a_client_proof_is_no_server_proof() -> None:
     ids=["another cluster", "another node"],
 )
 def test_an_unexpected_server_is_named_on_both_sides(server: Identity, client: Identity) -> None:
-    introduction = Introduction(client, SECRET, 7)
-    answer, mismatch = gatekeeper(identity=server).hello(introduction.hello(), 0.0)
+    client_handshake = ClientHandshake(client, SECRET, 7)
+    challenge, mismatch = server_handshake(identity=server).hello(client_handshake.hello(), 0.0)
     assert str(server) in str(mismatch)
     assert str(client) in str(mismatch)
     with pytest.raises(AuthenticationError) as caught:
-        introduction.challenged(answer)
+        client_handshake.challenged(challenge)
     assert str(server) in str(caught.value)
     assert str(Identity(7, "cluster-1")) in str(caught.value)
 
 
 def test_a_role_that_was_changed_on_the_way_breaks_the_proof() -> None:
-    keeper, client = gatekeeper(), Introduction(CLIENT, SECRET, 7)
+    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
     hello = cbor2.loads(client.hello())
     hello[3] = "controller"
-    _, proof = client.challenged(keeper.hello(cbor2.dumps(hello), 0.0)[0])
+    _, proof = client.challenged(server.hello(cbor2.dumps(hello), 0.0)[0])
     with pytest.raises(AuthenticationError):
-        keeper.prove(proof, 0.0)
+        server.prove(proof, 0.0)
 
 
 def test_a_proof_is_good_once_and_not_for_long() -> None:
-    keeper, client = gatekeeper(), Introduction(CLIENT, SECRET, 7)
-    _, proof = client.challenged(keeper.hello(client.hello(), 0.0)[0])
-    keeper.prove(proof, 5.0)
+    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
+    _, proof = client.challenged(server.hello(client.hello(), 0.0)[0])
+    server.prove(proof, 5.0)
     with pytest.raises(AuthenticationError, match="used"):
-        keeper.prove(proof, 5.0)
-    _, late = client.challenged(keeper.hello(client.hello(), 10.0)[0])
+        server.prove(proof, 5.0)
+    _, late = client.challenged(server.hello(client.hello(), 10.0)[0])
     with pytest.raises(AuthenticationError, match="expired"):
-        keeper.prove(late, 15.1)
+        server.prove(late, 15.1)
 
 
 def test_a_link_is_opened_once_and_not_for_long() -> None:
-    keeper = gatekeeper()
-    authorization = introduce(keeper, Introduction(CLIENT, SECRET, 7)).sign(LINK_PATH, b"")[1]
-    keeper.open(authorization, 1.0)
+    server = server_handshake()
+    authorization = authenticate(server, ClientHandshake(CLIENT, SECRET, 7)).sign(LINK_PATH, b"")[1]
+    server.open(authorization, 1.0)
     with pytest.raises(AuthenticationError):
-        keeper.open(authorization, 1.0)
-    late = introduce(keeper, Introduction(CLIENT, SECRET, 7), 10.0).sign(LINK_PATH, b"")[1]
+        server.open(authorization, 1.0)
+    late = authenticate(server, ClientHandshake(CLIENT, SECRET, 7), 10.0).sign(LINK_PATH, b"")[1]
     with pytest.raises(AuthenticationError, match="expired"):
-        keeper.open(late, 15.1)
+        server.open(late, 15.1)
 
 
 def test_challenges_are_bounded_and_the_oldest_gives_way() -> None:
-    keeper = gatekeeper()
-    clients = [Introduction(CLIENT, SECRET, 7) for _ in range(LIMITS.pending_handshakes + 1)]
-    proofs = [client.challenged(keeper.hello(client.hello(), 0.0)[0])[1] for client in clients]
+    server = server_handshake()
+    clients = [ClientHandshake(CLIENT, SECRET, 7) for _ in range(LIMITS.pending_handshakes + 1)]
+    proofs = [client.challenged(server.hello(client.hello(), 0.0)[0])[1] for client in clients]
     with pytest.raises(AuthenticationError):
-        keeper.prove(proofs[0], 0.0)
+        server.prove(proofs[0], 0.0)
     for proof in proofs[1:]:
-        keeper.prove(proof, 0.0)
+        server.prove(proof, 0.0)
 
 
 @pytest.mark.parametrize("field", ["path", "body"])
 def test_a_request_is_signed_as_a_whole(field: str) -> None:
-    keeper = gatekeeper()
-    signer = introduce(keeper, Introduction(CLIENT, SECRET, 7))
-    session = keeper.open(signer.sign(LINK_PATH, b"")[1], 0.0)
+    server = server_handshake()
+    signer = authenticate(server, ClientHandshake(CLIENT, SECRET, 7))
+    session = server.open(signer.sign(LINK_PATH, b"")[1], 0.0)
     counter, authorization = signer.sign("/rpc/a", b"body")
     proof = bytes.fromhex(authorization.rsplit(".", 1)[1])
     with pytest.raises(AuthenticationError, match="signature"):
@@ -134,20 +141,20 @@ def test_a_request_is_signed_as_a_whole(field: str) -> None:
 
 @given(st.binary(max_size=200))
 def test_hostile_handshakes_are_refused_and_nothing_else_happens(data: bytes) -> None:
-    keeper, client = gatekeeper(), Introduction(CLIENT, SECRET, 7)
+    server, client = server_handshake(), ClientHandshake(CLIENT, SECRET, 7)
     with pytest.raises(ProtocolError):
-        keeper.hello(data, 0.0)
+        server.hello(data, 0.0)
     with pytest.raises((ProtocolError, AuthenticationError)):
-        keeper.prove(data, 0.0)
+        server.prove(data, 0.0)
     with pytest.raises((ProtocolError, AuthenticationError)):
         client.challenged(data)
     with pytest.raises(AuthenticationError):
-        keeper.open(data.decode("latin-1"), 0.0)
+        server.open(data.decode("latin-1"), 0.0)
 
 
 def test_another_version_is_named() -> None:
     with pytest.raises(ProtocolError, match="version 2"):
-        gatekeeper().hello(cbor2.dumps([2, "whatever follows"]), 0.0)
+        server_handshake().hello(cbor2.dumps([2, "whatever follows"]), 0.0)
 
 
 @given(st.lists(st.integers(-2, 60), max_size=80))

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from kraft.transport import CallResult, PeerOptions, PeerUnavailable
-from kraft.transport.handshake import HELLO_PATH, Identity, Introduction
+from kraft.transport.handshake import HELLO_PATH, ClientHandshake, Identity
 
 ORIGINAL, COPY = "0a" * 16, "0b" * 16
 
@@ -24,7 +24,7 @@ async def serving(loopback: Any, incarnation: str) -> tuple[Any, int]:
 
 
 async def who(loopback: Any, peer: Any) -> Any:
-    return (await peer.call("who", None, timeout=loopback.patience)).value
+    return (await peer.call("who", None, timeout=loopback.timeout)).value
 
 
 async def test_an_address_that_changes_while_the_old_one_is_dialled_is_followed(loopback: Any) -> None:
@@ -32,10 +32,10 @@ async def test_an_address_that_changes_while_the_old_one_is_dialled_is_followed(
     _, old = await serving(loopback, ORIGINAL)
     _, new = await serving(loopback, COPY)
     asked, up = asyncio.Event(), asyncio.Event()
-    answer: Callable[[], Any] = asked.set
+    on_hello: Callable[[], Any] = asked.set
 
     async def hello(request: web.Request) -> web.Response:
-        answer()
+        on_hello()
         async with aiohttp.ClientSession() as http:
             url = f"http://127.0.0.1:{old}{request.path}"
             async with http.post(url, data=await request.read()) as original:
@@ -109,10 +109,10 @@ async def test_a_link_to_a_process_that_was_replaced_is_dropped(loopback: Any) -
 async def test_a_process_that_does_not_say_which_it_is_will_do(loopback: Any) -> None:
     """A release without incarnations neither sends nor receives the fourth value."""
     _, port = await serving(loopback, ORIGINAL)
-    old = Introduction(Identity(loopback.client_id, loopback.cluster), loopback.secret, loopback.server_id)
+    old = ClientHandshake(Identity(loopback.client_id, loopback.cluster), loopback.secret, loopback.server_id)
     url = f"http://127.0.0.1:{port}{HELLO_PATH}"
-    async with aiohttp.ClientSession() as http, http.post(url, data=old.hello()) as answer:
-        assert len(cbor2.loads(await answer.read())) == 3
+    async with aiohttp.ClientSession() as http, http.post(url, data=old.hello()) as response:
+        assert len(cbor2.loads(await response.read())) == 3
     _, silent = await serving(loopback, "")
     up = asyncio.Event()
     peer = loopback.peer(silent, PeerOptions(incarnation=COPY), on_up=up.set)

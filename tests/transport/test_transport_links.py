@@ -23,9 +23,9 @@ async def test_a_call_is_answered(loopback: Any, bulk: bool) -> None:
         "whoami", lambda link, value: CallResult([link.peer_id, link.peer_role, value], [b"pay", b"load"])
     )
     peer = await loopback.connect(await server.start("127.0.0.1", 0), PeerOptions(role="broker"))
-    answer = await peer.call("whoami", {"n": 1}, timeout=5, bulk=bulk)
-    assert answer.value == [loopback.client_id, "broker", {"n": 1}]
-    assert bytes(answer.payload) == b"payload"
+    reply = await peer.call("whoami", {"n": 1}, timeout=5, bulk=bulk)
+    assert reply.value == [loopback.client_id, "broker", {"n": 1}]
+    assert bytes(reply.payload) == b"payload"
 
 
 @BULK
@@ -76,9 +76,9 @@ async def test_many_calls_at_once_keep_apart(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("echo", echo)
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    answers = await asyncio.gather(*(peer.call("echo", n, timeout=10) for n in range(1000)))
-    assert [answer.value for answer in answers] == list(range(1000))
-    assert all(bytes(answer.payload) == bytes([n % 256]) * n for n, answer in enumerate(answers))
+    replies = await asyncio.gather(*(peer.call("echo", n, timeout=10) for n in range(1000)))
+    assert [reply.value for reply in replies] == list(range(1000))
+    assert all(bytes(reply.payload) == bytes([n % 256]) * n for n, reply in enumerate(replies))
 
 
 async def test_big_values_and_payloads_cross_both_ways(loopback: Any) -> None:
@@ -86,9 +86,9 @@ async def test_big_values_and_payloads_cross_both_ways(loopback: Any) -> None:
     server.handlers.handle("turn", lambda link, value: CallResult(value, [value]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     data = bytes(range(256)) * 32768
-    for answer in await asyncio.gather(*(peer.call("turn", data, timeout=30) for _ in range(3))):
-        assert answer.value == data
-        assert answer.payload == data
+    for reply in await asyncio.gather(*(peer.call("turn", data, timeout=30) for _ in range(3))):
+        assert reply.value == data
+        assert reply.payload == data
 
 
 @BULK
@@ -112,7 +112,7 @@ async def test_what_a_handler_raises_reaches_the_caller(loopback: Any, bulk: boo
     with pytest.raises(KafkaError) as unknown:
         await peer.call("no-such-method", None, timeout=5, bulk=bulk)
     assert unknown.value.code is ErrorCode.UNSUPPORTED_VERSION
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
 
 
 @BULK
@@ -134,7 +134,7 @@ async def test_a_bug_in_a_handler_fails_its_request_alone(loopback: Any, bulk: b
     with pytest.raises(KafkaError) as caught:
         await peer.call("bug", None, timeout=5, bulk=bulk)
     assert caught.value.code is ErrorCode.UNKNOWN_SERVER_ERROR
-    assert len(loopback.mistakes) == 1
+    assert len(loopback.bugs) == 1
     assert (await peer.call("echo", 1, timeout=5, bulk=bulk)).value == 1
 
 
@@ -157,16 +157,16 @@ async def test_a_bug_in_a_notification_or_a_stream_is_reported(loopback: Any) ->
     with pytest.raises(KafkaError) as caught:
         await anext(items)
     assert caught.value.code is ErrorCode.UNKNOWN_SERVER_ERROR
-    assert [type(error) for error in loopback.mistakes] == [ZeroDivisionError, ZeroDivisionError]
+    assert [type(error) for error in loopback.bugs] == [ZeroDivisionError, ZeroDivisionError]
 
 
 @BULK
-async def test_a_call_times_out_and_a_late_answer_harms_nothing(loopback: Any, bulk: bool) -> None:
-    server, answers = loopback.server(), list[asyncio.Future[CallResult]]()
+async def test_a_call_times_out_and_a_late_reply_harms_nothing(loopback: Any, bulk: bool) -> None:
+    server, replies = loopback.server(), list[asyncio.Future[CallResult]]()
 
     def never(link: Link, value: Any) -> asyncio.Future[CallResult]:
-        answers.append(asyncio.get_running_loop().create_future())
-        return answers[-1]
+        replies.append(asyncio.get_running_loop().create_future())
+        return replies[-1]
 
     server.handlers.handle("never", never)
     server.handlers.handle("echo", lambda link, value: CallResult(value))

@@ -76,7 +76,7 @@ async def linked_process(loopback: Any, limits: Limits) -> tuple[asyncio.subproc
 async def test_a_peer_finds_its_server_again_after_a_restart(loopback: Any) -> None:
     server, port = await echo_server(loopback)
     peer, changes = recorded(loopback, port)
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         for _ in range(3):
             assert await changes.get() == "up"
             assert (await peer.call("echo", 1, timeout=5)).value == 1
@@ -94,7 +94,7 @@ async def test_a_peer_follows_its_address(loopback: Any) -> None:
     moved, second = await echo_server(loopback)
     moved.handlers.handle("where", lambda link, value: CallResult("moved"))
     peer, changes = recorded(loopback, first)
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         assert await changes.get() == "up"
         assert moved.links == ()
         peer.address = ("127.0.0.1", second)
@@ -211,7 +211,7 @@ async def test_notifications_to_a_peer_that_does_not_read_are_bounded(loopback: 
 async def test_a_closed_link_is_dialled_again_and_a_closed_peer_is_not(loopback: Any) -> None:
     server, port = await echo_server(loopback)
     peer, changes = recorded(loopback, port)
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         assert await changes.get() == "up"
         assert (await peer.call("echo", 1, timeout=5)).value == 1
         server.links[0].close()
@@ -225,19 +225,19 @@ async def test_a_closed_link_is_dialled_again_and_a_closed_peer_is_not(loopback:
 
 async def test_a_bug_in_a_callback_is_reported_and_the_link_stays(loopback: Any) -> None:
     _, port = await echo_server(loopback)
-    mistakes, reported = list[BaseException](), asyncio.Event()
+    bugs, reported = list[BaseException](), asyncio.Event()
 
     def bug() -> None:
         raise ZeroDivisionError
 
     def report(error: BaseException) -> None:
-        mistakes.append(error)
+        bugs.append(error)
         reported.set()
 
-    peer = loopback.peer(port, PeerOptions(on_mistake=report), on_up=bug)
+    peer = loopback.peer(port, PeerOptions(on_bug=report), on_up=bug)
     peer.start()
     await loopback.soon(reported)
-    assert isinstance(mistakes[0], ZeroDivisionError)
+    assert isinstance(bugs[0], ZeroDivisionError)
     assert (await peer.call("echo", 1, timeout=5)).value == 1
 
 
@@ -245,19 +245,19 @@ async def test_a_bug_while_dialling_is_reported_and_the_peer_dialled_again(
     loopback: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, port = await echo_server(loopback)
-    mistakes, up = list[BaseException](), asyncio.Event()
+    bugs, up = list[BaseException](), asyncio.Event()
 
     def report(error: BaseException) -> None:
-        mistakes.append(error)
+        bugs.append(error)
         monkeypatch.undo()
 
     def bug(*arguments: object, **options: object) -> None:
         raise ZeroDivisionError
 
     monkeypatch.setattr(aiohttp.ClientSession, "post", bug)
-    loopback.peer(port, PeerOptions(on_mistake=report), on_up=up.set).start()
+    loopback.peer(port, PeerOptions(on_bug=report), on_up=up.set).start()
     await loopback.soon(up)
-    assert [type(error) for error in mistakes] == [ZeroDivisionError]
+    assert [type(error) for error in bugs] == [ZeroDivisionError]
 
 
 async def test_a_bug_in_what_a_closing_link_calls_is_reported(loopback: Any) -> None:
@@ -274,10 +274,10 @@ async def test_a_bug_in_what_a_closing_link_calls_is_reported(loopback: Any) -> 
     await peer.close()
     await loopback.soon(loopback.failed)
     await loopback.soon(others)
-    assert isinstance(loopback.mistakes[0], ZeroDivisionError)
+    assert isinstance(loopback.bugs[0], ZeroDivisionError)
 
 
-async def test_a_port_in_use_is_told_of(loopback: Any) -> None:
+async def test_a_port_in_use_is_reported(loopback: Any) -> None:
     _, port = await echo_server(loopback)
     with pytest.raises(OSError, match="in use"):
         await loopback.server().start("127.0.0.1", port)
@@ -301,7 +301,7 @@ async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
 ) -> None:
     """A busy process finds a link request whose connection has since closed."""
     server = loopback.server()
-    open_session, left = server._gatekeeper.open, asyncio.Event()
+    open_session, left = server._handshake.open, asyncio.Event()
 
     def open_late(authorization: str, now: float) -> Any:
         session = open_session(authorization, now)
@@ -311,12 +311,12 @@ async def test_a_peer_that_leaves_while_its_link_is_opened_is_no_failure(
                 connection.transport.close()
         return session
 
-    monkeypatch.setattr(server._gatekeeper, "open", open_late)
+    monkeypatch.setattr(server._handshake, "open", open_late)
     peer, changes = recorded(loopback, await server.start("127.0.0.1", 0))
     assert await changes.get() == "up"
     assert left.is_set()
     assert [record for record in caplog.records if record.name.startswith("aiohttp")] == []
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
     assert len(server.links) == 1
     assert peer.connected
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from kraft.events import Events
 from kraft.transport import Limits, ProtocolError
+from kraft.transport.bug_log import BugLog
 from kraft.transport.messages import Kind, decode, encode
-from kraft.transport.mistakes import MistakeLog
 
 SMALL = Limits(max_header=256, max_payload=64)
 
@@ -80,8 +80,8 @@ def test_a_header_longer_than_its_message_is_refused() -> None:
         decode(data[:-1], SMALL)
 
 
-def test_a_mistake_is_logged_ever_more_rarely(caplog: pytest.LogCaptureFixture) -> None:
-    log = MistakeLog(Events("transport"))
+def test_a_bug_is_logged_ever_more_rarely(caplog: pytest.LogCaptureFixture) -> None:
+    log = BugLog(Events("transport"))
     for _ in range(100):
         log(ZeroDivisionError())
     log(KeyError())

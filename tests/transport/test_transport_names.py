@@ -11,22 +11,22 @@ from typing import Any
 import pytest
 
 from kraft.transport import Limits, PeerOptions
-from kraft.transport.client.names import PatientResolver
+from kraft.transport.client.names import SharedLookupResolver
 
 
 class SlowNames:
-    """The system's resolver, which answers for names that end in `.slow` when `answers` is set."""
+    """The system's resolver, which answers for names that end in `.slow` when `released` is set."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
-        self.answers = threading.Event()
+        self.released = threading.Event()
         self._resolve = socket.getaddrinfo
 
     def __call__(self, host: Any, port: Any, *arguments: Any, **options: Any) -> Any:
         if not str(host).endswith(".slow"):
             return self._resolve(host, port, *arguments, **options)
         self.asked.append(host)
-        self.answers.wait(60)
+        self.released.wait(60)
         return self._resolve("127.0.0.1", port, *arguments, **options)
 
 
@@ -35,7 +35,7 @@ def slow_names(monkeypatch: pytest.MonkeyPatch) -> Iterator[SlowNames]:
     names = SlowNames()
     monkeypatch.setattr(socket, "getaddrinfo", names)
     yield names
-    names.answers.set()
+    names.released.set()
 
 
 async def test_a_peer_whose_name_takes_longer_than_a_dial_is_reached(
@@ -54,7 +54,7 @@ async def test_a_peer_whose_name_takes_longer_than_a_dial_is_reached(
         finally:
             given_up += 1
             if given_up == 3:
-                slow_names.answers.set()
+                slow_names.released.set()
 
     peer._dial = counted
     peer.start()
@@ -64,7 +64,7 @@ async def test_a_peer_whose_name_takes_longer_than_a_dial_is_reached(
 
 
 async def test_abandoned_look_ups_keep_nobody_waiting(slow_names: SlowNames) -> None:
-    looking = [asyncio.ensure_future(PatientResolver().resolve(f"{n}.slow")) for n in range(100)]
+    looking = [asyncio.ensure_future(SharedLookupResolver().resolve(f"{n}.slow")) for n in range(100)]
     await asyncio.sleep(0)
     for each in looking:
         each.cancel()
@@ -74,11 +74,11 @@ async def test_abandoned_look_ups_keep_nobody_waiting(slow_names: SlowNames) -> 
 
 async def test_a_name_without_an_address_is_an_os_error() -> None:
     with pytest.raises(OSError):
-        await PatientResolver().resolve("no-such-name.invalid")
+        await SharedLookupResolver().resolve("no-such-name.invalid")
 
 
-async def test_every_address_of_a_name_is_told() -> None:
-    found = await PatientResolver().resolve("localhost", 80, socket.AF_INET)
+async def test_every_address_of_a_name_is_returned() -> None:
+    found = await SharedLookupResolver().resolve("localhost", 80, socket.AF_INET)
     assert [(each["host"], each["port"], each["hostname"]) for each in found] == [
         ("127.0.0.1", 80, "localhost")
     ]

@@ -68,7 +68,7 @@ async def test_what_exceeds_the_limit_closes_the_link_and_frees_the_memory() -> 
     assert socket.written == [b"written"]
 
 
-async def test_a_broken_socket_is_told_of() -> None:
+async def test_a_broken_socket_is_reported() -> None:
     socket = Socket()
     outbox = SendQueue(socket.send, 10, lambda: None)
     socket.broken = True

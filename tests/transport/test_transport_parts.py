@@ -11,10 +11,10 @@ import pytest
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport import CallResult, Limits, Link, PeerOptions, ProtocolError
-from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, Identity, Introduction
+from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, ClientHandshake, Identity
 from kraft.transport.messages import Kind, LinkMessage, decode, encode
 from kraft.transport.outbox import SendQueue
-from kraft.transport.parts import Assembly, Parts, PartsSender
+from kraft.transport.parts import Parts, PartsSender, Reassembly
 
 SMALL = Limits(max_header=1000, max_payload=1000, whole=100, part=40)
 
@@ -42,14 +42,14 @@ class CountedFile:
         return self.read_at(0, self.size)
 
 
-async def test_a_large_request_and_its_answer_arrive_whole(loopback: Any) -> None:
+async def test_a_large_request_and_its_reply_arrive_whole(loopback: Any) -> None:
     server = loopback.server()
     server.handlers.handle("echo", lambda link, value: CallResult(value, [value, b"end"]))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
     value = bytes(range(256)) * 20_000
-    answer = await peer.call("echo", value, timeout=loopback.patience)
-    assert answer.value == value
-    assert answer.payload == value + b"end"
+    reply = await peer.call("echo", value, timeout=loopback.timeout)
+    assert reply.value == value
+    assert reply.payload == value + b"end"
 
 
 async def test_a_release_without_parts_gets_large_messages_whole(loopback: Any) -> None:
@@ -58,29 +58,29 @@ async def test_a_release_without_parts_gets_large_messages_whole(loopback: Any) 
     server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(17 << 20)]))
     port = await server.start("127.0.0.1", 0)
     identity = Identity(loopback.client_id, loopback.cluster, "broker")
-    introduction = Introduction(identity, loopback.secret, loopback.server_id)
+    client_handshake = ClientHandshake(identity, loopback.secret, loopback.server_id)
     async with aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http:
-        async with http.post(HELLO_PATH, data=introduction.hello()) as challenge:
-            transcript, proof = introduction.challenged(await challenge.read())
+        async with http.post(HELLO_PATH, data=client_handshake.hello()) as challenge:
+            transcript, proof = client_handshake.challenged(await challenge.read())
         async with http.post(PROOF_PATH, data=proof) as accepted:
-            signer = introduction.accepted(transcript, await accepted.read())
+            signer = client_handshake.accepted(transcript, await accepted.read())
         _, authorization = signer.sign(LINK_PATH, b"")
         head = {"Authorization": authorization}
         async with http.ws_connect(LINK_PATH, headers=head, max_msg_size=80 << 20) as link:
             await link.send_bytes(encode(Kind.CALL, 1, "large", bytes(17 << 20), limits=Limits()))
-            answer = decode(await link.receive_bytes(timeout=loopback.patience), Limits())
-    assert (answer.kind, answer.id, len(answer.payload)) == (Kind.REPLY, 1, 17 << 20)
+            reply = decode(await link.receive_bytes(timeout=loopback.timeout), Limits())
+    assert (reply.kind, reply.id, len(reply.payload)) == (Kind.REPLY, 1, 17 << 20)
 
 
-async def test_a_small_call_does_not_wait_for_a_large_answer(loopback: Any) -> None:
+async def test_a_small_call_does_not_wait_for_a_large_reply(loopback: Any) -> None:
     parts = 400
     file = CountedFile(parts * Limits().part)
     server = loopback.server()
     server.handlers.handle("large", lambda link, value: CallResult(None, [file]))
     server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.patience))
-    while (reads := (await peer.call("reads", None, timeout=loopback.patience)).value) == 0:
+    large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.timeout))
+    while (reads := (await peer.call("reads", None, timeout=loopback.timeout)).value) == 0:
         pass
     assert reads < parts / 2
     assert len((await large).payload) == file.size
@@ -92,13 +92,13 @@ async def test_nothing_more_is_read_for_a_caller_that_gave_up(loopback: Any) -> 
     server.handlers.handle("large", lambda link, value: CallResult(None, [file]))
     server.handlers.handle("reads", lambda link, value: CallResult(file.reads))
     peer = await loopback.connect(await server.start("127.0.0.1", 0))
-    large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.patience))
-    while (await peer.call("reads", None, timeout=loopback.patience)).value == 0:
+    large = asyncio.ensure_future(peer.call("large", None, timeout=loopback.timeout))
+    while (await peer.call("reads", None, timeout=loopback.timeout)).value == 0:
         pass
     large.cancel()
     with pytest.raises(asyncio.CancelledError):
         await large
-    reads = [(await peer.call("reads", None, timeout=loopback.patience)).value for _ in range(5)]
+    reads = [(await peer.call("reads", None, timeout=loopback.timeout)).value for _ in range(5)]
     assert reads[1] == reads[4] < 4000
 
 
@@ -122,16 +122,16 @@ async def test_a_caller_that_gives_up_while_the_socket_is_full_leaves_the_link_a
     assert failures == []
 
 
-async def test_an_answer_that_cannot_be_completed_closes_its_link_alone(loopback: Any) -> None:
+async def test_a_reply_that_cannot_be_completed_closes_its_link_alone(loopback: Any) -> None:
     server, down = loopback.server(), asyncio.Event()
     server.handlers.handle("large", lambda link, value: CallResult(None, [CountedFile(2_000_000, missing=1)]))
     port = await server.start("127.0.0.1", 0)
     peer = await loopback.connect(port, on_down=down.set)
     with pytest.raises(Exception, match="lost"):
-        await peer.call("large", None, timeout=loopback.patience)
+        await peer.call("large", None, timeout=loopback.timeout)
     await loopback.soon(down)
     assert (await loopback.connect(port)).connected
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
 
 
 async def test_a_request_beyond_every_limit_is_refused_where_it_is_made(loopback: Any) -> None:
@@ -149,7 +149,7 @@ async def test_a_request_beyond_every_limit_is_refused_where_it_is_made(loopback
 
 def test_parts_have_the_size_that_was_asked_for_and_make_the_message() -> None:
     head, payload = b"h" * 30, [b"a" * 100, CountedFile(50)]
-    parts, assembly = Parts(5, head, payload, SMALL), Assembly(SMALL)
+    parts, assembly = Parts(5, head, payload, SMALL), Reassembly(SMALL)
     sizes, whole = [], None
     while (data := parts.next()) is not None:
         assert whole is None
@@ -166,11 +166,11 @@ def test_parts_have_the_size_that_was_asked_for_and_make_the_message() -> None:
 )
 def test_a_part_that_breaks_the_rules_is_refused(size: Any, payload: bytes) -> None:
     with pytest.raises(ProtocolError):
-        Assembly(SMALL).take(LinkMessage(Kind.PART, 1, size, None, payload))
+        Reassembly(SMALL).take(LinkMessage(Kind.PART, 1, size, None, payload))
 
 
 def test_a_part_that_changes_its_mind_about_the_size_is_refused() -> None:
-    assembly = Assembly(SMALL)
+    assembly = Reassembly(SMALL)
     assert assembly.take(LinkMessage(Kind.PART, 1, 10, None, b"x")) is None
     with pytest.raises(ProtocolError):
         assembly.take(LinkMessage(Kind.PART, 1, 11, None, b"x"))
@@ -178,7 +178,7 @@ def test_a_part_that_changes_its_mind_about_the_size_is_refused() -> None:
 
 def test_there_is_a_limit_to_unfinished_messages() -> None:
     limits = Limits(calls_per_link=2)
-    assembly = Assembly(limits)
+    assembly = Reassembly(limits)
     for id_ in range(2):
         assert assembly.take(LinkMessage(Kind.PART, id_, 10, None, b"x")) is None
     with pytest.raises(ProtocolError):
@@ -191,7 +191,7 @@ def test_the_first_part_does_not_allocate_the_whole_message() -> None:
     """Clearing the memory of a large record at once would hold the event loop."""
     tracemalloc.start()
     try:
-        Assembly(Limits()).take(LinkMessage(Kind.PART, 0, 100_000_000, None, b"x"))
+        Reassembly(Limits()).take(LinkMessage(Kind.PART, 0, 100_000_000, None, b"x"))
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

@@ -21,7 +21,7 @@ from kraft.transport import (
     PeerUnavailable,
     ProtocolError,
 )
-from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, Identity, Introduction, Signer
+from kraft.transport.handshake import HELLO_PATH, LINK_PATH, PROOF_PATH, ClientHandshake, Identity, Signer
 
 OTHER_SECRET = b"another secret, of equal length ."
 
@@ -75,7 +75,7 @@ async def test_a_tagged_value_that_fails_in_a_way_of_its_own_is_refused(
         assert await post(http, port, HELLO_PATH, body) == (400, None)
         monkeypatch.setattr(cbor2, "loads", loads)
         assert await post(http, port, HELLO_PATH, body) == (400, None)
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
 
 
 async def test_a_page_that_fails_answers_so_and_the_server_goes_on(loopback: Any) -> None:
@@ -85,9 +85,9 @@ async def test_a_page_that_fails_answers_so_and_the_server_goes_on(loopback: Any
     server = loopback.server()
     server.app.router.add_get("/page", bug)
     port = await server.start("127.0.0.1", 0)
-    async with aiohttp.ClientSession() as http, http.get(f"http://127.0.0.1:{port}/page") as answer:
-        assert answer.status == 500
-    assert [type(error) for error in loopback.mistakes] == [ZeroDivisionError]
+    async with aiohttp.ClientSession() as http, http.get(f"http://127.0.0.1:{port}/page") as response:
+        assert response.status == 500
+    assert [type(error) for error in loopback.bugs] == [ZeroDivisionError]
     assert (await loopback.connect(port)).connected
 
 
@@ -145,21 +145,21 @@ class Raw:
         self.url = f"http://127.0.0.1:{port}"
         self.port = port
         identity = Identity(loopback.client_id, loopback.cluster)
-        self.introduction = Introduction(identity, loopback.secret, loopback.server_id)
+        self.client_handshake = ClientHandshake(identity, loopback.secret, loopback.server_id)
 
     async def prove(self) -> tuple[bytes, Signer]:
-        _, challenge = await post(self.http, self.port, HELLO_PATH, self.introduction.hello())
-        transcript, proof = self.introduction.challenged(challenge or b"")
+        _, challenge = await post(self.http, self.port, HELLO_PATH, self.client_handshake.hello())
+        transcript, proof = self.client_handshake.challenged(challenge or b"")
         _, accepted = await post(self.http, self.port, PROOF_PATH, proof)
-        return proof, self.introduction.accepted(transcript, accepted or b"")
+        return proof, self.client_handshake.accepted(transcript, accepted or b"")
 
 
 async def post(
     http: aiohttp.ClientSession, port: int, path: str, body: Any, authorization: str = ""
 ) -> tuple[int, bytes | None]:
     headers = {"Authorization": authorization} if authorization else {}
-    async with http.post(f"http://127.0.0.1:{port}{path}", data=body, headers=headers) as answer:
-        return answer.status, await answer.read() if answer.status == 200 else None
+    async with http.post(f"http://127.0.0.1:{port}{path}", data=body, headers=headers) as response:
+        return response.status, await response.read() if response.status == 200 else None
 
 
 async def test_a_replayed_proof_link_or_call_is_refused(loopback: Any) -> None:
@@ -214,7 +214,7 @@ async def test_a_stranger_may_send_no_more_than_a_handshake(loopback: Any) -> No
 async def test_a_connection_that_says_nothing_is_closed(loopback: Any) -> None:
     port = await loopback.server(limits=Limits(handshake_seconds=0.05)).start("127.0.0.1", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         assert await reader.read() == b""
     writer.close()
     await writer.wait_closed()
@@ -224,7 +224,7 @@ async def test_a_body_that_does_not_arrive_is_not_waited_for(loopback: Any) -> N
     port = await loopback.server(limits=Limits(handshake_seconds=0.05)).start("127.0.0.1", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(f"POST {HELLO_PATH} HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\n".encode())
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         assert (await reader.readline()).startswith(b"HTTP/1.1 400")
         writer.write(b"x")
         await reader.read()
@@ -244,7 +244,7 @@ async def test_a_message_beyond_the_servers_limit_closes_the_link_unread(loopbac
     assert seen == [9_000]
 
 
-async def test_an_answer_beyond_the_clients_limit_closes_the_link(loopback: Any) -> None:
+async def test_a_reply_beyond_the_clients_limit_closes_the_link(loopback: Any) -> None:
     server, down = loopback.server(), asyncio.Event()
     server.handlers.handle("big", lambda link, value: CallResult(None, [b"x" * 11_000]))
     small = PeerOptions(limits=Limits(max_header=10_000, max_payload=10_000))
@@ -269,10 +269,10 @@ async def test_a_peer_that_breaks_the_protocol_loses_its_link(loopback: Any, dat
         link = {"Authorization": signer.sign(LINK_PATH, b"")[1]}
         async with http.ws_connect(raw.url + LINK_PATH, headers=link) as socket:
             await socket.send_bytes(data)
-            async with asyncio.timeout(loopback.patience):
+            async with asyncio.timeout(loopback.timeout):
                 assert (await socket.receive()).type is not aiohttp.WSMsgType.BINARY
     assert server.failures.count == 1
-    assert loopback.mistakes == []
+    assert loopback.bugs == []
 
 
 async def test_a_server_ends_while_a_client_does_not_read(loopback: Any) -> None:
@@ -287,7 +287,7 @@ async def test_a_server_ends_while_a_client_does_not_read(loopback: Any) -> None
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"GET /page HTTP/1.1\r\nHost: it\r\n\r\n")
     assert await reader.read(1)
-    async with asyncio.timeout(loopback.patience):
+    async with asyncio.timeout(loopback.timeout):
         await server.close()
     received = 0
     with contextlib.suppress(ConnectionError):

@@ -20,7 +20,7 @@ from kraft.transport.errors import PeerError, PeerUnavailable, ProtocolError
 from kraft.transport.handshake import Identity, PeerSession
 from kraft.transport.limits import DEFAULT_LIMITS
 from kraft.transport.outbox import SendQueue
-from kraft.transport.server.conversation import Conversation
+from kraft.transport.server.dispatcher import LinkDispatcher
 from kraft.transport.server.handlers import Handlers
 from kraft.transport.server.link import Link
 
@@ -123,8 +123,8 @@ class SimulatedPeer(Peer):
 class SimulatedServer:
     """Accepts links from other nodes and dispatches their calls to `handlers`."""
 
-    def __init__(self, on_mistake: Callable[[BaseException], None]) -> None:
-        self.handlers = Handlers(DEFAULT_LIMITS, on_mistake)
+    def __init__(self, on_bug: Callable[[BaseException], None]) -> None:
+        self.handlers = Handlers(DEFAULT_LIMITS, on_bug)
         self._links = 0
         self._ending: set[asyncio.Task[None]] = set()
 
@@ -140,11 +140,11 @@ class SimulatedServer:
             end.send(data)
 
         outbox = SendQueue(send, DEFAULT_LIMITS.outgoing_bytes, lambda: ended(abort=True))
-        conversation = Conversation(link, self.handlers, outbox)
+        dispatcher = LinkDispatcher(link, self.handlers, outbox)
 
         def received(data: bytes) -> None:
             try:
-                conversation.received(data)
+                dispatcher.received(data)
             except ProtocolError:
                 ended(abort=True)
 
@@ -154,7 +154,7 @@ class SimulatedServer:
                     return
                 end.close()
             outbox.close()
-            task = asyncio.get_running_loop().create_task(link.ended(self.handlers.on_mistake))
+            task = asyncio.get_running_loop().create_task(link.ended(self.handlers.on_bug))
             self._ending.add(task)
             task.add_done_callback(self._ending.discard)
 

@@ -23,7 +23,7 @@ from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_directories import LogDirectories
 from kraft.broker.peers.lifecycle import BrokerSupersededError
 from kraft.broker.peers.registration import BrokerAddresses, BrokerIdentity
-from kraft.controller.quorum_member import QuorumMember, QuorumPlace
+from kraft.controller.quorum_member import QuorumMember, VoterSetup
 from kraft.quorum.config import QuorumConfig
 from kraft.quorum.storage.disk import DiskJob, DiskWorkDone
 from kraft.transport.client.client import PeerOptions
@@ -263,17 +263,17 @@ class NodeProcess:
         )
         first, last = DIALS
         return peer.configure(
-            PeerOptions(role=role, backoff_min=first, backoff_max=last, rng=self.rng, on_mistake=self._fail)
+            PeerOptions(role=role, backoff_min=first, backoff_max=last, rng=self.rng, on_bug=self._fail)
         )
 
     def _quorum_member(self) -> QuorumMember:
         site = self.machine.site
         voters = {node_id: (host(node_id), NODE_PORT) for node_id in site.controllers}
         quorum = QuorumConfig(self.node_id, site.controllers, **site.quorum)  # type: ignore[arg-type]
-        place = QuorumPlace(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self)
+        setup = VoterSetup(quorum, voters, f"{LOG_DIR}/__cluster_metadata-0", self)
         controller = ControllerConfig.from_settings(CLUSTER_ID, site.settings)
         storage, clock = self.machine.storage, self.machine.clock
-        return QuorumMember(place, controller, storage, clock, self.rng, self._peer, self._fail)
+        return QuorumMember(setup, controller, storage, clock, self.rng, self._peer, self._fail)
 
     def _broker(self) -> LateBroker:
         site, machine = self.machine.site, self.machine

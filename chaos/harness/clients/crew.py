@@ -146,7 +146,7 @@ class Crew:
                     for member in members:
                         # Repeat the signal: a replacement process has not received it yet.
                         if member.is_ready:
-                            member.process.ask_to_end()
+                            member.process.send_sigterm()
                     waiting = [member.watch for member in members if member.watch is not None]
                     await asyncio.wait(waiting, timeout=1.0, return_when=asyncio.ALL_COMPLETED)
         except TimeoutError:

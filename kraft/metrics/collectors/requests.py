@@ -64,12 +64,12 @@ class _Meter:
         response = self._handler(request)
         slot = request.connection.last_deferred()
         if slot is None or slot is earlier or slot.segments is not None:
-            self._answered(began, self._times.stride)
+            self._record_time(began, self._times.stride)
         else:
-            slot.when_sent = partial(self._answered, began, self._times.stride)
+            slot.when_sent = partial(self._record_time, began, self._times.stride)
         return response
 
-    def _answered(self, began: float, stride: int) -> None:
+    def _record_time(self, began: float, stride: int) -> None:
         # Thousands of waiting fetches would otherwise thin out the sample again and again.
         if stride >= self._times.stride:
             self._times.add((self._now() - began) * 1000)

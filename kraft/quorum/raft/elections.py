@@ -8,7 +8,7 @@ from kraft.quorum.config import QuorumConfig
 from kraft.quorum.links import QuorumLinks, RaftMessage
 from kraft.quorum.raft.ambient import ElectionRandomness
 from kraft.quorum.raft.guarded import GuardedTransport
-from kraft.quorum.raft.prevote import PreVote, VoterStanding, would_vote
+from kraft.quorum.raft.prevote import PreVote, PreVoteState, would_vote
 from kraft.quorum.raft.raft import Raft
 from kraft.quorum.storage.journal import Journal
 
@@ -35,8 +35,8 @@ class Elections:
         self._links = links
         self._rng = rng
         self._pre_vote = PreVote(config.majority)
-        self._leader_heard_at = -math.inf
-        self._asked_at = -math.inf
+        self._leader_contact_at = -math.inf
+        self._requested_at = -math.inf
 
     def between(self, low: float, high: float) -> float:
         """A uniformly random duration."""
@@ -48,16 +48,16 @@ class Elections:
     def _grace(self) -> float:
         return self.between(self._config.link_grace_min, self._config.link_grace_max)
 
-    def heard_from_leader(self, now: float) -> None:
+    def note_leader_contact(self, now: float) -> None:
         """Record an append_entries of the current or a later term."""
-        self._leader_heard_at = now
+        self._leader_contact_at = now
         self._pre_vote.abandon()
 
     def renew_leader(self, peer: int, now: float) -> bool:
         """Restart the election timeout. Returns False, without effect, unless `peer` leads and stays."""
-        if peer != self._raft.leader_id or self._raft.was_asked_to_stand:
+        if peer != self._raft.leader_id or self._raft.is_transfer_target:
             return False
-        self.heard_from_leader(now)
+        self.note_leader_contact(now)
         self._raft.election_deadline = now + self._timeout()
         return True
 
@@ -77,19 +77,19 @@ class Elections:
         if raft.is_leader:
             return
         could_win = not disk_stalled and 1 + len(self._links.connected()) >= self._config.majority
-        if raft.was_asked_to_stand and could_win:
+        if raft.is_transfer_target and could_win:
             return
         if self._pre_vote.won():
             raft.election_deadline = PASSED
         elif raft.election_deadline < now:
             raft.postpone_election(now + self._timeout())
             if could_win:
-                self._ask(now)
+                self._request_pre_votes(now)
 
-    def _ask(self, now: float) -> None:
+    def _request_pre_votes(self, now: float) -> None:
         raft = self._raft
-        self._asked_at = now
-        question = {
+        self._requested_at = now
+        request = {
             "type": "pre_vote",
             "term": raft.term,
             "round": self._pre_vote.begin(self._config.node_id),
@@ -97,31 +97,31 @@ class Elections:
             "last_log_term": self._journal.last_term,
         }
         for peer in self._config.peers:
-            self._transport.send_when_durable(peer, question)
+            self._transport.send_when_durable(peer, request)
         if self._pre_vote.won():
             raft.election_deadline = PASSED
 
-    def asked(self, peer: int, message: RaftMessage, now: float, disk_stalled: bool) -> None:
+    def on_pre_vote(self, peer: int, message: RaftMessage, now: float, disk_stalled: bool) -> None:
         """Handle a pre-vote request from `peer`."""
         raft = self._raft
-        own = VoterStanding(
+        own = PreVoteState(
             node_id=self._config.node_id,
             term=raft.term,
             last_log_term=self._journal.last_term,
             last_log_index=self._journal.last_index,
             leads=raft.is_leader,
             follows=self._follows(now),
-            asks_itself=self._pre_vote.is_open and now - self._asked_at < self._config.link_grace_max,
+            is_prospective=self._pre_vote.is_open and now - self._requested_at < self._config.link_grace_max,
             disk_stalled=disk_stalled,
         )
         granted = would_vote(own, peer, message["term"], message["last_log_term"], message["last_log_index"])
         if granted:
             self._pre_vote.abandon()
             raft.election_deadline = max(raft.election_deadline, now + self._grace())
-        answer = {"type": "pre_vote_reply", "term": raft.term, "round": message["round"], "granted": granted}
-        self._transport.send_when_durable(peer, answer)
+        reply = {"type": "pre_vote_reply", "term": raft.term, "round": message["round"], "granted": granted}
+        self._transport.send_when_durable(peer, reply)
 
-    def answered(self, peer: int, message: RaftMessage) -> None:
+    def on_pre_vote_reply(self, peer: int, message: RaftMessage) -> None:
         """Handle a pre-vote response from `peer`."""
         if message["term"] > self._raft.term:
             self._pre_vote.abandon()
@@ -134,4 +134,4 @@ class Elections:
         leader = self._raft.leader_id
         if leader is None or leader not in self._links.connected():
             return None
-        return leader if now - self._leader_heard_at < self._config.election_timeout_min else None
+        return leader if now - self._leader_contact_at < self._config.election_timeout_min else None

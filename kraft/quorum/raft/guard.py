@@ -91,7 +91,7 @@ def _start_of_term(log: LogView, index: int) -> int:
 # 2. A reply counts only in its request's term (§5.1); pysyncobj's replies carry no term.
 
 
-def answers_current_term(reply_term: int, current_term: int) -> bool:
+def is_current_reply(reply_term: int, current_term: int) -> bool:
     """Whether a reply belongs to the current term."""
     return reply_term == current_term
 
@@ -104,7 +104,7 @@ def counts_vote(peer: int, counted: set[int]) -> bool:
 # 3. A message is sent only when its state is durable (§5: "updated on stable storage before responding").
 
 
-def may_leave(required: int, synced: int) -> bool:
+def may_send(required: int, synced: int) -> bool:
     """Whether a message that depends on the journal's first `required` changes may be sent."""
     return required <= synced
 
@@ -131,7 +131,7 @@ def accepts_proposal(term: int, leading: int | None) -> bool:
     return leading is not None and term == leading
 
 
-def lands(term: int, expected_offset: int, entry_term: int, next_offset: int) -> bool:
+def is_deliverable(term: int, expected_offset: int, entry_term: int, next_offset: int) -> bool:
     """Whether a committed batch is delivered. Depends only on the log, so all nodes agree."""
     return term == entry_term and expected_offset == next_offset
 
@@ -153,7 +153,7 @@ def admit_snapshot(log: LogView, committed: int, index: int, term: int) -> bool:
 # piece covers no entries. pysyncobj still commits the whole log, including entries that the leader may lack.
 
 
-def vouches_for_nothing(message: RaftMessage, committed: int) -> RaftMessage:
+def as_bare_heartbeat(message: RaftMessage, committed: int) -> RaftMessage:
     """Whether an append_entries only asserts leadership, without entries or pieces."""
     alive = {"type": message["type"], "term": message["term"], "commit_index": committed}
     return alive | {"serialized": None}

@@ -70,18 +70,18 @@ class GuardedTransport(Transport):  # type: ignore[misc]  # pysyncobj has no typ
 
     def send_when_durable(self, peer: int, message: RaftMessage) -> None:
         """Send as soon as everything that is in the journal now is on disk."""
-        if not self._held and guard.may_leave(self._journal.written, self._journal.synced):
+        if not self._held and guard.may_send(self._journal.written, self._journal.synced):
             self._links.send(peer, message)
         else:
             self._held.append(_Held(self._journal.written, self._journal.getCurrentTerm(), peer, message))
 
-    def answering(self, next_index: int | None) -> None:
+    def override_next_index(self, next_index: int | None) -> None:
         """Override the next index in pysyncobj's replies, until called with None."""
         self._reply_next = next_index
 
     def release(self) -> None:
         """Send the held messages whose state is now durable."""
-        while self._held and guard.may_leave(self._held[0].required, self._journal.synced):
+        while self._held and guard.may_send(self._held[0].required, self._journal.synced):
             held = self._held.popleft()
             if held.term == self._journal.getCurrentTerm():
                 self._links.send(held.peer, held.message)

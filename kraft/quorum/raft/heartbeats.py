@@ -36,12 +36,12 @@ class QuorumHeartbeats:
         self._reception = reception
         self._last_event = now
 
-    def excuse_own_absence(self, now: float) -> None:
+    def allow_for_own_pause(self, now: float) -> None:
         """After a pause of the leader, give follower responses time to arrive before counting them."""
         absence = now - self._last_event
         self._last_event = now
         if absence > 2 * self._interval and self._raft.is_leader:
-            self._raft.excuse_followers(absence - self._interval)
+            self._raft.extend_follower_deadlines(absence - self._interval)
 
     def handle(self, peer: int, message: RaftMessage, now: float) -> bool:
         """Handle a message that only renews a deadline. Returns False, without effect, for other messages."""

@@ -45,7 +45,7 @@ class PreVote:
         return True
 
 
-class VoterStanding(msgspec.Struct, frozen=True):
+class PreVoteState(msgspec.Struct, frozen=True):
     """The local state that decides a pre-vote request."""
 
     node_id: int
@@ -55,14 +55,12 @@ class VoterStanding(msgspec.Struct, frozen=True):
     leads: bool
     follows: int | None
     """The leader, if it was in contact recently and its link is still open."""
-    asks_itself: bool
+    is_prospective: bool
     """Whether this node has just requested pre-votes itself."""
     disk_stalled: bool
 
 
-def would_vote(
-    own: VoterStanding, candidate: int, term: int, last_log_term: int, last_log_index: int
-) -> bool:
+def would_vote(own: PreVoteState, candidate: int, term: int, last_log_term: int, last_log_index: int) -> bool:
     """Whether this node would vote for `candidate` in the term after `term`.
 
     Between simultaneous candidates with equal logs, the higher id wins. This avoids a split vote.
@@ -72,6 +70,6 @@ def would_vote(
     if own.follows is not None and own.follows != candidate:
         return False
     log, own_log = (last_log_term, last_log_index), (own.last_log_term, own.last_log_index)
-    if own.asks_itself and log == own_log and candidate < own.node_id:
+    if own.is_prospective and log == own_log and candidate < own.node_id:
         return False
     return log >= own_log

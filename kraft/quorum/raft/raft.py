@@ -120,9 +120,9 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._SyncObj__newAppendEntriesTime = ambient.now() + self._config.heartbeat_interval
         for node in self._by_id.values():
             if self.isNodeConnected(node):
-                self._send_what_lacks(node)
+                self._send_missing_entries(node)
 
-    def _send_what_lacks(self, node: RaftNode) -> None:
+    def _send_missing_entries(self, node: RaftNode) -> None:
         next_indexes, journal = self._SyncObj__raftNextIndex, self._journal
         while next_indexes[node] <= journal.first_index:
             piece = self._snapshots.next_piece(node)
@@ -200,7 +200,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         return float(self._SyncObj__newAppendEntriesTime)
 
     @property
-    def was_asked_to_stand(self) -> bool:
+    def is_transfer_target(self) -> bool:
         """Whether the leader hands over to this node (Raft's TimeoutNow)."""
         return bool(self._SyncObj__transferInProgress)
 
@@ -227,11 +227,13 @@ class Raft(SyncObj):  # type: ignore[misc]
         """Send every peer its missing entries, or a heartbeat."""
         self._SyncObj__sendAppendEntries()
 
-    def hear(self, transport: Any, peer: int, message: RaftMessage) -> None:
+    def receive(self, transport: Any, peer: int, message: RaftMessage) -> None:
         """Let SyncObj handle a message that the guards admitted."""
         transport._onMessageReceived(self._by_id[peer], message)
 
-    def hear_acknowledgement(self, transport: Any, peer: int, message: RaftMessage, next_index: int) -> None:
+    def receive_acknowledgement(
+        self, transport: Any, peer: int, message: RaftMessage, next_index: int
+    ) -> None:
         """Handle a successful append reply, without resending entries up to `next_index`.
 
         SyncObj would resend all in-flight entries after the acknowledged entry.
@@ -277,7 +279,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         times[node] = now
         return True
 
-    def excuse_followers(self, seconds: float) -> None:
+    def extend_follower_deadlines(self, seconds: float) -> None:
         """Extend the followers' response deadlines by the time that this node was paused."""
         times = self._SyncObj__lastResponseTime
         for node in times:

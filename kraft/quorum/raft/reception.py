@@ -83,18 +83,18 @@ class Reception:
         admission = guard.admit_append(self._journal, raft.commit_index, message)
         if isinstance(admission, guard.Refused):
             return False
-        self._elections.heard_from_leader(now)
+        self._elections.note_leader_contact(now)
         if not message["entries"] and self._journal.written > self._journal.synced:
             self._transport.reply_alive(peer)
-        self._transport.answering(admission.reply_next)
-        raft.hear(self._transport, peer, admission.message)
-        self._transport.answering(None)
+        self._transport.override_next_index(admission.reply_next)
+        raft.receive(self._transport, peer, admission.message)
+        self._transport.override_next_index(None)
         return True
 
     def _snapshot_piece(self, peer: int, message: RaftMessage, now: float) -> None:
         raft, piece = self._raft, message.get("serialized")
-        self._elections.heard_from_leader(now)
-        raft.hear(self._transport, peer, guard.vouches_for_nothing(message, raft.commit_index))
+        self._elections.note_leader_contact(now)
+        raft.receive(self._transport, peer, guard.as_bare_heartbeat(message, raft.commit_index))
         if piece is None or self._compaction.installs:
             self._transport.reply_alive(peer)
             return
@@ -110,7 +110,7 @@ class Reception:
     def _reply(self, incoming: Incoming) -> bool:
         peer, message, now, _ = incoming
         raft = self._raft
-        if not guard.answers_current_term(message["term"], raft.term):
+        if not guard.is_current_reply(message["term"], raft.term):
             self._counters.stale_replies += 1
             raft.adopt_term(message["term"])
             return True
@@ -122,7 +122,7 @@ class Reception:
             self._acknowledge(peer, message, next_index, now)
             return True
         before = raft.next_index(peer)
-        raft.hear(self._transport, peer, message | {"next_node_idx": next_index})
+        raft.receive(self._transport, peer, message | {"next_node_idx": next_index})
         if (
             raft.next_index(peer) != before
             and now - self._resent.get(peer, 0.0) >= self._config.resend_interval
@@ -138,7 +138,7 @@ class Reception:
             self.note_caught_up(peer, now)
         counted = guard.counted_up_to(acknowledged, self._journal.synced_index)
         counting = message | {"next_node_idx": counted + 1}
-        self._raft.hear_acknowledgement(self._transport, peer, counting, next_index)
+        self._raft.receive_acknowledgement(self._transport, peer, counting, next_index)
 
     def count_acknowledgements(self) -> None:
         """Recount earlier follower acknowledgements after the local durable index advanced."""
@@ -169,19 +169,19 @@ class Reception:
             self._votes = (raft.term, set())
         if raft.is_candidate and message["term"] == raft.term and guard.counts_vote(peer, self._votes[1]):
             self._votes[1].add(peer)
-            raft.hear(self._transport, peer, message)
+            raft.receive(self._transport, peer, message)
         return True
 
     def _pass_on(self, incoming: Incoming) -> bool:
-        self._raft.hear(self._transport, incoming.peer, incoming.message)
+        self._raft.receive(self._transport, incoming.peer, incoming.message)
         return True
 
     def _pre_vote(self, incoming: Incoming) -> bool:
-        self._elections.asked(incoming.peer, incoming.message, incoming.now, incoming.disk_stalled)
+        self._elections.on_pre_vote(incoming.peer, incoming.message, incoming.now, incoming.disk_stalled)
         return True
 
     def _pre_vote_reply(self, incoming: Incoming) -> bool:
-        self._elections.answered(incoming.peer, incoming.message)
+        self._elections.on_pre_vote_reply(incoming.peer, incoming.message)
         return True
 
     def _stale_term(self, incoming: Incoming) -> bool:

@@ -62,7 +62,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         self._vote_at = 0
         self._changes: list[JournalChange] = []
         self._flight: int | None = None
-        self._flying_index: int | None = None
+        self._writing_index: int | None = None
         self.written = 0
         """The number of changes so far."""
         self.synced = 0
@@ -87,8 +87,8 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
             index = self._entries[entryFrom][1]
             del self._entries[entryFrom:]
             self.synced_index = min(self.synced_index, index - 1)
-            if self._flying_index is not None:
-                self._flying_index = min(self._flying_index, index - 1)
+            if self._writing_index is not None:
+                self._writing_index = min(self._writing_index, index - 1)
             self._note(Truncate(index))
 
     @overload
@@ -157,7 +157,7 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         """Replace everything by the last two entries of a snapshot that is durable already."""
         self._entries = list(snapshot.entries)
         self.synced_index = snapshot.id.last_index
-        self._flying_index = None
+        self._writing_index = None
         self._note(Reset(list(snapshot.entries)))
 
     def discard_below(self, index: int) -> None:
@@ -170,26 +170,26 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
     # Persistence.
 
     @property
-    def is_flying(self) -> bool:
+    def is_writing(self) -> bool:
         """Whether changes are being written to disk."""
         return self._flight is not None
 
     def take(self) -> list[JournalChange]:
-        """Take the unwritten changes. Call `landed` before the next `take`."""
+        """Take the unwritten changes. Call `mark_synced` before the next `take`."""
         changes, self._changes = self._changes, []
         self._flight = self.written
-        self._flying_index = self.last_index
+        self._writing_index = self.last_index
         return changes
 
-    def landed(self) -> None:
+    def mark_synced(self) -> None:
         """Mark the changes from `take` as durable."""
         if self._flight is None:
             raise AssertionError("nothing was taken")
         self.synced = self._flight
         self._flight = None
-        if self._flying_index is not None:
-            self.synced_index = self._flying_index
-            self._flying_index = None
+        if self._writing_index is not None:
+            self.synced_index = self._writing_index
+            self._writing_index = None
 
     @property
     def has_changes(self) -> bool:

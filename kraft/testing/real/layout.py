@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from kraft.local_cluster import DEVELOPMENT_SETTINGS, MAX_NODES, PLACED
+from kraft.local_cluster import DEVELOPMENT_SETTINGS, MAX_NODES, PER_NODE_KEYS
 
 ConfigValues = Mapping[str, str | float | bool]
 """Kafka's configuration keys and their values."""
@@ -21,7 +21,7 @@ _SETTINGS: Final = {
 }
 """Overrides of production defaults, which shorten first uses, rebalances and healing."""
 
-_OWN_KEYS: Final = PLACED | {"advertised.listeners", "advertised.node.listener"}
+_OWN_KEYS: Final = PER_NODE_KEYS | {"advertised.listeners", "advertised.node.listener"}
 
 
 class ClusterLayout(NamedTuple):

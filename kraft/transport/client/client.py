@@ -15,14 +15,14 @@ from yarl import URL
 
 from kraft.events import Events
 from kraft.transport import bulk, handshake
+from kraft.transport.bug_log import BugLog
 from kraft.transport.client.connection import PeerConnection
-from kraft.transport.client.connector import CuttableConnector
-from kraft.transport.client.names import PatientResolver
+from kraft.transport.client.connector import AbortableConnector
+from kraft.transport.client.names import SharedLookupResolver
 from kraft.transport.errors import AuthenticationError, PeerError, PeerUnavailable, ProtocolError
-from kraft.transport.handshake import Identity, Introduction
+from kraft.transport.handshake import ClientHandshake, Identity
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
-from kraft.transport.messages import Response
-from kraft.transport.mistakes import MistakeLog
+from kraft.transport.messages import CallReply
 
 
 class PeerOptions(msgspec.Struct, frozen=True):
@@ -43,14 +43,14 @@ class PeerOptions(msgspec.Struct, frozen=True):
     ssl_context: ssl.SSLContext | None = None
     """When given, the peer is dialled with TLS."""
 
-    on_mistake: Callable[[BaseException], None] | None = None
+    on_bug: Callable[[BaseException], None] | None = None
     """Called with unexpected exceptions from connecting, `on_up` and `on_down`.
 
     By default they are logged. Reconnecting continues either way.
     """
 
 
-_USUAL = PeerOptions()
+_DEFAULT_OPTIONS = PeerOptions()
 
 
 class Up(msgspec.Struct, frozen=True):
@@ -93,12 +93,12 @@ class Peer:
         self._dialling: asyncio.Task[PeerConnection] | None = None
         self._on_up = on_up
         self._on_down = on_down
-        self._options = _USUAL
+        self._options = _DEFAULT_OPTIONS
         self._state: Up | Down = Down(PeerUnavailable("not started"))
         self._task: asyncio.Task[None] | None = None
-        self._hurry = asyncio.Event()
+        self._skip_backoff = asyncio.Event()
         self._events = Events("transport", node=self_id, peer=peer_id)
-        self._mistakes = MistakeLog(self._events)
+        self._bug_log = BugLog(self._events)
         self._logged = ""
 
     def configure(self, options: PeerOptions) -> Self:
@@ -132,7 +132,7 @@ class Peer:
         if address == self._address:
             return
         self._address = address
-        self._moved()
+        self._reconnect_now()
 
     @property
     def incarnation(self) -> str:
@@ -148,11 +148,11 @@ class Peer:
             return
         self._incarnation = incarnation
         if not (isinstance(self._state, Up) and self._state.connection.peer.may_be(incarnation)):
-            self._moved()
+            self._reconnect_now()
 
-    def _moved(self) -> None:
+    def _reconnect_now(self) -> None:
         """Drop the current link or connection attempt, and reconnect at once."""
-        self._hurry.set()
+        self._skip_backoff.set()
         if self._dialling is not None:
             self._dialling.cancel()
         if isinstance(self._state, Up):
@@ -161,7 +161,9 @@ class Peer:
     def start(self) -> None:
         """Connect, and keep reconnecting."""
         assert self._task is None, "started twice"
-        self._task = asyncio.get_running_loop().create_task(self._keep_up(), name=f"peer {self._peer_id}")
+        self._task = asyncio.get_running_loop().create_task(
+            self._stay_connected(), name=f"peer {self._peer_id}"
+        )
 
     async def close(self) -> None:
         """Close permanently. Calls `on_down` if a link was open."""
@@ -169,7 +171,7 @@ class Peer:
             self._task.cancel()
             await asyncio.wait((self._task,))
 
-    async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> Response:
+    async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> CallReply:
         """Call a method, and wait up to `timeout` seconds for the response.
 
         Use `bulk` for payloads of 64 KiB or more: a separate HTTP request, answered with sendfile. Raises
@@ -180,7 +182,7 @@ class Peer:
             return await connection.bulk(method, value, timeout)
         return await connection.call(method, value, timeout)
 
-    async def stream(self, method: str, value: Any) -> AsyncGenerator[Response, None]:
+    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
         """Yield the peer's items until its handler returns. The first iteration sends the request.
 
         After the received items, raises the handler's KafkaError, or PeerUnavailable if the link is lost. A
@@ -202,10 +204,10 @@ class Peer:
             case Down(reason):
                 raise PeerUnavailable(f"node {self._peer_id} is not connected: {reason}")
 
-    async def _keep_up(self) -> None:
+    async def _stay_connected(self) -> None:
         delay = self._options.backoff_min
         while True:
-            self._hurry.clear()
+            self._skip_backoff.clear()
             try:
                 connection = await self._dial_until_moved()
                 if connection is None:
@@ -213,12 +215,12 @@ class Peer:
             except PeerError as error:
                 self._log(error)
                 self._state = Down(error)
-                await self._pause(delay)
+                await self._back_off(delay)
                 delay = min(delay * 2, self._options.backoff_max)
             else:
                 delay = self._options.backoff_min
                 await self._use(connection)
-                await self._pause(delay)
+                await self._back_off(delay)
 
     async def _dial_until_moved(self) -> PeerConnection | None:
         """Connect to the peer's current address; None if the peer moved meanwhile. Raises PeerError."""
@@ -245,7 +247,7 @@ class Peer:
         self._state = Up(connection)
         reason: PeerError = PeerUnavailable("the peer was closed")
         try:
-            self._tell(self._on_up)
+            self._run_callback(self._on_up)
             reason = await asyncio.shield(running)
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over the link
             self._report(error)
@@ -255,9 +257,9 @@ class Peer:
             await asyncio.wait((running,))
             self._state = Down(reason)
             self._log(reason)
-            self._tell(self._on_down)
+            self._run_callback(self._on_down)
 
-    def _tell(self, callback: Callable[[], None] | None) -> None:
+    def _run_callback(self, callback: Callable[[], None] | None) -> None:
         if callback is None:
             return
         try:
@@ -266,7 +268,7 @@ class Peer:
             self._report(error)
 
     def _report(self, error: BaseException) -> None:
-        (self._options.on_mistake or self._mistakes)(error)
+        (self._options.on_bug or self._bug_log)(error)
 
     def _log(self, error: PeerError) -> None:
         """Log only when the reason changes, since unreachable peers are routine."""
@@ -276,19 +278,19 @@ class Peer:
             note = self._events.info if isinstance(error, PeerUnavailable) else self._events.warning
             note("peer.down", reason=text)
 
-    async def _pause(self, delay: float) -> None:
+    async def _back_off(self, delay: float) -> None:
         jittered = delay * (0.5 + 0.5 * self._options.rng.random())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(jittered):
-                await self._hurry.wait()
+                await self._skip_backoff.wait()
 
     async def _dial(self) -> PeerConnection:
         url = self._url()
         limits = self._options.limits
-        connector = CuttableConnector(
+        connector = AbortableConnector(
             limit=limits.bulk_connections + 1,
             ssl=self._options.ssl_context or True,
-            resolver=PatientResolver(),
+            resolver=SharedLookupResolver(),
             ttl_dns_cache=None,  # bulk calls must reach the same process as the link
         )
         http = aiohttp.ClientSession(
@@ -300,7 +302,7 @@ class Peer:
         )
         try:
             async with asyncio.timeout(limits.dead_after):
-                return await self._introduce(http, connector, url)
+                return await self._authenticate(http, connector, url)
         except TimeoutError:
             connector.abort()
             await http.close()
@@ -328,17 +330,19 @@ class Peer:
         except ValueError as error:
             raise PeerUnavailable(f"{host}:{port} is not a valid address: {error}") from error
 
-    async def _introduce(
-        self, http: aiohttp.ClientSession, connector: CuttableConnector, url: URL
+    async def _authenticate(
+        self, http: aiohttp.ClientSession, connector: AbortableConnector, url: URL
     ) -> PeerConnection:
         """Perform the handshake. Raises AuthenticationError, which names the mismatch."""
         options = self._options
         identity = Identity(self._self_id, self._cluster_id, options.role, options.incarnation)
-        introduction = Introduction(identity, self._secret, self._peer_id, peer_incarnation=self._incarnation)
-        challenge = await self._post(http, url.with_path(handshake.HELLO_PATH), introduction.hello())
-        transcript, proof = introduction.challenged(challenge)
+        client_handshake = ClientHandshake(
+            identity, self._secret, self._peer_id, peer_incarnation=self._incarnation
+        )
+        challenge = await self._post(http, url.with_path(handshake.HELLO_PATH), client_handshake.hello())
+        transcript, proof = client_handshake.challenged(challenge)
         accepted = await self._post(http, url.with_path(handshake.PROOF_PATH), proof)
-        signer = introduction.accepted(transcript, accepted)
+        signer = client_handshake.accepted(transcript, accepted)
         _, authorization = signer.sign(handshake.LINK_PATH, b"")
         limits = self._options.limits
         socket = await http.ws_connect(
@@ -349,15 +353,15 @@ class Peer:
         return PeerConnection(socket, http, connector, signer, url, limits, transcript.server)
 
     async def _post(self, http: aiohttp.ClientSession, url: URL, body: bytes) -> bytes:
-        async with http.post(url, data=body) as answer:
-            if answer.status == 401:
+        async with http.post(url, data=body) as response:
+            if response.status == 401:
                 raise AuthenticationError(
                     f"{url.authority} rejected node {self._self_id}: the two have different secrets. "
                     + handshake.SAME_SECRET
                 )
-            if answer.status != 200:
-                raise ProtocolError(f"{url.authority}: status {answer.status} to the handshake")
-            return await bulk.read_at_most(answer.content, self._options.limits.handshake_bytes)
+            if response.status != 200:
+                raise ProtocolError(f"{url.authority}: status {response.status} to the handshake")
+            return await bulk.read_at_most(response.content, self._options.limits.handshake_bytes)
 
 
 MakePeer = Callable[[int, tuple[str, int], Callable[[], None], Callable[[], None]], Peer]

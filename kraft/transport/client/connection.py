@@ -13,15 +13,15 @@ from yarl import URL
 
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.transport import bulk, handshake, messages
-from kraft.transport.client.connector import CuttableConnector
+from kraft.transport.client.connector import AbortableConnector
 from kraft.transport.client.incoming import IncomingStream
 from kraft.transport.errors import PeerError, PeerTimeout, PeerUnavailable, ProtocolError
 from kraft.transport.handshake import Identity, Signer
+from kraft.transport.keepalive import Keepalive
 from kraft.transport.limits import Limits
-from kraft.transport.messages import Kind, LinkMessage, Response
+from kraft.transport.messages import CallReply, Kind, LinkMessage
 from kraft.transport.outbox import SendQueue
-from kraft.transport.parts import Assembly, Parts, PartsSender
-from kraft.transport.pulse import Pulse
+from kraft.transport.parts import Parts, PartsSender, Reassembly
 
 GRACE = 0.2
 """Seconds to flush queued messages when the owner closes a link."""
@@ -42,7 +42,7 @@ class PeerConnection:
         self,
         socket: aiohttp.ClientWebSocketResponse,
         http: aiohttp.ClientSession,
-        connector: CuttableConnector,
+        connector: AbortableConnector,
         signer: Signer,
         url: URL,
         limits: Limits,
@@ -60,16 +60,16 @@ class PeerConnection:
         self._lost: asyncio.Future[PeerError] = self._loop.create_future()
         self._outbox = SendQueue(socket.send_bytes, limits.outgoing_bytes, self._overflowed)
         self._next_id = 0
-        self._calls: dict[int, asyncio.Future[Response]] = {}
+        self._calls: dict[int, asyncio.Future[CallReply]] = {}
         self._streams: dict[int, IncomingStream] = {}
         self._bulk_timeouts: list[asyncio.Timeout] = []
-        self._assembly = Assembly(limits)
+        self._reassembly = Reassembly(limits)
         self._parts = PartsSender(self._outbox, self._incomplete)
 
     async def run(self) -> PeerError:
         """Read until the link is lost, and return the reason. Fails all pending work and cleans up."""
         reading = self._loop.create_task(self._read())
-        pulse = Pulse(
+        keepalive = Keepalive(
             lambda: self._socket.get_extra_info("socket"),
             self._socket,
             self._fell_silent,
@@ -81,7 +81,7 @@ class PeerConnection:
             grace = 0.0
             return reading.result() if reading.done() else self._lost.result()
         finally:
-            pulse.stop()
+            keepalive.stop()
             reading.cancel()
             self._fail(f"{self._url.authority}: the link was lost before the response arrived")
             await asyncio.wait((reading,))
@@ -155,7 +155,7 @@ class PeerConnection:
             case Kind.ITEM:
                 stream = self._streams.get(message.id)
                 if stream is not None:
-                    stream.accept(Response(message.value, message.payload), messages.item_cost(data))
+                    stream.accept(CallReply(message.value, message.payload), messages.item_cost(data))
             case Kind.END:
                 stream = self._streams.pop(message.id, None)
                 if stream is not None:
@@ -171,7 +171,7 @@ class PeerConnection:
     def _part(self, part: LinkMessage) -> None:
         if part.id not in self._calls:
             return  # the caller has given up
-        data = self._assembly.take(part)
+        data = self._reassembly.take(part)
         if data is not None:
             message = messages.decode(data, self._limits)
             if message.kind != Kind.REPLY:
@@ -187,7 +187,7 @@ class PeerConnection:
         messages.check_frame_size(method, data, self._limits)
         return self._outbox.post(data)
 
-    async def call(self, method: str, value: Any, timeout: float) -> Response:
+    async def call(self, method: str, value: Any, timeout: float) -> CallReply:
         """Make a call over the WebSocket. Raises PeerUnavailable, PeerTimeout, KafkaError."""
         id_ = self._next_id
         self._next_id += 1
@@ -196,7 +196,7 @@ class PeerConnection:
             self._parts.post(Parts(id_, data, (), self._limits))
         elif not self._outbox.post(data):
             raise PeerUnavailable(f"{self._url.authority}: the link is lost")
-        future: asyncio.Future[Response] = self._loop.create_future()
+        future: asyncio.Future[CallReply] = self._loop.create_future()
         self._calls[id_] = future
         timer = self._loop.call_later(timeout, self._expire, id_, method, timeout)
         try:
@@ -212,12 +212,12 @@ class PeerConnection:
 
     def _give_up(self, id_: int) -> None:
         self._parts.forget(id_)
-        self._assembly.forget(id_)
+        self._reassembly.forget(id_)
         self._post(Kind.CANCEL, id_, 0)
 
     def _expire(self, id_: int, method: str, timeout: float) -> None:
         """Time out a call, or renew its timeout if response parts arrived since the last check."""
-        if self._assembly.has_moved(id_):
+        if self._reassembly.has_progressed(id_):
             self._loop.call_later(timeout, self._expire, id_, method, timeout)
             return
         future = self._calls.pop(id_, None)
@@ -226,7 +226,7 @@ class PeerConnection:
             future.set_exception(PeerTimeout(text))
             self._give_up(id_)
 
-    async def stream(self, method: str, value: Any) -> AsyncGenerator[Response, None]:
+    async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
         """The items of one stream; PeerUnavailable, KafkaError. Closing the generator ends the stream."""
         id_ = self._next_id
         self._next_id += 1
@@ -242,7 +242,7 @@ class PeerConnection:
             if self._streams.pop(id_, None) is not None:
                 self._post(Kind.CANCEL, id_, 0)
 
-    async def bulk(self, method: str, value: Any, timeout: float) -> Response:
+    async def bulk(self, method: str, value: Any, timeout: float) -> CallReply:
         """Make a call as a separate HTTP request.
 
         The timeout restarts with each received byte. Raises PeerUnavailable, PeerTimeout,
@@ -255,21 +255,21 @@ class PeerConnection:
         counter, authorization = self._signer.sign(path, body)
         try:
             async with (
-                self._bulk_timeout(timeout) as moved,
+                self._bulk_timeout(timeout) as on_progress,
                 self._http.post(
                     self._url.with_path(path), data=body, headers={"Authorization": authorization}
-                ) as answer,
+                ) as response,
             ):
-                data = await self._bulk_body(answer, moved)
+                data = await self._bulk_body(response, on_progress)
         except TimeoutError:
             self._check_link()
             text = f"{self._url.authority} did not answer {method!r} within {timeout} s"
             raise PeerTimeout(text) from None
         except (aiohttp.ClientError, ConnectionError) as error:
             raise PeerUnavailable(f"{self._url.authority}: {str(error) or type(error).__name__}") from error
-        proof = answer.headers.get(handshake.PROOF_HEADER, "")
+        proof = response.headers.get(handshake.PROOF_HEADER, "")
         self._signer.check_reply(counter, data[: messages.header_end(data)], proof)
-        return _response(messages.decode(data, self._limits))
+        return _reply_of(messages.decode(data, self._limits))
 
     @contextlib.asynccontextmanager
     async def _bulk_timeout(self, timeout: float) -> AsyncIterator[Callable[[], None]]:
@@ -294,25 +294,25 @@ class PeerConnection:
         if self._lost.done():
             raise PeerUnavailable(f"{self._url.authority}: the link is lost")
 
-    async def _bulk_body(self, answer: aiohttp.ClientResponse, moved: Callable[[], None]) -> bytes:
-        if answer.status == 401:
+    async def _bulk_body(self, response: aiohttp.ClientResponse, on_progress: Callable[[], None]) -> bytes:
+        if response.status == 401:
             raise PeerUnavailable(f"{self._url.authority}: the session has ended")
-        size = answer.content_length
-        if answer.status != 200 or size is None:
-            raise ProtocolError(f"status {answer.status} to a bulk call")
+        size = response.content_length
+        if response.status != 200 or size is None:
+            raise ProtocolError(f"status {response.status} to a bulk call")
         if size > self._limits.max_message:
             raise ProtocolError(f"an answer of {size} bytes exceeds the limit of {self._limits.max_message}")
-        return await bulk.read_exactly(answer.content, size, moved)
+        return await bulk.read_exactly(response.content, size, on_progress)
 
 
-def _response(message: LinkMessage) -> Response:
+def _reply_of(message: LinkMessage) -> CallReply:
     if message.name != 0:
         raise kafka_error(message.name, message.value)
-    return Response(message.value, message.payload)
+    return CallReply(message.value, message.payload)
 
 
-def _resolve(future: asyncio.Future[Response], message: LinkMessage) -> None:
+def _resolve(future: asyncio.Future[CallReply], message: LinkMessage) -> None:
     if message.name == 0:
-        future.set_result(Response(message.value, message.payload))
+        future.set_result(CallReply(message.value, message.payload))
     else:
         future.set_exception(kafka_error(message.name, message.value))

@@ -9,7 +9,7 @@ import aiohttp
 from aiohttp.connector import Connection as TcpConnection
 
 
-class CuttableConnector(aiohttp.TCPConnector):
+class AbortableConnector(aiohttp.TCPConnector):
     """aiohttp's connector, with `abort`.
 
     Closing a connection waits for buffered writes. If the peer has stopped reading, only an abort ends the

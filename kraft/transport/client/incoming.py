@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 
 from kraft.transport.errors import ProtocolError
-from kraft.transport.messages import Response
+from kraft.transport.messages import CallReply
 
 
 class IncomingStream:
@@ -17,7 +17,7 @@ class IncomingStream:
     def __init__(self, window: int, credit: Callable[[int], object]) -> None:
         self._window = window
         self._credit = credit
-        self._items: deque[tuple[Response, int]] = deque()
+        self._items: deque[tuple[CallReply, int]] = deque()
         self._held = 0
         self._taken = 0
         self._ended: Exception | bool = False
@@ -28,7 +28,7 @@ class IncomingStream:
         """Received bytes that are not consumed yet."""
         return self._held
 
-    def accept(self, item: Response, size: int) -> None:
+    def accept(self, item: CallReply, size: int) -> None:
         """Buffer an item of `size` bytes. Raises ProtocolError if the server exceeded its credit."""
         if self._held >= self._window:
             raise ProtocolError(f"a stream's item beyond the {self._window} bytes it may be ahead")
@@ -41,7 +41,7 @@ class IncomingStream:
         self._ended = True if error is None else error
         self._changed.set()
 
-    async def take(self) -> Response | None:
+    async def take(self) -> CallReply | None:
         """The next item, or None at the end. Raises the stream's error if it failed."""
         while not self._items:
             if isinstance(self._ended, Exception):

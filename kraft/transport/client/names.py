@@ -15,7 +15,7 @@ def _numeric(address: tuple[object, ...]) -> str:
     return f"{host}%{scope}" if scope and "%" not in host else host
 
 
-class PatientResolver(AbstractResolver):
+class SharedLookupResolver(AbstractResolver):
     """An aiohttp resolver that uses the shared lookups."""
 
     async def resolve(

@@ -2,7 +2,7 @@
 
 - A `KafkaError` is sent to the caller.
 - A `StorageError` is sent as KAFKA_STORAGE_ERROR.
-- Any other exception is a bug. The caller gets UNKNOWN_SERVER_ERROR, and `on_mistake` is called.
+- Any other exception is a bug. The caller gets UNKNOWN_SERVER_ERROR, and `on_bug` is called.
 
 No request stops the node, because the caller's retry would stop the next node too.
 """
@@ -29,7 +29,7 @@ StreamHandler = Callable[[Link, Any], AsyncIterator[CallResult]]
 NotifyHandler = Callable[[Link, Any], None]
 CallOutcome = CallResult | KafkaError
 
-MAX_REFUSAL = 4096
+MAX_ERROR_LENGTH = 4096
 """Character limit of a sent error message, since some errors quote the request."""
 
 METHOD_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
@@ -38,11 +38,11 @@ METHOD_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 class Handlers(msgspec.Struct, frozen=True):
     """Handlers by method, and callbacks for new links.
 
-    `on_mistake` reports each unexpected exception. The node keeps running.
+    `on_bug` reports each unexpected exception. The node keeps running.
     """
 
     limits: Limits
-    on_mistake: Callable[[BaseException], None]
+    on_bug: Callable[[BaseException], None]
     calls: dict[str, CallHandler] = msgspec.field(default_factory=dict)
     streams: dict[str, StreamHandler] = msgspec.field(default_factory=dict)
     notifications: dict[str, NotifyHandler] = msgspec.field(default_factory=dict)
@@ -102,7 +102,7 @@ class Handlers(msgspec.Struct, frozen=True):
             case StorageError():
                 return KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
             case _:
-                self.on_mistake(error)
+                self.on_bug(error)
                 return KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, type(error).__name__)
 
     def encode_reply(self, kind: int, id_: int, reply: CallResult) -> bytes:
@@ -118,12 +118,12 @@ class Handlers(msgspec.Struct, frozen=True):
         """
         if isinstance(outcome, CallResult):
             try:
-                return self._encode_answer(kind, id_, outcome, whole)
+                return self._encode_result(kind, id_, outcome, whole)
             except Exception as error:  # noqa: BLE001 - as in `begin`
                 outcome = self.refusal(error)
         return self._encode_refusal(kind, id_, outcome)
 
-    def _encode_answer(self, kind: int, id_: int, reply: CallResult, whole: int) -> bytes | Parts:
+    def _encode_result(self, kind: int, id_: int, reply: CallResult, whole: int) -> bytes | Parts:
         limits = self.limits
         if reply.payload:
             size = payload_size(reply.payload)
@@ -148,7 +148,7 @@ class Handlers(msgspec.Struct, frozen=True):
 
     def _encode_refusal(self, kind: int, id_: int, refusal: KafkaError) -> bytes:
         """Encode an error. Never fails: long text is truncated, and invalid characters are replaced."""
-        text = refusal.message[:MAX_REFUSAL].encode(errors="replace").decode()
+        text = refusal.message[:MAX_ERROR_LENGTH].encode(errors="replace").decode()
         return messages.encode(kind, id_, int(refusal.code), text, limits=self.limits)
 
 

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import Any
 
 from kraft.events import Events
+from kraft.transport.bug_log import BugLog
 from kraft.transport.handshake import PeerSession
-from kraft.transport.mistakes import MistakeLog
 
-_LOG = MistakeLog(Events("transport"))
+_LOG = BugLog(Events("transport"))
 
 
 class Link:
@@ -75,10 +75,10 @@ class Link:
         self._owned.add(work)
         work.add_done_callback(self._owned.discard)
 
-    async def ended(self, on_mistake: Callable[[BaseException], None] = _LOG) -> None:
+    async def ended(self, on_bug: Callable[[BaseException], None] = _LOG) -> None:
         """Run the close callbacks, then cancel and await the link's tasks. For the server only.
 
-        A failing callback is reported to `on_mistake`. The remaining callbacks still run.
+        A failing callback is reported to `on_bug`. The remaining callbacks still run.
         """
         self._closed = True
         callbacks, self._callbacks = self._callbacks, []
@@ -86,7 +86,7 @@ class Link:
             try:
                 callback()
             except Exception as error:  # noqa: BLE001 - the callbacks do not know of each other
-                on_mistake(error)
+                on_bug(error)
         owned = list(self._owned)
         for work in owned:
             work.cancel()

@@ -19,15 +19,15 @@ from kraft.events import Events
 from kraft.process import open_files
 from kraft.transport import bulk, handshake
 from kraft.transport.binding import bind_host, start_listening
+from kraft.transport.bug_log import BugLog
 from kraft.transport.errors import AuthenticationError, ProtocolError
-from kraft.transport.handshake import Gatekeeper, Identity
+from kraft.transport.handshake import Identity, ServerHandshake
+from kraft.transport.keepalive import Keepalive
 from kraft.transport.limits import DEFAULT_LIMITS, Limits
 from kraft.transport.messages import CallResult, decode_value
-from kraft.transport.mistakes import MistakeLog
 from kraft.transport.outbox import SendQueue
 from kraft.transport.parts import ShortFileError
-from kraft.transport.pulse import Pulse
-from kraft.transport.server.conversation import Conversation
+from kraft.transport.server.dispatcher import LinkDispatcher
 from kraft.transport.server.handlers import CallOutcome, Handlers
 from kraft.transport.server.link import Link
 from logstore.disk.storage import StorageError
@@ -36,7 +36,7 @@ _BACKLOG = 128
 _MAX_URL_BYTES = 64 * 1024
 """Fits the console's cursor for a topic with thousands of partitions."""
 
-Answering = Callable[[web.Request], Awaitable[web.StreamResponse]]
+_HttpHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class AuthenticationFailures:
@@ -61,7 +61,7 @@ class AuthenticationFailures:
 class NodeServer:
     """Serves other nodes. Register `handlers`, add any further routes to `app`, then call `start`.
 
-    `on_mistake` receives unexpected exceptions from handlers, routes and link callbacks. By default they are
+    `on_bug` receives unexpected exceptions from handlers, routes and link callbacks. By default they are
     logged. The request fails or the link closes, and the node keeps running. A peer may have several links,
     since it can reconnect before the old link's loss is noticed.
     """
@@ -73,13 +73,13 @@ class NodeServer:
         secret: bytes,
         *,
         limits: Limits = DEFAULT_LIMITS,
-        on_mistake: Callable[[BaseException], None] | None = None,
+        on_bug: Callable[[BaseException], None] | None = None,
         ssl_context: ssl.SSLContext | None = None,
         incarnation: str = "",
     ) -> None:
         self._limits = limits
         self._clock = SystemClock()
-        self._gatekeeper = Gatekeeper(Identity(node_id, cluster_id, "", incarnation), secret, limits)
+        self._handshake = ServerHandshake(Identity(node_id, cluster_id, "", incarnation), secret, limits)
         self._ssl_context = ssl_context
         self._links: dict[bytes, Link] = {}
         self._silent: set[asyncio.BaseProtocol] = set()
@@ -87,7 +87,7 @@ class NodeServer:
         self._runner: web.AppRunner | None = None
         self._servers: list[asyncio.Server] = []
         self._events = Events("transport", node=node_id)
-        self.handlers = Handlers(limits, on_mistake or MistakeLog(self._events))
+        self.handlers = Handlers(limits, on_bug or BugLog(self._events))
         self.failures = AuthenticationFailures(self._events)
         self.app = web.Application(client_max_size=limits.max_frame, middlewares=[self._middleware()])
         self.app.router.add_post(handshake.HELLO_PATH, self._hello)
@@ -166,7 +166,7 @@ class NodeServer:
 
     def _middleware(self) -> Middleware:
         @web.middleware
-        async def turn_away(request: web.Request, handler: Answering) -> web.StreamResponse:
+        async def reject_invalid(request: web.Request, handler: _HttpHandler) -> web.StreamResponse:
             """Answer an invalid request with an HTTP error status, and close its connection."""
             self._silent.discard(request.protocol)
             try:
@@ -183,12 +183,12 @@ class NodeServer:
             except web.HTTPException:
                 raise
             except Exception as error:  # noqa: BLE001 - the root of every request
-                self.handlers.on_mistake(error)
+                self.handlers.on_bug(error)
                 response = web.Response(status=500, text="the request failed")
             response.force_close()
             return response
 
-        return turn_away
+        return reject_invalid
 
     async def _body(self, request: web.Request, limit: int) -> bytes:
         """Read the body. Raises ProtocolError unless its length is declared and it arrives in time."""
@@ -203,17 +203,17 @@ class NodeServer:
 
     async def _hello(self, request: web.Request) -> web.Response:
         body = await self._body(request, self._limits.handshake_bytes)
-        answer, mismatch = self._gatekeeper.hello(body, self._clock.monotonic())
+        challenge, mismatch = self._handshake.hello(body, self._clock.monotonic())
         if mismatch is not None:
             self.failures.add(mismatch, request.remote)
-        return web.Response(body=answer)
+        return web.Response(body=challenge)
 
     async def _proof(self, request: web.Request) -> web.Response:
         body = await self._body(request, self._limits.handshake_bytes)
-        return web.Response(body=self._gatekeeper.prove(body, self._clock.monotonic()))
+        return web.Response(body=self._handshake.prove(body, self._clock.monotonic()))
 
     async def _link(self, request: web.Request) -> web.StreamResponse:
-        session = self._gatekeeper.open(request.headers.get("Authorization", ""), self._clock.monotonic())
+        session = self._handshake.open(request.headers.get("Authorization", ""), self._clock.monotonic())
         self._authenticated.add(request.protocol)
         socket: web.WebSocketResponse = web.WebSocketResponse(
             compress=False,
@@ -229,7 +229,7 @@ class NodeServer:
         link = Link(session, abort)
         outbox = SendQueue(socket.send_bytes, self._limits.outgoing_bytes, abort)
         self._links[session.id] = link
-        pulse = Pulse(
+        keepalive = Keepalive(
             lambda: None if request.transport is None else request.transport.get_extra_info("socket"),
             socket,
             abort,
@@ -238,20 +238,20 @@ class NodeServer:
         try:
             for tell in self.handlers.link_opened:
                 tell(link)
-            await self._converse(socket, Conversation(link, self.handlers, outbox))
+            await self._serve_link(socket, LinkDispatcher(link, self.handlers, outbox))
         except ProtocolError as error:
             self.failures.add(error, request.remote)
         except Exception as error:  # noqa: BLE001 - the root of everything that comes over one link
-            self.handlers.on_mistake(error)
+            self.handlers.on_bug(error)
         finally:
-            pulse.stop()
+            keepalive.stop()
             del self._links[session.id]
             outbox.close()
             abort()  # a plain close would hang on a peer that does not read
-            await link.ended(self.handlers.on_mistake)
+            await link.ended(self.handlers.on_bug)
         return socket
 
-    async def _converse(self, socket: web.WebSocketResponse, conversation: Conversation) -> None:
+    async def _serve_link(self, socket: web.WebSocketResponse, dispatcher: LinkDispatcher) -> None:
         while True:
             try:
                 message = await socket.receive()
@@ -259,7 +259,7 @@ class NodeServer:
                 return  # aiohttp was answering a ping while the link closed
             if message.type is not WSMsgType.BINARY:
                 return
-            conversation.received(message.data)
+            dispatcher.received(message.data)
 
     async def _bulk(self, request: web.Request) -> web.StreamResponse:
         session_id, counter, proof = handshake.parse_authorization(request.headers.get("Authorization", ""))
@@ -278,7 +278,7 @@ class NodeServer:
         response = web.StreamResponse(
             headers={"Content-Length": str(size), handshake.PROOF_HEADER: signature}
         )
-        sending = self._cut_with(link, request)
+        sending = self._abort_with_link(link, request)
         try:
             await response.prepare(request)
             await response.write(header)
@@ -294,7 +294,7 @@ class NodeServer:
         return response
 
     @staticmethod
-    def _cut_with(link: Link, request: web.Request) -> asyncio.Future[None]:
+    def _abort_with_link(link: Link, request: web.Request) -> asyncio.Future[None]:
         """Abort a bulk call's connection when its link closes, since the peer may have stopped reading.
 
         Cancel the future once the response is sent.

@@ -19,7 +19,7 @@ from kraft.broker.handlers.records.batch_appender import (
 )
 from kraft.broker.handlers.records.refused_batches import RefusedBatches
 from tests.counted_calls import calls_of
-from tests.produce_requests import CLOCK, Answer, OwnHandler, led_partition
+from tests.produce_requests import CLOCK, OwnHandler, RecordingConnection, led_partition
 
 NOW_MS = CLOCK.wall_ms()
 DAY_MS = 86_400_000
@@ -33,7 +33,7 @@ class OneConnection:
         partition = led_partition("t", isr=(1,), **config)
         self.log = partition.log
         self.handler = OwnHandler(partition)
-        self.connection = Answer()
+        self.connection = RecordingConnection()
 
     async def produce(self, batch: bytes) -> ProduceResult:
         (result,) = await self.handler.send(("t", batch), connection=self.connection).results()
@@ -72,7 +72,7 @@ def indexes(result: ProduceResult) -> list[int]:
 async def test_the_first_batches_of_each_connection_and_codec_are_decoded(kind: Compression) -> None:
     client = OneConnection()
     await client.gain_trust(kind)
-    client.connection = Answer()
+    client.connection = RecordingConnection()
     await client.gain_trust(Compression((kind + 1) % len(Compression)))
     result = await client.produce(unreadable(kind))
     assert (result.error_code, indexes(result)) == (ErrorCode.INVALID_RECORD, [0])
@@ -200,7 +200,7 @@ async def test_a_producer_does_not_wait_for_the_long_checks_of_others(policy: st
     client = OneConnection(cleanup_policy=policy)
     client.handler.clock.monotonic = lambda: 0.0
     long = build_batch([(NOW_MS, b"", b"")] * count, compression=Compression.LZ4)
-    others = [client.handler.send(("t", long), connection=Answer()) for _ in range(2)]
+    others = [client.handler.send(("t", long), connection=RecordingConnection()) for _ in range(2)]
     own = await client.produce(build_batch([(NOW_MS, b"key", bytes(20_000))]))
     offsets = [(await answer.results())[0].base_offset for answer in others]
     assert 0 <= own.base_offset < offsets[0]

@@ -23,7 +23,7 @@ async def test_a_registration_is_sent_again_after_a_controllers_mistake() -> Non
             raise ZeroDivisionError
         return CallResult(to_wire(RegisterBrokerReply(5)))
 
-    server = NodeServer(2, "cluster", b"secret", on_mistake=mistakes.append)
+    server = NodeServer(2, "cluster", b"secret", on_bug=mistakes.append)
     server.handlers.handle(COMMAND_PREFIX + "RegisterBroker", register)
     up = asyncio.Event()
     address = ("127.0.0.1", await server.start("127.0.0.1", 0))

@@ -64,7 +64,7 @@ class Cluster:
                 pass
 
     async def start(self) -> None:
-        self._server = NodeServer(2, CLUSTER, SECRET, on_mistake=pytest.fail)
+        self._server = NodeServer(2, CLUSTER, SECRET, on_bug=pytest.fail)
         self._server.handlers.handle(PING, lambda _link, _value: CallResult(None))
         self._port = await self._server.start("127.0.0.1", self._port)
         node = PeerEndpoint("127.0.0.1", self._port)

@@ -27,9 +27,9 @@ from tests.rotten_logs import (
     batches_of,
     clean_all,
     filled,
-    look_at_all,
     repair,
     rot,
+    verify_all,
 )
 
 
@@ -55,7 +55,7 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
     if any(start + 12 <= bit // 8 < start + 16 for start in starts):
         # A corrupt leader epoch is corrected from the neighbouring batches.
         assert batches_of(log) == wanted
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         assert not log.integrity.damaged
         return
     if data.draw(st.booleans(), label="read first"):
@@ -63,10 +63,10 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
             assert batches_of(log) == wanted, "rot was read"
         assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
     else:
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
     assert len(log.integrity.damaged) == 1
     repair(log, healthy.log, do_all)
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     assert not log.integrity.damaged
     assert not log.integrity.unverified
     assert batches_of(log) == wanted
@@ -80,7 +80,7 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
 def test_what_is_not_committed_is_not_the_same_everywhere(do_all: DoAll) -> None:
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[1], 70)
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     (base_offset,) = rotten.log.integrity.damaged
     with pytest.raises(RepairAborted):
         repair(rotten.log, healthy.log, do_all, high_watermark=base_offset + 1)
@@ -93,7 +93,7 @@ def test_the_segment_that_is_written_to_is_closed_first(do_all: DoAll) -> None:
     rotten, healthy = filled(config, config)
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     append(log, COUNT, 3)
     with pytest.raises(RepairAborted):
         repair(log, healthy.log, do_all, high_watermark=healthy.log.end_offset)
@@ -108,7 +108,7 @@ def test_a_source_that_is_damaged_as_well_mends_nothing(do_all: DoAll) -> None:
     rotten, other = filled(SMALL, SMALL)
     for replica in (rotten, other):
         rot(replica, replica.segments()[0], 70)
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     with pytest.raises(KafkaError, match="damaged"):
         repair(rotten.log, other.log, do_all)
     with repairing(rotten.log.integrity, rotten.log.end_offset, 1000) as work:
@@ -125,7 +125,7 @@ def test_a_log_that_is_cut_meanwhile_is_let_alone(do_all: DoAll, cut: str) -> No
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     with repairing(log.integrity, log.end_offset, 1000) as work:
         do_all(work.copy())
         if cut == "truncate":
@@ -147,7 +147,7 @@ def test_a_compacted_log_takes_all_that_lies_before_from_the_same_source(do_all:
     assert len(batches_of(healthy.log)) < len(batches_of(rotten.log))
     rot(rotten, rotten.segments()[2], 70)
     log = rotten.log
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     (base_offset,) = log.integrity.damaged
     replaced = log.integrity.damaged[base_offset]
     repair(log, healthy.log, do_all)
@@ -164,7 +164,7 @@ def test_everything_can_be_looked_at_anew(do_all: DoAll) -> None:
     assert not replica.log.integrity.unverified, "this process has verified what it wrote"
     replica.storage.flip_bit(replica.segments()[0], 8 * 70)
     replica.log.integrity.mark_all_unverified()
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     assert list(replica.log.integrity.damaged) == [0]
 
 
@@ -186,7 +186,7 @@ def test_who_reads_over_a_gap_does_not_disturb_who_looks(do_all: DoAll) -> None:
             step()
         for offset in range(log.end_offset):
             assert log.read(offset, 400, up_to=log.end_offset).size
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     assert not log.integrity.damaged
     assert not log.integrity.unverified
 
@@ -217,7 +217,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAl
     replica.reopen()
     log = replica.log
     if seen:
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         log.integrity.damaged.clear()
     else:
         del log.integrity.unverified[log.read(second, 400, up_to=log.end_offset).file]
@@ -241,7 +241,7 @@ def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, ta
     for later in range(2):
         log.delete_expired_files(NOW_MS + later * log.config.file_delete_delay_ms)
     do_all(steps)
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     assert not log.integrity.damaged
     assert not log.integrity.unverified
 
@@ -278,7 +278,7 @@ def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> No
     for _ in range(COUNT):
         log.append_as_leader(build_batch([(NOW_MS, None, b"y" * 7)] * 3), 3, NOW_MS)
     do_all(steps)
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     assert not log.integrity.damaged
     assert not log.integrity.unverified
 
@@ -294,7 +294,7 @@ def test_what_was_aborted_is_known_where_it_was_compacted_away(do_all: DoAll, nu
     rot(rotten, rotten.segments()[number], 70)
     log = rotten.log
     log.compaction.cleaned_to = cleaned_to
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     assert log.integrity.damaged
     repair(log, healthy.log, do_all)
     assert log.aborted_transactions(0, log.end_offset) == wanted
@@ -313,7 +313,7 @@ def test_a_compacted_log_keeps_nothing_ahead_of_the_damage(do_all: DoAll) -> Non
     clean_all(healthy, do_all)
     assert not any(b"gone" in data for data in batches_of(healthy.log))
     rot(rotten, rotten.segments()[0], 200)
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     repair(rotten.log, healthy.log, do_all)
     assert not any(b"gone" in data for data in batches_of(rotten.log))
 
@@ -322,7 +322,7 @@ def test_between_a_segment_that_was_mended_and_the_next_is_no_gap(do_all: DoAll)
     """Recovery would treat a gap as unwritten data and drop everything after it."""
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     with repairing(rotten.log.integrity, rotten.log.end_offset, 1000) as work:
         do_all(work.copy())
         do_all(work.add(b"", work.up_to))
@@ -339,7 +339,7 @@ def test_a_batch_of_another_leader_is_not_taken(do_all: DoAll) -> None:
     for number in range(COUNT):
         append(other.log, number, 5)
     rot(rotten, rotten.segments()[0], 70)
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     with pytest.raises(KafkaError, match="no valid batch"):
         repair(rotten.log, other.log, do_all)
 
@@ -351,7 +351,7 @@ def test_what_is_too_much_for_one_segment_is_let_alone(do_all: DoAll) -> None:
         stamp(data, 0, number // 6 * 2**30 + number, 0)
         replica.log.append_as_follower(data)
     rot(replica, replica.segments()[-2], 70)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     assert replica.log.integrity.damaged
     with pytest.raises(RepairAborted, match="too much"):
         repair(replica.log, replica.log, do_all)

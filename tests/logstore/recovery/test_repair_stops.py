@@ -21,9 +21,9 @@ from tests.rotten_logs import (
     batches_of,
     clean_all,
     filled,
-    look_at_all,
     repair,
     rot,
+    verify_all,
 )
 
 
@@ -54,7 +54,7 @@ def prepared(
     cleaned_to = rotten.log.compaction.cleaned_to
     rot(rotten, rotten.segments()[1], 70)
     rotten.log.compaction.cleaned_to = cleaned_to
-    look_at_all(rotten.log, do_all)
+    verify_all(rotten.log, do_all)
     assert rotten.log.integrity.damaged
     return storage, rotten, healthy
 
@@ -88,7 +88,7 @@ def test_a_stop_at_any_operation_loses_nothing(
         assert (log.recovered, log.end_offset) == (None, end)
         names = storage.list(DIRECTORY)
         assert not [name for name in names if name.endswith((".cleaned", ".swap", ".deleted"))]
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         if log.integrity.damaged:
             log.compaction.cleaned_to = cleaned_to
             repair(log, healthy.log, do_all)

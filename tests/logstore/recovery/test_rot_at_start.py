@@ -16,8 +16,8 @@ from tests.rotten_logs import (
     Replica,
     batches_of,
     filled,
-    look_at_all,
     repair,
+    verify_all,
 )
 
 HEADER = 61
@@ -47,10 +47,10 @@ def test_a_flipped_bit_in_any_byte_of_a_header_is_mended(
         replica.log = log = replica.open(clean=clean, recovery_point=end)
         assert (log.start_offset, log.end_offset, log.recovered) == (0, end, None), byte
         assert log.apply_retention(NOW_MS, end) == 0
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         while log.integrity.damaged:
             repair(log, healthy.log, do_all)
-            look_at_all(log, do_all)
+            verify_all(log, do_all)
         assert batches_of(log) == wanted, byte
         assert {each.producer_id: each.last_sequence for each in log.producers} == producers, byte
 
@@ -111,7 +111,7 @@ def test_epochs_that_changed_beside_the_log_are_found_out_from_its_batches(
         replica.storage.write_text_atomically(path, "\n".join(["0", "3", *entries, ""]))
         replica.log = log = replica.open(clean=clean, recovery_point=end)
         assert (log.end_offset, log.recovered) == (end, None), wrong
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         assert not log.integrity.damaged, wrong
         assert batches_of(log) == wanted, wrong
         assert epochs_of(log) == EPOCHS, wrong
@@ -132,7 +132,7 @@ def test_one_changed_epoch_in_a_batch_does_not_mislead_a_log_without_checkpoint(
         replica.storage.remove(f"{DIRECTORY}/leader-epoch-checkpoint")
         replica.storage.flip_bit(path, 8 * (batch_at(replica, path, "middle") + 14))
         replica.log = log = replica.open(clean=clean, recovery_point=end)
-        look_at_all(log, do_all)
+        verify_all(log, do_all)
         assert [epoch for epoch, _ in epochs_of(log)] == [0, 1, 2]
         for (_, found), (_, right) in zip(epochs_of(log), EPOCHS, strict=True):
             assert right - 1 <= found <= right, "the changed batch may count with its neighbour"

@@ -15,7 +15,7 @@ from logstore.disk.memory import MemoryStorage
 from logstore.log import Origin
 from logstore.steps import LogSteps, guarded, run
 from tests.counted_calls import calls_of
-from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, clean_all, look_at_all, repair, rot
+from tests.rotten_logs import DIRECTORY, NOW_MS, PRODUCER, DoAll, Replica, clean_all, repair, rot, verify_all
 
 MAGIC_BIT = 8 * 16
 MARKERS = {"C": ControlType.COMMIT, "A": ControlType.ABORT}
@@ -57,7 +57,7 @@ def test_transactions_are_as_before_after_a_repair(do_all: DoAll, history: str, 
     replica.log = replica.open(recovery_point=2)
     if restarts_first:
         restart(replica)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, healthy, do_all)
     for _ in range(2):
         assert replica.log.aborted_transactions(0, end) == healthy.aborted_transactions(0, end)
@@ -85,7 +85,7 @@ def test_a_corrupt_batch_that_producer_state_is_read_from_does_not_stop_the_star
         for offset in range(5):
             replica.storage.remove(f"{DIRECTORY}/{offset:020d}.snapshot")
     log = replica.open(recovery_point=4)
-    look_at_all(log, do_all)
+    verify_all(log, do_all)
     repair(log, healthy, do_all)
     assert (log.end_offset, log.last_stable_offset(4)) == (4, 4)
 
@@ -96,7 +96,7 @@ def with_rotten_second_segment(do_all: DoAll, tail: str) -> Replica:
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[1], MAGIC_BIT)
     replica.log = replica.open(recovery_point=2)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     assert replica.log.integrity.damaged
     assert replica.log.producers.incomplete
     replica.log.config = LogConfig()
@@ -141,7 +141,7 @@ def test_a_restart_during_the_rebuild_leaves_the_repair_to_be_repeated(
     with contextlib.suppress(IndexError):
         repair(replica.log, healthy, lambda steps: run(guarded(steps, left.pop)))
     restart(replica)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     if replica.log.integrity.damaged:
         repair(replica.log, healthy, run)
     assert replica.log.last_stable_offset(303) == 2
@@ -157,7 +157,7 @@ def test_a_repair_that_skips_deleted_records_opens_no_transaction(
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[-1], 8 * (position + 30))
     replica.log = replica.open(recovery_point=end, log_start=end - 2, clean=clean)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(end) == end
     assert replica.open(recovery_point=end, log_start=end - 2).last_stable_offset(end) == end
@@ -170,7 +170,7 @@ def test_the_rebuild_trusts_no_later_corrupt_batch(do_all: DoAll, byte: int) -> 
     append(replica, "Ap")
     rot(replica, replica.segments()[3], byte)
     for _ in range(2):
-        look_at_all(replica.log, do_all)
+        verify_all(replica.log, do_all)
         repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(5) == 5
     assert replica.log.integrity.aborted(0, 5) == healthy.integrity.aborted(0, 5)
@@ -198,7 +198,7 @@ def test_a_repair_from_a_replica_without_the_marker_opens_no_transaction(do_all:
     replica.close_cleanly()
     replica.storage.flip_bit(replica.segments()[2], MAGIC_BIT)
     replica.log = replica.open(recovery_point=4)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(5) == 5
     assert replica.open(recovery_point=4).last_stable_offset(5) == 5
@@ -210,7 +210,7 @@ def test_a_truncation_trusts_no_corrupt_batch_of_a_transaction(do_all: DoAll, of
     producer_id_at = replica.log.read(offset, 1, up_to=5).position + 50
     rot(replica, replica.segments()[0], producer_id_at)
     replica.log.truncate_to(4)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, healthy, do_all)
     assert replica.log.last_stable_offset(4) == 4
 
@@ -241,7 +241,7 @@ def test_only_records_of_unknown_outcome_are_refused_until_the_repair(do_all: Do
     for _ in range(2):
         assert refused(replica) == [2, 4]
         restart(replica)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, written(history).log, do_all)
     for _ in range(2):
         assert refused(replica) == []
@@ -252,7 +252,7 @@ def test_records_stay_refused_while_a_second_corrupt_segment_blocks_the_rebuild(
     replica = recovered("tCtpAp", 1)
     rot(replica, replica.segments()[3], 30)
     for left in ([0, 2, 3], []):
-        look_at_all(replica.log, do_all)
+        verify_all(replica.log, do_all)
         repair(replica.log, written("tCtpAp").log, do_all)
         restart(replica)
         assert refused(replica) == left
@@ -300,7 +300,7 @@ def test_a_repair_is_due_when_a_truncation_meets_a_corrupt_batch(do_all: DoAll) 
     replica = written("tCpp", 1000)
     replica.storage.flip_bit(replica.segments()[0], 8 * 50)
     replica.log.truncate_to(3)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     assert replica.log.integrity.damaged
 
 
@@ -313,7 +313,7 @@ def test_an_empty_mark_refuses_all_earlier_transactions_until_the_repair(do_all:
     for _ in range(2):
         assert refused(replica) == [0, 2, 4]
         restart(replica)
-    look_at_all(replica.log, do_all)
+    verify_all(replica.log, do_all)
     repair(replica.log, written("tCtpCtAp").log, do_all)
     restart(replica)
     assert refused(replica) == []
@@ -347,7 +347,7 @@ def test_snapshots_of_a_repair_survive_a_power_cut(
         replica.log = replica.open(recovery_point=history.index("C") + 1)
         restart(replica)
         replica.log.advance_start(log_start)
-        look_at_all(replica.log, do_all)
+        verify_all(replica.log, do_all)
         repair(replica.log, healthy, do_all)
         replica.storage.crash()
         assert replica.open(recovery_point=4, log_start=log_start).last_stable_offset(4) == 4

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kraft.transport import CallResult, Limits, PeerOptions
-from kraft.transport.pulse import Pulse
+from kraft.transport.keepalive import Keepalive
 
 PIECE = 16 * 1024
 PAUSE = 0.01
@@ -60,7 +60,7 @@ async def slow_wire(port: int) -> AsyncIterator[int]:
 
 
 @pytest.mark.parametrize("style", ["parts", "whole", "bulk"])
-async def test_a_link_lives_while_the_bytes_of_a_large_answer_move(loopback: Any, style: str) -> None:
+async def test_a_link_lives_while_the_bytes_of_a_large_reply_move(loopback: Any, style: str) -> None:
     whole = PAYLOAD * 2 if style == "whole" else PIECE
     limits = Limits(dead_after=DEAD_AFTER, whole=whole, part=PIECE)
     server, down = loopback.server(limits=limits), asyncio.Event()
@@ -70,22 +70,22 @@ async def test_a_link_lives_while_the_bytes_of_a_large_answer_move(loopback: Any
         peer = await loopback.connect(
             port, PeerOptions(limits=limits, incarnation="0c" * 16), on_down=down.set
         )
-        answer = await peer.call("large", None, timeout=loopback.patience, bulk=style == "bulk")
-        assert len(answer.payload) == PAYLOAD
-        assert (await peer.call("echo", 1, timeout=loopback.patience)).value == 1
+        reply = await peer.call("large", None, timeout=loopback.timeout, bulk=style == "bulk")
+        assert len(reply.payload) == PAYLOAD
+        assert (await peer.call("echo", 1, timeout=loopback.timeout)).value == 1
         assert not down.is_set()
         await peer.close()
 
 
 @pytest.mark.parametrize("bulk", [False, True])
-async def test_an_answer_may_take_longer_than_the_timeout_while_it_moves(loopback: Any, bulk: bool) -> None:
+async def test_a_reply_may_take_longer_than_the_timeout_while_it_moves(loopback: Any, bulk: bool) -> None:
     limits = Limits(whole=PIECE, part=PIECE)
     server = loopback.server(limits=limits)
     server.handlers.handle("large", lambda link, value: CallResult(None, [bytes(PAYLOAD)]))
     async with slow_wire(await server.start("127.0.0.1", 0)) as port:
         peer = await loopback.connect(port, PeerOptions(limits=limits, incarnation="0c" * 16))
-        answer = await peer.call("large", None, timeout=DEAD_AFTER, bulk=bulk)
-        assert len(answer.payload) == PAYLOAD
+        reply = await peer.call("large", None, timeout=DEAD_AFTER, bulk=bulk)
+        assert len(reply.payload) == PAYLOAD
         await peer.close()
 
 
@@ -122,10 +122,10 @@ class SilentSocket:
 
 
 @pytest.mark.parametrize(("sent", "received", "frame"), [(10, 10, "pong"), (10, 25, "ping"), (0, 25, "ping")])
-async def test_only_a_silent_peer_is_asked_for_an_answer(sent: int, received: int, frame: str) -> None:
+async def test_only_a_silent_peer_is_pinged(sent: int, received: int, frame: str) -> None:
     link = SilentSocket(sent, received)
-    pulse = Pulse(lambda: link, link, lambda: link.frames.put_nowait("dead"), dead_after=0.04)
+    keepalive = Keepalive(lambda: link, link, lambda: link.frames.put_nowait("dead"), dead_after=0.04)
     try:
         assert await asyncio.wait_for(link.frames.get(), 30) == frame
     finally:
-        pulse.stop()
+        keepalive.stop()

@@ -11,7 +11,7 @@ from kraft.transport import messages
 from kraft.transport.errors import ProtocolError
 from kraft.transport.messages import CallResult, Kind, LinkMessage
 from kraft.transport.outbox import SendQueue
-from kraft.transport.parts import Assembly, Parts, PartsSender
+from kraft.transport.parts import Parts, PartsSender, Reassembly
 from kraft.transport.server.handlers import CallOutcome, Handlers, StreamHandler, unknown_method
 from kraft.transport.server.link import Link
 
@@ -51,7 +51,7 @@ class Window:
             self._room.set()
 
 
-class Conversation:
+class LinkDispatcher:
     """Serves one peer's requests on its link.
 
     No method waits. Synchronous handlers are answered inside `received`, without a task. Longer calls and
@@ -65,7 +65,7 @@ class Conversation:
         self._running: dict[int, asyncio.Future[Any]] = {}
         self._windows: dict[int, Window] = {}
         self._whole = handlers.limits.whole_for(link.peer_incarnation)
-        self._assembly = Assembly(handlers.limits)
+        self._reassembly = Reassembly(handlers.limits)
         self._parts = PartsSender(outbox, self._incomplete)
         link.on_close(self._parts.close)
 
@@ -87,7 +87,7 @@ class Conversation:
                     window.credited(message.name)
             case Kind.CANCEL:
                 self._windows.pop(message.id, None)
-                self._assembly.forget(message.id)
+                self._reassembly.forget(message.id)
                 self._parts.forget(message.id)
                 work = self._running.pop(message.id, None)
                 if work is not None:
@@ -96,7 +96,7 @@ class Conversation:
                 raise ProtocolError(f"a client sends no message of kind {message.kind}")
 
     def _part(self, part: LinkMessage) -> None:
-        data = self._assembly.take(part)
+        data = self._reassembly.take(part)
         if data is not None:
             message = messages.decode(data, self._handlers.limits)
             if message.kind != Kind.CALL:
@@ -108,7 +108,7 @@ class Conversation:
         _EVENTS.warning("link.cut", peer=self._link.peer_id, reason=f"{type(error).__name__}: {error}")
         self._link.close()
 
-    def _answer(self, kind: int, id_: int, outcome: CallOutcome) -> None:
+    def _send_reply(self, kind: int, id_: int, outcome: CallOutcome) -> None:
         message = self._handlers.render(kind, id_, outcome, self._whole)
         if isinstance(message, Parts):
             self._parts.post(message)
@@ -125,7 +125,7 @@ class Conversation:
         self._admit(message.id)
         outcome = self._handlers.begin(self._link, message.name, message.value)
         if not isinstance(outcome, asyncio.Future):
-            self._answer(Kind.REPLY, message.id, outcome)
+            self._send_reply(Kind.REPLY, message.id, outcome)
             return
         self._running[message.id] = outcome
         self._link.own(outcome)
@@ -139,7 +139,7 @@ class Conversation:
             return
         del self._running[id_]
         self._windows.pop(id_, None)
-        self._answer(kind, id_, self._handlers.settled(work))
+        self._send_reply(kind, id_, self._handlers.settled(work))
 
     def _notify(self, message: LinkMessage) -> None:
         handler = self._handlers.notifications.get(message.name)
@@ -154,7 +154,7 @@ class Conversation:
         self._admit(message.id)
         handler = self._handlers.streams.get(message.name)
         if handler is None:
-            self._answer(Kind.END, message.id, unknown_method(message.name))
+            self._send_reply(Kind.END, message.id, unknown_method(message.name))
             return
         window = Window(self._handlers.limits.stream_window)
         task = asyncio.get_running_loop().create_task(self._push(message, handler, window))

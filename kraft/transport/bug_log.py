@@ -7,7 +7,7 @@ from collections import Counter
 from kraft.events import Events
 
 
-class MistakeLog:
+class BugLog:
     """Logs unexpected exceptions with their tracebacks, backing off on repeats.
 
     A rejected peer retries up to fifty times a second. So an exception is logged at its 1st, 2nd, 4th, 8th …
@@ -22,10 +22,10 @@ class MistakeLog:
 
     def __call__(self, error: BaseException) -> None:
         """Log `error`, unless this repeat is suppressed."""
-        place = error.__traceback__
-        while place is not None and place.tb_next is not None:
-            place = place.tb_next
-        where = "" if place is None else f"{place.tb_frame.f_code.co_qualname}:{place.tb_lineno}"
+        innermost = error.__traceback__
+        while innermost is not None and innermost.tb_next is not None:
+            innermost = innermost.tb_next
+        where = "" if innermost is None else f"{innermost.tb_frame.f_code.co_qualname}:{innermost.tb_lineno}"
         known = f"{type(error).__name__} {where}"
         if known not in self._counts and len(self._counts) >= self.REMEMBERED:
             known = ""

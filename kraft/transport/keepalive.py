@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, Protocol
 
 import aiohttp
 
-LOOKS: Final = 4
+CHECKS: Final = 4
 """Checks of a link per `dead_after` period."""
 
 _TCP_INFO: Final = Struct("<44xI4xI")
@@ -56,7 +56,7 @@ def silence_of(link: Socket) -> Silence:
     return Silence(sent / 1000, received / 1000)
 
 
-class Pulse:
+class Keepalive:
     """Checks a link periodically. Calls `dead` once, after `dead_after` seconds of silence.
 
     `find` returns the link's socket, or None if it is closed.
@@ -73,10 +73,10 @@ class Pulse:
         self._frames = frames
         self._dead = dead
         self._dead_after = dead_after
-        self._interval = dead_after / LOOKS
+        self._interval = dead_after / CHECKS
         self._loop = asyncio.get_running_loop()
         self._sending: asyncio.Task[None] | None = None
-        self._look_within(self._interval)
+        self._check_within(self._interval)
 
     def stop(self) -> None:
         """Stop checking."""
@@ -84,13 +84,13 @@ class Pulse:
         if self._sending is not None:
             self._sending.cancel()
 
-    def _look_within(self, seconds: float) -> None:
+    def _check_within(self, seconds: float) -> None:
         now = self._loop.time()
         delay = min(seconds, self._interval - now % self._interval)
         self._due = now + delay
-        self._timer = self._loop.call_later(delay, self._look)
+        self._timer = self._loop.call_later(delay, self._check)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         found = self._find()
         if found is None:
             return
@@ -108,7 +108,7 @@ class Pulse:
             send = self._frames.ping if is_silent else self._frames.pong
             self._sending = self._loop.create_task(self._send(send))
         left = self._dead_after - silence.received
-        self._look_within(left if left > 0 else self._interval)
+        self._check_within(left if left > 0 else self._interval)
 
     async def _send(self, send: Callable[[], Awaitable[None]]) -> None:
         try:
