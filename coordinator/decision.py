@@ -119,7 +119,7 @@ class Shard(Protocol):
         """Handle expired deadlines in steps. Each step yields a decision or None.
 
         A decision is replayed before the next step. The caller may stop after any step; the rest stays due. A
-        reply must not be a Ticket. A reply other than None goes to the runtime's `Following` after its
+        reply must not be a Ticket. A reply other than None goes to the runtime's `ShardObserver` after its
         commit.
         """
 

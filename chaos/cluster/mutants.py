@@ -159,7 +159,7 @@ def _add_whoever_has_caught_up(self: LeaderRole, broker: int, high_watermark: in
 
 def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: LocalReplica) -> None:
     loading = _Loading(partition, partition.leader_epoch)
-    self._places[index] = loading
+    self._states[index] = loading
     self._activate(loading, self._make_shard(index, loading.epoch))
 
 
@@ -283,7 +283,7 @@ MUTANTS: Mapping[str, Mutant] = {
         "a transaction begins in a partition that its coordinator does not know of (KIP-890)",
         (
             (ProducerStates, "_check_verified", _note_nothing),
-            (TransactionVerification, "questions", _ask_nothing),
+            (TransactionVerification, "begin_all", _ask_nothing),
         ),
         scenarios.PAUSED_CLIENTS,
     ),

@@ -52,12 +52,12 @@ MUTANTS: Mapping[str, Mutant] = {
     ),
     "producer-ids-twice": Mutant(
         "controllers from an older copy give out producer ids that logs know",
-        ((brokers, "catch_up", _ask_for_nothing), (ProducerIds, "go_on_above", _go_on_anywhere)),
+        ((brokers, "catch_up", _ask_for_nothing), (ProducerIds, "allocate_above", _go_on_anywhere)),
         Scenario(operation=OLD_CONTROLLERS),
     ),
     "strays-stay-aside": Mutant(
         "a log that the metadata did not know does not come back with its topic",
-        ((StrayLogs, "take_back", _find_nothing),),
+        ((StrayLogs, "restore", _find_nothing),),
         Scenario(operation=STRANGE_CONTROLLERS),
     ),
     "new-cluster-is-joined": Mutant(

@@ -192,7 +192,7 @@ class BrokerProcess:
         self._backlog: list[tuple[Callable[..., object], tuple[object, ...]]] | None = None
         clock = SimulatedClock(self.cluster.queue)
         self.directories = LogDirectories(machine.storage, ("data",), clock)
-        self.outbox = PendingWork(_nothing, self.directories.log_was_cut)
+        self.outbox = PendingWork(_nothing, self.directories.log_truncated)
         self.replicas = Replicas(
             self.broker_id, self.directories, self.cluster.settings, self.outbox, self._fetcher_changed
         )
@@ -319,7 +319,7 @@ class BrokerProcess:
         if image is None or self.broker_epoch < 0 or image.offset < self.broker_epoch:
             return
         first = self.image is None
-        self.directories.memory.learn(image)
+        self.directories.memory.record(image)
         self.serving.forget_missing(image)
         self.replicas.apply(image, self.now)
         self.image = image

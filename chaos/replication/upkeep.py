@@ -114,7 +114,7 @@ class Syncs:
 
     def _prepare(self, partitions: list[LocalReplica]) -> Callable[[], None]:
         ends = {partition: partition.log.end_offset for partition in partitions}
-        files = self._process.directories.new_names(partition.log for partition in partitions)
+        files = self._process.directories.take_unsynced_directories(partition.log for partition in partitions)
         files += [file for partition in partitions for file in partition.log.files_to_sync()]
         return partial(self._synced, ends, files)
 

@@ -65,9 +65,9 @@ from replication.replicas import Replicas
 
 TICK_INTERVAL = 0.1
 """Seconds between checks of the partitions' deadlines."""
-STALL_BOUND = 3.0
-STALL_REST = 10.0
-"""Seconds for which other brokers lead after a disk operation has hung longer than STALL_BOUND."""
+STALL_THRESHOLD = 3.0
+STALL_COOLDOWN = 10.0
+"""Seconds for which other brokers lead after a disk operation has hung longer than STALL_THRESHOLD."""
 
 
 def _bulk_from() -> int | None:
@@ -104,13 +104,13 @@ class BrokerServer:
         self._turns = Turns(clock.monotonic)
         self.controller = ControllerChannel(
             {
-                node_id: make_peer(node_id, address, self._controller_is_there, lambda: None)
+                node_id: make_peer(node_id, address, self._controller_connected, lambda: None)
                 for node_id, address in controllers.items()
             },
             clock.monotonic,
             self._turns,
         )
-        self._stalls = StallDetector(STALL_BOUND, STALL_REST, self._stalled, time.thread_time)
+        self._stalls = StallDetector(STALL_THRESHOLD, STALL_COOLDOWN, self._stalled, time.thread_time)
         self.loop_watch = LoopWatch(TICK_INTERVAL, self._tick)
         self._neighbours = Neighbours(
             identity.node_id, make_peer, configuration.seconds("broker.session.timeout.ms"), clock.monotonic
@@ -119,7 +119,7 @@ class BrokerServer:
             identity.node_id,
             directories,
             configuration,
-            PendingWork(self._outbox_filled, directories.log_was_cut),
+            PendingWork(self._outbox_filled, directories.log_truncated),
             self._fetcher_changed,
         )
         self.groups = group_coordinator(
@@ -128,7 +128,7 @@ class BrokerServer:
         self._producer_ids = ProducerIds(identity.node_id, self.controller)
         self.transactions = Transactions(self._transaction_world())
         self._build_replication()
-        self._build_log_keepers()
+        self._build_log_maintenance()
         self._build_service()
         self.controller.on_active = self._feed.prefer
 
@@ -169,9 +169,9 @@ class BrokerServer:
         isolation = Isolation(configuration, self.controller, self._fetch_server)
         self.groups.runtime.is_isolated = isolation.is_isolated
         self._copy_server = CopyServer(self.replicas, self._on_failure)
-        self._changes = ReplicaChanges(self.replicas, clock, self._show, self._roles_changed)
+        self._changes = ReplicaChanges(self.replicas, clock, self._publish, self._roles_changed)
 
-    def _build_log_keepers(self) -> None:
+    def _build_log_maintenance(self) -> None:
         configuration, clock = self._configuration, self._clock
         self._durability = Durability(
             self.replicas,
@@ -211,7 +211,7 @@ class BrokerServer:
             self.controller,
             self._heartbeats(),
             lambda: self.metadata.image.offset,
-            lambda: self._stalls.resting(self._clock.monotonic()),
+            lambda: self._stalls.in_cooldown(self._clock.monotonic()),
         )
         self._growth = InternalTopicGrowth(
             self._identity.node_id, self._configuration, self.metadata, self.controller
@@ -220,7 +220,7 @@ class BrokerServer:
         self.dispatcher, limits = self._dispatcher(), connection_limits(self._configuration)
         self.listeners = Listeners(self.dispatcher, limits, quotas, now=self._clock.monotonic)
         self.high_watermarks = HighWatermarks(self.replicas, self._neighbours.peer)
-        self.on_shown: list[Callable[[MetadataDelta], None]] = [self.context.traffic.forget_deleted]
+        self.on_published: list[Callable[[MetadataDelta], None]] = [self.context.traffic.forget_deleted]
 
     def _heartbeats(self) -> HeartbeatSettings:
         seconds = self._configuration.seconds
@@ -264,7 +264,7 @@ class BrokerServer:
         own.handle(FETCH, self._fetch_server.fetch)
         own.handle(CHECKSUMS, self._fetch_server.checksums)
         own.handle(COPY, self._copy_server.copy)
-        own.handle(HIGH_WATERMARKS, self.high_watermarks.answer)
+        own.handle(HIGH_WATERMARKS, self.high_watermarks.handle)
         own.handle(PING, lambda _link, _value: CallResult(None))
         self.transactions.register(own)
         for method, handler in own.calls.items():
@@ -276,10 +276,10 @@ class BrokerServer:
         """Whether clients may connect and the controller lets this broker lead."""
         return self._lifecycle.unfenced.is_set()
 
-    # -- up and down ------------------------------------------------------------------------------
+    # -- start and stop ---------------------------------------------------------------------------
 
     async def run(self, addresses: BrokerAddresses, started: Callable[[], None]) -> None:
-        """Register, catch up, serve; until cancelled. `started` is called when clients may connect."""
+        """Register, catch up, and serve until cancelled. `started` is called when clients may connect."""
         for peer in self.controller.peers.values():
             peer.start()
         async with asyncio.TaskGroup() as group:
@@ -303,7 +303,7 @@ class BrokerServer:
             group.create_task(self.listeners.close_idle())
             await self._lifecycle.unfenced.wait()
             group.create_task(self._set_strays_aside())
-            await self._producer_ids.go_on_above(
+            await self._producer_ids.allocate_above(
                 highest_producer_id(self.replicas), self.metadata.image.next_producer_id
             )
             self.listeners.listen()
@@ -315,7 +315,7 @@ class BrokerServer:
         await spread(self._directories.stray_steps(), self._clock, math.inf, lambda: None)
 
     async def leave(self, timeout: float) -> bool:
-        """Move the leaderships away before stopping; True if that was done in time."""
+        """Move the leaderships away before stopping. Returns whether they moved in time."""
         return await self._lifecycle.leave(timeout)
 
     async def close(self) -> None:
@@ -342,9 +342,9 @@ class BrokerServer:
         if not self._directories.memory.accepts(image):
             self._on_failure(other_metadata(self._identity.node_id))
             return
-        self._directories.memory.learn(image)
+        self._directories.memory.record(image)
         if image.brokers is not self.metadata.image.brokers:
-            self._neighbours.meet(image)
+            self._neighbours.update_links(image)
             self._fetch_server.forget_missing(image.brokers)
         self._changes.take(image)
 
@@ -352,25 +352,25 @@ class BrokerServer:
         self.groups.runtime.reconcile()
         self.transactions.coordinator.reconcile()
 
-    def _show(self, image: MetadataImage) -> None:
+    def _publish(self, image: MetadataImage) -> None:
         """Publish an image to clients, handlers and coordinators."""
         first = self.metadata.image.offset < self._registered_epoch
         delta = MetadataDelta(self.metadata.image, image)
         self.metadata.publish(image)
         self.groups.metadata_changed(delta)
         self._growth.metadata_changed(image)
-        for observer in self.on_shown:
+        for observer in self.on_published:
             observer(delta)
         if first:
             self._lifecycle.unknown_leader_epoch = unknown_leader_epoch(self.replicas, image)
             self._lifecycle.nudge()
 
     def _leader_changed(self, leader_id: int | None) -> None:
-        self.controller.heard_of_leader(leader_id)
+        self.controller.note_leader(leader_id)
         if leader_id is not None:
             self._lifecycle.nudge()
 
-    def _controller_is_there(self) -> None:
+    def _controller_connected(self) -> None:
         # The controller counts a link as broken until the next heartbeat, and its grace time is short.
         self._lifecycle.nudge()
 
@@ -389,5 +389,5 @@ class BrokerServer:
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
-        self._stalls.look(now)
-        self._changes.look_at_deadlines(now)
+        self._stalls.check(now)
+        self._changes.request_deadline_check(now)

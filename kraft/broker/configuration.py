@@ -27,7 +27,7 @@ _BROKER_ONLY = {
 }
 """Fields of LogConfig that no topic key sets."""
 
-_FEW = 64
+_MAX_STALE_TOPICS = 64
 """Deleted topics that may stay in the cache before it is pruned."""
 
 
@@ -40,7 +40,7 @@ class _Resolved(msgspec.Struct, frozen=True):
 
 
 class BrokerConfiguration:
-    """`static` holds the text of every key that the node was given."""
+    """A broker's settings. `static` holds the text of every key that the node was given."""
 
     def __init__(self, node_id: int, static: Mapping[str, str]) -> None:
         self._node_id = node_id
@@ -111,8 +111,8 @@ class BrokerConfiguration:
 
     def _look_up(self, image: MetadataImage, topic: str) -> _Resolved:
         layers = self.layers(image, topic)
-        whose = topic if layers.topic else None
-        known = self._topics.get(whose)
+        key = topic if layers.topic else None
+        known = self._topics.get(key)
         if known is not None and all(a is b for a, b in zip(known.sources, layers, strict=True)):
             return known
         values = topic_config(*layers)
@@ -131,10 +131,10 @@ class BrokerConfiguration:
             join_wait=min(lag, THROTTLED_JOIN_WAIT) if leaders or followers else None,
         )
         resolved = _Resolved(tuple(layers), log, replication)
-        if len(self._topics) > 2 * len(image.topics) + _FEW:
+        if len(self._topics) > 2 * len(image.topics) + _MAX_STALE_TOPICS:
             present = {None, *image.topics}
             self._topics = {name: each for name, each in self._topics.items() if name in present}
-        self._topics[whose] = resolved
+        self._topics[key] = resolved
         return resolved
 
     def _throttle(self, image: MetadataImage, rate_key: str, replicas: ConfigValue) -> ThrottleRule | None:

@@ -71,10 +71,10 @@ def test_nodes_do_not_outlive_a_killed_dev(tmp_path: Path) -> None:
 
 def test_quiet_connections_stay_with_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(select, "epoll")
-    quiet = QuietConnections(worth_while=1)
+    quiet = QuietConnections(threshold=1)
     with socket.socket() as connection:
         quiet.join(connection)
-        assert not quiet.gathering
+        assert not quiet.is_polling
 
 
 def test_a_link_is_pinged_and_never_taken_for_silent(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ from coordinator.decision import FOREVER, LogRecord, ShardDecision, TransactionM
 from kafkawire.records import build_batch
 from kraft.broker.coordination.host import REPLIES_AT_ONCE
 from kraft.broker.coordination.replaying import REPLAYED_AT_ONCE
-from kraft.broker.coordination.runtime import TICK_SLICE, CoordinatorRuntime, RuntimeWorld
+from kraft.broker.coordination.runtime import TICK_BUDGET, CoordinatorRuntime, RuntimeWorld
 from logstore.log import Origin
 from tests.background import running
 
@@ -87,7 +87,7 @@ async def test_a_shard_with_much_to_do_lets_others_have_their_turn(make_replica:
         while shard.left:  # noqa: ASYNC110 - the loop has to go round
             await asyncio.sleep(0)
     assert sum(shard.replayed.values()) == 100
-    assert max(shard.replayed.values()) <= TICK_SLICE / 0.001
+    assert max(shard.replayed.values()) <= TICK_BUDGET / 0.001
 
 
 async def test_partitions_are_loaded_one_step_in_a_pass(make_replica: Any, clock: Any) -> None:
@@ -99,7 +99,7 @@ async def test_partitions_are_loaded_one_step_in_a_pass(make_replica: Any, clock
     runtime = make_runtime(clock, *(replica.partition for replica in replicas))
     runtime.reconcile()
     async with asyncio.timeout(30), running(count_passes()), running(runtime.run()):
-        while any(not hasattr(runtime._places[index], "shard") for index in range(3)):  # noqa: ASYNC110 - the same
+        while any(not hasattr(runtime._states[index], "shard") for index in range(3)):  # noqa: ASYNC110 - the same
             await asyncio.sleep(0)
         shards = [await runtime.observe(index, lambda shard, *_: shard) for index in range(3)]
     together: dict[int, int] = {}

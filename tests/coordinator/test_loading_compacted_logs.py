@@ -30,7 +30,7 @@ TIMEOUT = 5.0
 
 
 class Loaded:
-    """Tells when a shard was loaded; see `Following`."""
+    """Tells when a shard was loaded; see `ShardObserver`."""
 
     def __init__(self) -> None:
         self.event = asyncio.Event()

@@ -62,7 +62,7 @@ class Scene:
             self.replica.follow()
 
     def members(self) -> set[str]:
-        shard = self.coordinator.runtime._places[0].shard  # type: ignore[union-attr]
+        shard = self.coordinator.runtime._states[0].shard  # type: ignore[union-attr]
         classic = shard.classic.groups.get("g")
         return set(shard.consumer.groups["g"].members if classic is None else classic.members)
 

@@ -9,7 +9,7 @@ import pytest
 import kraft
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
-from kraft.broker.monitoring.high_watermarks import PARTITIONS_A_CALL
+from kraft.broker.monitoring.high_watermarks import PARTITIONS_PER_CALL
 from kraft.client.admin import Admin
 from kraft.metrics.collectors.groups import LONGEST_GROUP_ID
 from tests.metrics.scraping import BATCH
@@ -137,10 +137,10 @@ async def test_members_count_and_odd_commits_do_no_harm(start) -> None:
 @pytest.mark.long
 async def test_lag_covers_more_partitions_than_one_call(start) -> None:
     cluster = await start(1, 2)
-    await cluster.create("wide", *[[1]] * (PARTITIONS_A_CALL + 1))
-    await cluster.produce(1, "wide", PARTITIONS_A_CALL)
+    await cluster.create("wide", *[[1]] * (PARTITIONS_PER_CALL + 1))
+    await cluster.produce(1, "wide", PARTITIONS_PER_CALL)
     for group in "ab":  # one group on each broker
-        await cluster.commit(group, "wide", *[0] * (PARTITIONS_A_CALL + 1))
+        await cluster.commit(group, "wide", *[0] * (PARTITIONS_PER_CALL + 1))
     await cluster.shows("kafka_consumergroup_lag_sum", [5, 5])
 
 

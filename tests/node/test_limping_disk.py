@@ -13,12 +13,12 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition, ProduceRequest
 from kafkawire.records import build_batch
-from kraft.broker.broker import STALL_BOUND, STALL_REST
+from kraft.broker.broker import STALL_COOLDOWN, STALL_THRESHOLD
 from kraft.client.admin import Admin
 from kraft.client.cluster import ClusterClient
 
 TOPIC = "limping"
-STALL = STALL_BOUND + 2.0
+STALL = STALL_THRESHOLD + 2.0
 """Seconds. The broker subtracts its thread's CPU time, which includes this process's garbage collections."""
 
 Start = Callable[[int, int], Awaitable[Any]]
@@ -56,7 +56,7 @@ async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> 
         second = await until_led_by_another(admin, first)
         assert await produce(client, second) is ErrorCode.NONE
 
-        nodes.disks[first].clock.ahead += STALL_REST
+        nodes.disks[first].clock.ahead += STALL_COOLDOWN
         nodes.disks[second].stall = STALL
         async with asyncio.timeout(15):
             while first not in client.brokers:

@@ -72,7 +72,7 @@ BUGS = {
         "test_a_broker_with_thousands_of_partitions_is_fenced_in_steps",
     ),
     "syncs-add-up-to-a-stall": PlantedEdit(
-        "kraft.broker.disks.stalls:DiskWork.look",
+        "kraft.broker.disks.stalls:DiskWork.check",
         "self._done != self.seen",
         "False",
         "broker/disks/test_durability.py",
@@ -136,14 +136,14 @@ BUGS = {
         "test_all_long_requests_together_take_one_slice_of_a_pass",
     ),
     "configs-resolved-for-each-topic": PlantedEdit(
-        "kraft.broker.handlers.configs.describe_configs:DescribeConfigsHandler._answer",
+        "kraft.broker.handlers.configs.describe_configs:DescribeConfigsHandler._result",
         "if not plain",
         "if True",
         "broker/handlers/test_requests_in_steps.py",
         "test_topics_without_overrides_share_the_work_of_describing_their_configs",
     ),
     "append-rereads-all-partitions": PlantedEdit(
-        "kraft.broker.handlers.records.fetch:_Attempt.notify",
+        "kraft.broker.handlers.records.fetch:_DelayedFetch.notify",
         "self._changed[partition] = None",
         "self._changed = dict.fromkeys(self._watched)",
         "node/test_abandoned_fetch.py",
@@ -151,13 +151,13 @@ BUGS = {
     ),
     "unsent-records-in-memory": PlantedEdit(
         "kraft.broker.network.outgoing:Outgoing.write",
-        "extend(segments)",
-        "extend(each if isinstance(each, bytes) else each.bytes() for each in segments)",
+        "extend(parts)",
+        "extend(each if isinstance(each, bytes) else each.bytes() for each in parts)",
         "broker/network/test_unread_responses.py",
         "test_small_pieces_stay_in_their_files",
     ),
     "work-for-closed-clients": PlantedEdit(
-        "kraft.broker.network.turns:_Long.is_wanted",
+        "kraft.broker.network.turns:_Job.is_wanted",
         "not self.client.closed",
         "True",
         "broker/network/test_turns.py",

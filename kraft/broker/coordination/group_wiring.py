@@ -31,7 +31,7 @@ def group_coordinator(
 ) -> GroupCoordinator:
     """The coordinator of the groups whose partitions this broker leads.
 
-    Members' ids follow from the incarnation of this process, so that they never come twice.
+    Member ids are derived from the incarnation of this process, so they never repeat.
     """
     numbers = count()
 
@@ -46,7 +46,7 @@ def group_coordinator(
         if not image.configs.group(group_id):
             return config.consumer.timing(group_id)
         number = partial(configuration.group_number, image, group_id)
-        return _fitted(number("consumer.heartbeat.interval.ms"), number("consumer.session.timeout.ms"))
+        return _fit_timing(number("consumer.heartbeat.interval.ms"), number("consumer.session.timeout.ms"))
 
     world = RuntimeWorld(clock, lambda: led_partitions(replicas, CONSUMER_OFFSETS), on_failure)
     return GroupCoordinator(
@@ -70,7 +70,7 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
     assignors = configuration.value("group.consumer.assignors")
     assert isinstance(assignors, tuple)
     policy = MigrationPolicy(configuration.value("group.consumer.migration.policy"))
-    timing = _fitted(
+    timing = _fit_timing(
         number("group.consumer.heartbeat.interval.ms"), number("group.consumer.session.timeout.ms")
     )
     return GroupConfig(
@@ -92,6 +92,6 @@ def group_config(configuration: BrokerConfiguration) -> GroupConfig:
     )
 
 
-def _fitted(interval_ms: int, session_ms: int) -> Timing:
+def _fit_timing(interval_ms: int, session_ms: int) -> Timing:
     """Shorten a heartbeat interval that would let every session expire."""
     return Timing(interval_ms if interval_ms < session_ms else session_ms // 2, session_ms)

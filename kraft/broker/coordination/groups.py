@@ -77,10 +77,10 @@ class GroupCoordinator:
         return self.runtime.observe(self.partition_of(group_id), read)
 
     def heartbeat(self, command: Heartbeat) -> ErrorCode | asyncio.Future[ErrorCode]:
-        """See `GroupShard.heartbeat`, and `CoordinatorRuntime.glance`."""
+        """See `GroupShard.heartbeat`, and `CoordinatorRuntime.peek`."""
         index = self.partition_of(command.group_id)
         self.runtime.check_contact(index)
-        return self.runtime.glance(index, GroupShard.heartbeat, command)
+        return self.runtime.peek(index, GroupShard.heartbeat, command)
 
     def consumer_heartbeat(self, command: ConsumerHeartbeat) -> asyncio.Future[ConsumerHeartbeatReply]:
         """Handle a KIP-848 heartbeat.
@@ -96,7 +96,7 @@ class GroupCoordinator:
         )
 
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
-        """A transaction that commits offsets in partition `index` ends; see `CoordinatorRuntime.complete`."""
+        """End a transaction that commits offsets in partition `index`; see `CoordinatorRuntime.complete`."""
         return self.runtime.complete(index, marker)
 
     async def list(self, states: Collection[str], kinds: Collection[str]) -> list[ListedGroup]:
@@ -112,7 +112,7 @@ class GroupCoordinator:
         while not await self.submit(group_id, lambda shard, *now: shard.delete(group_id, *now)):
             pass
 
-    # -- what changes -----------------------------------------------------------------------------
+    # -- metadata and shards ----------------------------------------------------------------------
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Apply a metadata change.
@@ -133,16 +133,16 @@ class GroupCoordinator:
                 self._deleted_meanwhile.setdefault(index, set()).update(topics)
 
     def loaded(self, index: int, shard: GroupShard) -> None:
-        """See `Following`. The offsets of topics that were deleted meanwhile go too."""
+        """See `ShardObserver`. Also removes the offsets of topics that were deleted during the load."""
         self._shards[index] = shard
         shard.topics_deleted(self._deleted_meanwhile.pop(index, set()))
 
     def unloaded(self, index: int) -> None:
-        """See `Following`."""
+        """See `ShardObserver`."""
         self._shards.pop(index, None)
 
     def committed(self, index: int, reply: Any) -> None:
-        """See `Following`; nothing to do."""
+        """See `ShardObserver`; nothing to do."""
 
 
 def _is_loading(observed: asyncio.Future[None]) -> bool:

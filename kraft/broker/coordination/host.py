@@ -114,7 +114,7 @@ class Host(Generic[S]):
         self.shard = shard
         self.partition = partition
         self.epoch = partition.leader_epoch
-        self.rests_until = 0.0
+        self.paused_until = 0.0
         self._was_blocked = False
         """Whether the last `tick` found that nothing can be written."""
         self._clock = clock
@@ -126,7 +126,7 @@ class Host(Generic[S]):
         self._replies = _Replies()
         self._replies.open = False
         self._tickets: dict[Ticket, asyncio.Future[Any]] = {}
-        self._gone: KafkaError | None = None
+        self._unloaded: KafkaError | None = None
 
     # -- commands ---------------------------------------------------------------------------------
 
@@ -167,7 +167,7 @@ class Host(Generic[S]):
 
     def is_settled(self) -> bool:
         """Whether the shard's whole state is committed, so reads can be answered at once."""
-        return self._gone is None and not self._records and self.partition.high_watermark >= self._end
+        return self._unloaded is None and not self._records and self.partition.high_watermark >= self._end
 
     def apply(self, decision: ShardDecision[R], future: asyncio.Future[R], now_ms: int) -> None:
         """Write a decision, and complete `future` after the commit."""
@@ -177,15 +177,15 @@ class Host(Generic[S]):
             except KafkaError as error:
                 refused = KafkaError(as_coordinator(error.code), error.message)
                 resolve(future, refused)
-                for answer in decision.deferred_replies:
-                    self._answer(DeferredReply(answer.ticket, refused))
+                for deferred in decision.deferred_replies:
+                    self._release_deferred(DeferredReply(deferred.ticket, refused))
                 return
         if isinstance(decision.reply, Ticket):
             self._tickets[decision.reply] = future
         else:
             self._release(future, decision.reply)
-        for answer in decision.deferred_replies:
-            self._answer(answer)
+        for deferred in decision.deferred_replies:
+            self._release_deferred(deferred)
         if decision.producer is not None:
             self.flush()
 
@@ -247,12 +247,12 @@ class Host(Generic[S]):
                 future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
                 future.add_done_callback(done)
                 self.apply(decision, future, now_ms)
-            if self._gone is not None or self._clock.monotonic() >= until:
+            if self._unloaded is not None or self._clock.monotonic() >= until:
                 return
 
     def _check(self) -> None:
-        if self._gone is not None:
-            raise self._gone
+        if self._unloaded is not None:
+            raise self._unloaded
         self.partition.check_append(-1)
 
     # -- records ----------------------------------------------------------------------------------
@@ -265,8 +265,8 @@ class Host(Generic[S]):
             )
         if producer is not None or self._size + size > room:
             self.flush()
-            if self._gone is not None:
-                raise self._gone
+            if self._unloaded is not None:
+                raise self._unloaded
         if not self._records:
             self._replies = _Replies()
             asyncio.get_running_loop().call_soon(self.flush)
@@ -326,15 +326,15 @@ class Host(Generic[S]):
 
     # -- replies ----------------------------------------------------------------------------------
 
-    def _answer(self, answer: DeferredReply) -> None:
-        future = self._tickets.pop(answer.ticket, None)
+    def _release_deferred(self, deferred: DeferredReply) -> None:
+        future = self._tickets.pop(deferred.ticket, None)
         if future is not None:
-            self._release(future, answer.reply)
+            self._release(future, deferred.reply)
 
     def _release(self, future: asyncio.Future[Any], reply: Any) -> None:
         """Send a reply once all earlier records are committed."""
-        if self._gone is not None:
-            resolve(future, self._gone)
+        if self._unloaded is not None:
+            resolve(future, self._unloaded)
         elif self.is_settled():
             resolve(future, reply)
         elif self._replies.open:
@@ -354,15 +354,15 @@ class Host(Generic[S]):
 
     def fail(self, failure: KafkaError | StorageError) -> None:
         """Fail all waiting requests after a failed append."""
-        if self._gone is None:
+        if self._unloaded is None:
             self._on_failed(self, failure)
 
-    def leave(self) -> None:
+    def unload(self) -> None:
         """Unload the shard. Waiting requests get NOT_COORDINATOR."""
-        self._gone = gone = KafkaError(ErrorCode.NOT_COORDINATOR)
+        self._unloaded = error = KafkaError(ErrorCode.NOT_COORDINATOR)
         self._records = []
         if self._replies.open:
-            self._replies.fail(gone)
+            self._replies.fail(error)
         for future in self._tickets.values():
-            resolve(future, gone)
+            resolve(future, error)
         self._tickets.clear()

@@ -37,14 +37,14 @@ from metadata.image import MetadataImage, TopicImage
 from metadata.records import ConfigResourceType
 
 PAUSE = 1.0
-"""Seconds between steps, so that the metadata show the previous step."""
+"""Seconds between commands, so that the metadata show the effect of the previous command."""
 TIMEOUT = 5.0
 """Seconds that the controller may take."""
 MIN_ISR = "min.insync.replicas"
 
 
 class InternalTopicGrowth:
-    """Sends the next step to the controller whenever the metadata call for a step."""
+    """Sends the next command to the controller whenever the metadata allow an internal topic to grow."""
 
     def __init__(
         self,
@@ -62,23 +62,23 @@ class InternalTopicGrowth:
 
     def metadata_changed(self, image: MetadataImage) -> None:
         """Check a newly published image."""
-        if self._step(image) is not None:
+        if self._next(image) is not None:
             self._due.set()
 
     async def run(self) -> None:
-        """Take steps until cancelled."""
+        """Send commands until cancelled."""
         while True:
             await self._due.wait()
             self._due.clear()
-            await self._take()
+            await self._send_next()
             await asyncio.sleep(PAUSE)
-            self.metadata_changed(self._metadata.image)  # a rejected step produces no new image
+            self.metadata_changed(self._metadata.image)  # a rejected command produces no new image
 
-    async def _take(self) -> None:
-        step = self._step(self._metadata.image)
-        if step is None:
+    async def _send_next(self) -> None:
+        due = self._next(self._metadata.image)
+        if due is None:
             return
-        name, command = step
+        name, command = due
         try:
             _check(await self._controller.call(command, TIMEOUT))
         except KafkaError as error:
@@ -88,27 +88,27 @@ class InternalTopicGrowth:
         else:
             self._events.info("internal_topic.grows", topic=name, by=type(command).__name__)
 
-    def _step(self, image: MetadataImage) -> tuple[str, Command] | None:
+    def _next(self, image: MetadataImage) -> tuple[str, Command] | None:
         for name, wanted in self._wanted.items():
             topic = image.topics.get(name)
             if topic is not None and topic.partitions and topic.partitions[0].leader == self._node_id:
-                command = next_step(image, topic, wanted)
+                command = next_command(image, topic, wanted)
                 if command is not None:
                     return name, command
         return None
 
 
-def next_step(image: MetadataImage, topic: TopicImage, wanted: Wanted) -> Command | None:
+def next_command(image: MetadataImage, topic: TopicImage, wanted: Wanted) -> Command | None:
     """The next command, or None: first more replicas, then, once they are in sync, `min.insync.replicas`."""
     added = tuple(_added(image, topic, wanted.replicas))
     if added:
         return AlterPartitionReassignments(added)
-    has = image.configs.topic(topic.name).get(MIN_ISR)
-    if has is None or wanted.min_isr is None:
+    current = image.configs.topic(topic.name).get(MIN_ISR)
+    if current is None or wanted.min_isr is None:
         return None
-    # The value of a newly created topic. An operator may have set `has` higher.
+    # The value of a newly created topic. An operator may have set `current` higher.
     min_isr = min(wanted.min_isr, *(len(each.replicas) for each in topic.partitions))
-    if int(has) >= min_isr or any(len(each.isr) < len(each.replicas) for each in topic.partitions):
+    if int(current) >= min_isr or any(len(each.isr) < len(each.replicas) for each in topic.partitions):
         return None
     change = ConfigAlteration(MIN_ISR, AlterConfigOp.SET, str(min_isr))
     return IncrementalAlterConfigs((AlterConfigsResource(ConfigResourceType.TOPIC, topic.name, (change,)),))

@@ -11,7 +11,7 @@ from coordinator.transaction.commands import Decided
 from coordinator.transaction.marker_queue import LeaderOf, Marker, MarkerEntry, MarkerQueue, Missing
 from kafkawire.errors import ErrorCode, KafkaError
 
-RETRY_PAUSE: Final = 0.05
+RETRY_BACKOFF: Final = 0.05
 """Seconds before an unacknowledged marker is retried."""
 
 MAX_CALLS: Final = 8
@@ -21,22 +21,24 @@ Further markers are batched.
 """
 
 SendMarkers = Callable[[int, Sequence[Marker]], Awaitable[Sequence[Sequence[ErrorCode]]]]
-"""(broker, markers) -> for each marker one code per partition. Raises KafkaError if there is no answer."""
+"""(broker, markers) -> for each marker one code per partition. Raises KafkaError if there is no reply."""
 
 CatchUp = Callable[[], Awaitable[None]]
 """Waits until `leader_of` uses metadata as new as the call. Raises KafkaError if that fails."""
 
-OnTold = Callable[[int, Decided], None]
+OnAcknowledged = Callable[[int, Decided], None]
 """Called with the shard's index and the transaction when all markers are acknowledged."""
 
 
 class MarkerSender:
     """Sends markers while `run` is running. `deliver` is idempotent."""
 
-    def __init__(self, leader_of: LeaderOf, send: SendMarkers, on_told: OnTold, catch_up: CatchUp) -> None:
+    def __init__(
+        self, leader_of: LeaderOf, send: SendMarkers, on_acknowledged: OnAcknowledged, catch_up: CatchUp
+    ) -> None:
         self._leader_of = leader_of
         self._send = send
-        self._on_told = on_told
+        self._on_acknowledged = on_acknowledged
         self._catch_up = catch_up
         self._searching = False
         self._queue = MarkerQueue()
@@ -72,7 +74,7 @@ class MarkerSender:
                         group.create_task(self._search(missing))
                     self._report()
                     if self._queue.waiting:
-                        self._look_again()
+                        self._schedule_retry()
         finally:
             if self._retry is not None:
                 self._retry.cancel()
@@ -82,12 +84,12 @@ class MarkerSender:
 
     async def _call(self, broker: int, entries: list[MarkerEntry]) -> None:
         try:
-            answers = await self._send(broker, [entry.marker for entry in entries])
+            results = await self._send(broker, [entry.marker for entry in entries])
         except KafkaError:
             for entry in entries:
                 self._queue.lost(entry)
         else:
-            for entry, codes in zip(entries, answers, strict=True):
+            for entry, codes in zip(entries, results, strict=True):
                 self._queue.on_reply(entry, codes)
         finally:
             was_full = self._calls[broker] == MAX_CALLS
@@ -96,7 +98,7 @@ class MarkerSender:
         if was_full:
             self._wake.set()
         elif self._queue.waiting:
-            self._look_again()
+            self._schedule_retry()
 
     async def _search(self, missing: Missing) -> None:
         """Find out whether partitions were deleted, or are too new for this broker's metadata."""
@@ -110,15 +112,15 @@ class MarkerSender:
             self._searching = False
         self._report()
         if self._queue.waiting:
-            self._look_again()
+            self._schedule_retry()
 
     def _report(self) -> None:
         for delivery in self._queue.take_acknowledged():
-            self._on_told(delivery.index, delivery.decided)
+            self._on_acknowledged(delivery.index, delivery.decided)
 
-    def _look_again(self) -> None:
+    def _schedule_retry(self) -> None:
         if self._retry is None:
-            self._retry = asyncio.get_running_loop().call_later(RETRY_PAUSE, self._retry_now)
+            self._retry = asyncio.get_running_loop().call_later(RETRY_BACKOFF, self._retry_now)
 
     def _retry_now(self) -> None:
         self._retry = None

@@ -9,7 +9,7 @@ from kraft.broker.peers.controller_channel import ControllerChannel
 from metadata.controller.commands.all_commands import AllocateProducerIds, AllocateProducerIdsReply
 
 ALLOCATION_TIMEOUT = 10.0
-_RETRY_PAUSE = 0.05
+_RETRY_BACKOFF = 0.05
 
 
 class ProducerIds:
@@ -34,7 +34,7 @@ class ProducerIds:
             await self._refill(-1)
             return next(self._free)
 
-    async def go_on_above(self, highest: int, next_producer_id: int) -> None:
+    async def allocate_above(self, highest: int, next_producer_id: int) -> None:
         """Ensure that all future ids exceed `highest`, an id in a local log.
 
         The controllers' `next_producer_id` is too low if they were restored from an older copy.
@@ -45,7 +45,7 @@ class ProducerIds:
                     await self._refill(highest)
                 return
             except KafkaError:  # no controller is active just now
-                await asyncio.sleep(_RETRY_PAUSE)
+                await asyncio.sleep(_RETRY_BACKOFF)
 
     async def _refill(self, above: int) -> None:
         command = AllocateProducerIds(self._broker_id, self._controller.broker_epoch, above)

@@ -10,10 +10,10 @@ from kafkawire.records import headers, parse_control_record, records
 from replication.partition import LocalReplica
 
 LOAD_CHUNK: Final = 65_536
-"""Bytes of the log that are replayed before others get their turn: a few milliseconds."""
+"""Bytes of the log that are replayed in one step of a few milliseconds."""
 
 REPLAYED_AT_ONCE: Final = 500
-"""Records of one batch that are replayed before others get their turn."""
+"""Records of one batch that are replayed in one step."""
 
 
 def replay_log(partition: LocalReplica, shard: Shard) -> Iterator[None]:

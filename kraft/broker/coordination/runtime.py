@@ -48,12 +48,12 @@ __all__ = [
     "FOREVER",
     "CoordinatorRuntime",
     "DeferredReply",
-    "Following",
     "LogRecord",
-    "Nobody",
+    "NoObserver",
     "RuntimeWorld",
     "Shard",
     "ShardDecision",
+    "ShardObserver",
     "Ticket",
     "TransactionMarker",
     "TransactionOwner",
@@ -65,13 +65,13 @@ S_contra = TypeVar("S_contra", bound=Shard, contravariant=True)
 C = TypeVar("C")
 R = TypeVar("R")
 
-TICK_SLICE: Final = 0.005
+TICK_BUDGET: Final = 0.005
 """Seconds that shards' timers may take in one pass of the event loop."""
 
-SHORTEST_WAIT: Final = 0.005
+MIN_TICK_INTERVAL: Final = 0.005
 """Minimum seconds between two ticks."""
 
-REST: Final = 0.5
+BACKOFF: Final = 0.5
 """Seconds for which a shard's timers pause while its partition is unwritable."""
 
 
@@ -92,7 +92,7 @@ class RuntimeWorld(msgspec.Struct, frozen=True):
     """
 
 
-class Following(Protocol[S_contra]):
+class ShardObserver(Protocol[S_contra]):
     """Callbacks for work beside the shards, such as sending transaction markers."""
 
     def loaded(self, index: int, shard: S_contra) -> None:
@@ -105,8 +105,8 @@ class Following(Protocol[S_contra]):
         """A decision from `tick` is committed; `reply` is not None."""
 
 
-class Nobody:
-    """A `Following` that ignores all events."""
+class NoObserver:
+    """A `ShardObserver` that ignores all events."""
 
     def loaded(self, index: int, shard: Shard) -> None:
         """Nothing to do."""
@@ -127,21 +127,21 @@ class _Loading(msgspec.Struct, frozen=True):
 
 
 class CoordinatorRuntime(Generic[S]):
-    """The shards of one internal topic. `make_shard(index, leader epoch)` makes an empty one."""
+    """The shards of one internal topic. `make_shard(index, leader epoch)` makes an empty shard."""
 
     def __init__(
         self,
         topic: str,
         make_shard: Callable[[int, int], S],
         world: RuntimeWorld,
-        following: Following[S] | None = None,
+        observer: ShardObserver[S] | None = None,
     ) -> None:
         self.topic = topic
         self.is_isolated: Callable[[float], bool] = lambda _now: False
         self._make_shard = make_shard
         self._world = world
-        self._following: Following[S] = following or Nobody()
-        self._places: dict[int, _Loading | Host[S]] = {}
+        self._observer: ShardObserver[S] = observer or NoObserver()
+        self._states: dict[int, _Loading | Host[S]] = {}
         self._to_load: list[_Loading] = []
         self._wake = asyncio.Event()
         self._step = asyncio.Lock()
@@ -170,22 +170,23 @@ class CoordinatorRuntime(Generic[S]):
         if isinstance(host, KafkaError):
             return _refused(host)
         future = host.submit(decide, unwritten)
-        self._look_at(host)
+        self._schedule_tick(host)
         return future
 
     def observe(self, index: int, read: Callable[[S, float, int], R]) -> asyncio.Future[R]:
-        """Run `read(shard, now, now_ms)` at once; it may change soft state but writes nothing. The result
-        waits until all earlier records are committed. Works even with too few in-sync replicas.
+        """Run `read(shard, now, now_ms)` at once. The call may change soft state, but writes nothing.
+
+        The result waits until all earlier records are committed. Works even with too few in-sync replicas.
         Raises like `submit`.
         """
         host = self._host(index)
         if isinstance(host, KafkaError):
             return _refused(host)
         future = host.observe(read)
-        self._look_at(host)
+        self._schedule_tick(host)
         return future
 
-    def glance(self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
+    def peek(self, index: int, read: Callable[[S, C, float], R], command: C) -> R | asyncio.Future[R]:
         """A cheap `observe` for frequent requests: `read(shard, command, now)`.
 
         Without pending writes, the result is returned directly. Raises KafkaError like `read` and `submit`.
@@ -197,29 +198,31 @@ class CoordinatorRuntime(Generic[S]):
             return self.observe(index, lambda shard, now, _now_ms: read(shard, command, now))
         result = read(host.shard, command, self._world.clock.monotonic())
         if host.shard.next_deadline() < self._wakes_at:
-            self._look_at(host)
+            self._schedule_tick(host)
         return result
 
     def complete(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]:
-        """Write the marker that ends a transaction in this partition. Raises as `submit`, and
-        TRANSACTION_COORDINATOR_FENCED, INVALID_PRODUCER_EPOCH."""
+        """Write the marker that ends a transaction in this partition.
+
+        Raises like `submit`, and also TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH.
+        """
         host = self._host(index)
         if isinstance(host, KafkaError):
             return _refused(host)
         future = host.complete(marker)
-        self._look_at(host)
+        self._schedule_tick(host)
         return future
 
     def check_contact(self, index: int) -> None:
         """Raise NOT_COORDINATOR if this broker is isolated, and another replica may have taken over."""
-        if self.is_isolated(self._world.clock.monotonic()) and (place := self._places.get(index)):
-            role = place.partition.role
+        if self.is_isolated(self._world.clock.monotonic()) and (state := self._states.get(index)):
+            role = state.partition.role
             if isinstance(role, LeaderRole) and len(role.maximal) > 1:
                 raise KafkaError(ErrorCode.NOT_COORDINATOR, "the broker is cut off from its cluster")
 
     def indices(self) -> list[int]:
-        """The partitions that this broker coordinates or is about to."""
-        return sorted(self._places)
+        """The partitions that this broker coordinates or is loading."""
+        return sorted(self._states)
 
     def shard(self, index: int) -> S | None:
         """A loaded shard, for reading only. Its latest changes may not be committed yet."""
@@ -228,16 +231,16 @@ class CoordinatorRuntime(Generic[S]):
 
     def room(self, index: int) -> int:
         """Maximum bytes of records in one decision of a shard; see `size_of`."""
-        return room_in(self._places[index].partition)
+        return room_in(self._states[index].partition)
 
     def _host(self, index: int) -> Host[S] | KafkaError:
-        place = self._places.get(index)
-        if isinstance(place, Host):
-            role = place.partition.role
-            if isinstance(role, LeaderRole) and role.epoch == place.epoch:
-                return place
+        state = self._states.get(index)
+        if isinstance(state, Host):
+            role = state.partition.role
+            if isinstance(role, LeaderRole) and role.epoch == state.epoch:
+                return state
             return KafkaError(ErrorCode.NOT_COORDINATOR)
-        if place is None or place.failed:
+        if state is None or state.failed:
             return KafkaError(ErrorCode.NOT_COORDINATOR)
         return KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
 
@@ -246,41 +249,41 @@ class CoordinatorRuntime(Generic[S]):
     def reconcile(self) -> None:
         """Load newly led partitions and unload lost partitions. Call before publishing the role changes."""
         led = {partition.index: partition for partition in self._world.led()}
-        for index, place in tuple(self._places.items()):
+        for index, state in tuple(self._states.items()):
             partition = led.get(index)
-            if partition is not place.partition or partition.leader_epoch != place.epoch:
-                self._unload(index, place)
+            if partition is not state.partition or partition.leader_epoch != state.epoch:
+                self._unload(index, state)
         for index, partition in led.items():
-            if index not in self._places:
+            if index not in self._states:
                 self._begin(index, partition)
 
     def _begin(self, index: int, partition: LocalReplica) -> None:
         loading = _Loading(partition, partition.leader_epoch)
-        self._places[index] = loading
+        self._states[index] = loading
         if partition.log.start_offset == partition.log.end_offset:
             self._activate(loading, self._make_shard(index, loading.epoch))
         else:
             self._to_load.append(loading)
             self._wake.set()
 
-    def _unload(self, index: int, place: _Loading | Host[S]) -> None:
-        del self._places[index]
-        if isinstance(place, Host):
-            place.leave()
-            self._following.unloaded(index)
+    def _unload(self, index: int, state: _Loading | Host[S]) -> None:
+        del self._states[index]
+        if isinstance(state, Host):
+            state.unload()
+            self._observer.unloaded(index)
 
     def _activate(self, loading: _Loading, shard: S) -> None:
         index = loading.partition.index
         host = Host(shard, loading.partition, self._world.clock, self._world.commit_timeout, self._failed)
-        self._places[index] = host
+        self._states[index] = host
         shard.loaded(self._world.clock.monotonic(), self._world.clock.wall_ms())
-        self._following.loaded(index, shard)
-        self._look_at(host)
+        self._observer.loaded(index, shard)
+        self._schedule_tick(host)
 
     def _failed(self, host: Host[S], failure: KafkaError | StorageError) -> None:
         index = host.partition.index
         self._events.warning("append.failed", partition=index, reason=str(failure))
-        if self._places.get(index) is host:
+        if self._states.get(index) is host:
             self._unload(index, host)
             if _leads(host.partition, host.epoch):
                 self._begin(index, host.partition)
@@ -302,12 +305,12 @@ class CoordinatorRuntime(Generic[S]):
                 await self._pause()
 
     async def _pause(self) -> None:
-        delay = max(self._wakes_at - self._world.clock.monotonic(), SHORTEST_WAIT)
+        delay = max(self._wakes_at - self._world.clock.monotonic(), MIN_TICK_INTERVAL)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(None if delay == FOREVER else delay):
                 await self._wake.wait()
 
-    def _look_at(self, host: Host[S]) -> None:
+    def _schedule_tick(self, host: Host[S]) -> None:
         if host.shard.next_deadline() < self._wakes_at:
             self._wakes_at = -FOREVER  # one wake-up is enough until `run` continues
             self._wake.set()
@@ -315,29 +318,28 @@ class CoordinatorRuntime(Generic[S]):
     async def _tick(self) -> float:
         """Tick the shards that are due; return the next deadline."""
         monotonic = self._world.clock.monotonic
-        earliest, until = FOREVER, monotonic() + TICK_SLICE
-        for index, host in tuple(self._places.items()):
-            if not isinstance(host, Host) or self._places.get(index) is not host:
+        earliest, until = FOREVER, monotonic() + TICK_BUDGET
+        for index, host in tuple(self._states.items()):
+            if not isinstance(host, Host) or self._states.get(index) is not host:
                 continue
             now = monotonic()
-            if max(host.shard.next_deadline(), host.rests_until) <= now:
+            if max(host.shard.next_deadline(), host.paused_until) <= now:
                 try:
-                    host.tick(lambda reply, index=index: self._following.committed(index, reply), until)  # type: ignore[misc]
+                    host.tick(lambda reply, index=index: self._observer.committed(index, reply), until)  # type: ignore[misc]
                 except KafkaError:
-                    # Timeouts pause while the partition is unwritable, since their effects could not be
-                    # stored.
-                    host.rests_until = now + REST
+                    # Timers pause while the partition is unwritable: their effects could not be stored.
+                    host.paused_until = now + BACKOFF
                 if monotonic() >= until:
                     await asyncio.sleep(0)
-                    until = monotonic() + TICK_SLICE
-            earliest = min(earliest, max(host.shard.next_deadline(), host.rests_until))
+                    until = monotonic() + TICK_BUDGET
+            earliest = min(earliest, max(host.shard.next_deadline(), host.paused_until))
         return earliest
 
     async def _load(self, loading: _Loading) -> None:
-        rest = REST
+        backoff = BACKOFF
         while await self._load_once(loading):
-            await asyncio.sleep(rest)  # a corrupt segment is about to be repaired
-            rest = min(2 * rest, 60 * REST)
+            await asyncio.sleep(backoff)  # a corrupt segment is about to be repaired
+            backoff = min(2 * backoff, 60 * BACKOFF)
 
     async def _load_once(self, loading: _Loading) -> bool:
         """Replay the log and start the shard; return True if the load must be retried."""
@@ -351,10 +353,10 @@ class CoordinatorRuntime(Generic[S]):
             self._events.error("load.failed", partition=index, failure=failure)
             if isinstance(failure, StorageError):
                 self._world.on_failure(failure)
-            wanted = self._places.get(index) is loading
+            wanted = self._states.get(index) is loading
             again = wanted and bool(partition.log.integrity.damaged)
             if wanted and not again:
-                self._places[index] = _Loading(partition, loading.epoch, failed=True)
+                self._states[index] = _Loading(partition, loading.epoch, failed=True)
             return again
         seconds = round(self._world.clock.monotonic() - started, 3)
         self._events.info("loaded", partition=index, epoch=loading.epoch, seconds=seconds)
@@ -369,7 +371,7 @@ class CoordinatorRuntime(Generic[S]):
         partition = loading.partition
         while True:
             async with self._step:
-                if self._places.get(partition.index) is not loading or not _leads(partition, loading.epoch):
+                if self._states.get(partition.index) is not loading or not _leads(partition, loading.epoch):
                     return False
                 try:
                     next(steps)
@@ -379,8 +381,8 @@ class CoordinatorRuntime(Generic[S]):
 
     def close(self) -> None:
         """Unload all shards at shutdown."""
-        for index, place in tuple(self._places.items()):
-            self._unload(index, place)
+        for index, state in tuple(self._states.items()):
+            self._unload(index, state)
 
 
 def _refused(error: KafkaError) -> asyncio.Future[Any]:

@@ -55,7 +55,7 @@ class _Written:
     def __init__(self) -> None:
         self.code: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
 
-    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - the protocol's
+    def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:  # noqa: ARG002 - see the protocol
         if not self.code.done():
             self.code.set_result(error)
 
@@ -80,8 +80,8 @@ class MarkerWriter:
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer WRITE_MARKERS."""
-        answers = await self.write([_decode(each) for each in value])
-        return CallResult([[int(code) for code in codes] for codes in answers])
+        results = await self.write([_decode(each) for each in value])
+        return CallResult([[int(code) for code in codes] for codes in results])
 
     async def write(self, markers: Sequence[Marker]) -> list[list[ErrorCode]]:
         """Write the markers, and wait until each is committed or rejected."""
@@ -97,13 +97,13 @@ class MarkerWriter:
         return [[await code for code in codes] for codes in pending]
 
     def _write(self, marker: Marker, topic: str, index: int) -> asyncio.Future[ErrorCode]:
-        told = marker.bumped and self._was_told(marker, topic, index)
+        is_duplicate = marker.bumped and self._is_duplicate(marker, topic, index)
         written = _Written()
         try:
             partition = self._find(topic, index)
-            if topic == CONSUMER_OFFSETS and not told:
+            if topic == CONSUMER_OFFSETS and not is_duplicate:
                 return _code_of(self._offsets.complete(index, _for_offsets(marker)))
-            end = partition.log.end_offset if told else self._append(partition, marker)
+            end = partition.log.end_offset if is_duplicate else self._append(partition, marker)
         except KafkaError as error:
             written.code.set_result(error.code)
         except StorageError as failure:
@@ -123,7 +123,7 @@ class MarkerWriter:
             raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         return self._replicas.find(topic, index)
 
-    def _was_told(self, marker: Marker, topic: str, index: int) -> bool:
+    def _is_duplicate(self, marker: Marker, topic: str, index: int) -> bool:
         """Whether an epoch-bumping marker is a duplicate, which could end the next transaction (KIP-890).
 
         A duplicate is acknowledged when the existing log is committed.
@@ -149,7 +149,7 @@ class MarkerWriter:
 
 
 class MarkerChannel:
-    """Sends markers to any broker, this one included; see `SendMarkers`."""
+    """Sends markers to any broker, including the local broker; see `SendMarkers`."""
 
     def __init__(self, local_id: int, writer: MarkerWriter, neighbours: Neighbours) -> None:
         self._local_id = local_id
@@ -167,12 +167,10 @@ class MarkerChannel:
         if peer is None:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"broker {broker} is not registered")
         try:
-            response = await peer.call(
-                WRITE_MARKERS, [_encode(each) for each in markers], timeout=CALL_TIMEOUT
-            )
+            reply = await peer.call(WRITE_MARKERS, [_encode(each) for each in markers], timeout=CALL_TIMEOUT)
         except PeerError as error:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
-        return [[ErrorCode(code) for code in codes] for codes in response.value]
+        return [[ErrorCode(code) for code in codes] for codes in reply.value]
 
 
 def _encode(marker: Marker) -> list[Any]:

@@ -37,7 +37,7 @@ VERIFY: Final = "transactions.verify"
 VERIFY_TIMEOUT: Final = 5.0
 """Seconds to wait for the coordinator; after that the client tries again."""
 
-KNOWN_TIMEOUT: Final = 0.5
+METADATA_TIMEOUT: Final = 0.5
 """Seconds that the coordinator waits for the metadata of a partition that is to be added."""
 
 ADD_ATTEMPTS: Final = 3
@@ -46,12 +46,11 @@ ADD_ATTEMPTS: Final = 3
 MAX_CALLS: Final = 1024
 """Unanswered calls to one broker; further calls wait. Exceeding `Limits.calls_per_link` closes the link."""
 
-BATCHES_A_STEP: Final = 200
+BATCHES_PER_STEP: Final = 200
 
 
-class Question(NamedTuple):
-    """A pending verification: the partition, the lowest sequence allowed for a new producer, and the
-    guard."""
+class PartitionCheck(NamedTuple):
+    """A pending verification. `sequence` is the lowest sequence allowed for a new producer."""
 
     partition: LocalReplica
     producer: TransactionOwner
@@ -59,7 +58,7 @@ class Question(NamedTuple):
     verification: Verification
 
     @property
-    def place(self) -> PartitionName:
+    def name(self) -> PartitionName:
         return (self.partition.topic, self.partition.index)
 
 
@@ -84,7 +83,7 @@ class TransactionVerification:
         self._replicas = replicas
         self._leader_of = leader_of
         self._metadata = metadata
-        self._slots: dict[int, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(MAX_CALLS))
+        self._permits: dict[int, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(MAX_CALLS))
 
     async def handle(self, _: Link, value: Any) -> CallResult:
         """Answer VERIFY."""
@@ -94,9 +93,9 @@ class TransactionVerification:
             TransactionOwner(producer_id, epoch),
             tuple((topic, index) for topic, index in partitions),
         )
-        return CallResult([int(code) for code in await self._answer(command, add)])
+        return CallResult([int(code) for code in await self._execute(command, add)])
 
-    async def _answer(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
+    async def _execute(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
         if not add:
             return await self._coordinator.verify(command)
         if not await self._knows(command.partitions):
@@ -115,17 +114,17 @@ class TransactionVerification:
         def has_all(_: MetadataImage) -> bool:
             return all(self._leader_of(each) is not None for each in partitions)
 
-        return has_all(self._metadata.image) or await self._metadata.wait_until(has_all, KNOWN_TIMEOUT)
+        return has_all(self._metadata.image) or await self._metadata.wait_until(has_all, METADATA_TIMEOUT)
 
-    # -- which ------------------------------------------------------------------------------------
+    # -- beginning checks -------------------------------------------------------------------------
 
-    def questions(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[Question]:
-        """The verifications for the partitions in which a request starts a transaction.
+    def begin_all(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[PartitionCheck]:
+        """Begin a check for each of the partitions in which a request starts a transaction.
 
         With `begins_at_zero` (version 2), a new producer must start at sequence 0; otherwise at its lowest
         requested sequence. Invalid batches are left for the append to reject.
         """
-        questions = []
+        checks = []
         for part in produce.partitions:
             if part.records is None:
                 continue
@@ -139,99 +138,100 @@ class TransactionVerification:
             if header.is_transactional and header.producer_id >= 0:
                 producer = TransactionOwner(header.producer_id, header.producer_epoch)
                 sequence = 0 if begins_at_zero else header.base_sequence
-                question = self.question(partition, producer, sequence)
-                if question is not None:
-                    questions.append(question)
-        return questions
+                check = self.begin(partition, producer, sequence)
+                if check is not None:
+                    checks.append(check)
+        return checks
 
-    def questions_in_steps(self, produce: ProduceRequest, *, begins_at_zero: bool) -> Steps[list[Question]]:
-        """As `questions`, for a long request. A repeated partition is asked for with its lowest sequence."""
-        lowest: dict[tuple[LocalReplica, TransactionOwner], Question] = {}
-        for start in range(0, len(produce.partitions), BATCHES_A_STEP):
-            some = produce._replace(partitions=produce.partitions[start : start + BATCHES_A_STEP])
-            for question in self.questions(some, begins_at_zero=begins_at_zero):
-                key = question.partition, question.producer
-                if key not in lowest or question.sequence < lowest[key].sequence:
-                    lowest[key] = question
+    def begin_all_in_steps(
+        self, produce: ProduceRequest, *, begins_at_zero: bool
+    ) -> Steps[list[PartitionCheck]]:
+        """Like `begin_all`, for a long request. A repeated partition is checked at its lowest sequence."""
+        lowest: dict[tuple[LocalReplica, TransactionOwner], PartitionCheck] = {}
+        for start in range(0, len(produce.partitions), BATCHES_PER_STEP):
+            some = produce._replace(partitions=produce.partitions[start : start + BATCHES_PER_STEP])
+            for check in self.begin_all(some, begins_at_zero=begins_at_zero):
+                key = check.partition, check.producer
+                if key not in lowest or check.sequence < lowest[key].sequence:
+                    lowest[key] = check
             yield
         return list(lowest.values())
 
-    def question(
+    def begin(
         self, partition: LocalReplica, producer: TransactionOwner, sequence: int = NO_SEQUENCE
-    ) -> Question | None:
-        """The verification needed before the producer writes; None if its transaction is already open
-        there."""
+    ) -> PartitionCheck | None:
+        """Begin the check before a producer's write; None if its transaction is open in the partition."""
         if partition.log.producers.has_open(producer.producer_id, producer.producer_epoch):
             return None
-        return self._ask_for(partition, producer, sequence)
+        return self._new_check(partition, producer, sequence)
 
     @staticmethod
-    def _ask_for(partition: LocalReplica, producer: TransactionOwner, sequence: int) -> Question:
+    def _new_check(partition: LocalReplica, producer: TransactionOwner, sequence: int) -> PartitionCheck:
         verifications = partition.log.producers.verifications
         verification = verifications.start(producer.producer_id, producer.producer_epoch, sequence)
-        return Question(partition, producer, sequence, verification)
+        return PartitionCheck(partition, producer, sequence, verification)
 
-    # -- whether ----------------------------------------------------------------------------------
+    # -- calling the coordinator ------------------------------------------------------------------
 
-    async def ask(
-        self, transactional_id: str, questions: Sequence[Question]
+    async def verify(
+        self, transactional_id: str, checks: Sequence[PartitionCheck]
     ) -> dict[PartitionName, ErrorCode]:
         """Verify partitions, and return the errors by partition.
 
-        The others may be appended to before the next await. TRANSACTION_ABORTABLE means that the partition is
-        not in the transaction.
+        Partitions without an error may be appended to before the next await. TRANSACTION_ABORTABLE means that
+        the partition is not in the transaction.
         """
-        return await self._ask_all(transactional_id, questions, add=False)
+        return await self._run_checks(transactional_id, checks, add=False)
 
     async def add(
-        self, transactional_id: str, questions: Sequence[Question]
+        self, transactional_id: str, checks: Sequence[PartitionCheck]
     ) -> dict[PartitionName, ErrorCode]:
-        """Add the partitions to the transaction, and return errors like `ask`.
+        """Add the partitions to the transaction, and return errors like `verify`.
 
         CONCURRENT_TRANSACTIONS means that the previous transaction is not complete.
         """
         for _ in range(ADD_ATTEMPTS - 1):
-            refused = await self._ask_all(transactional_id, questions, add=True)
+            refused = await self._run_checks(transactional_id, checks, add=True)
             if ErrorCode.CONCURRENT_TRANSACTIONS not in refused.values():
                 return refused
             # The previous transaction's marker has arrived meanwhile, and has revoked the verifications.
-            questions = [self._ask_for(each.partition, each.producer, each.sequence) for each in questions]
-        return await self._ask_all(transactional_id, questions, add=True)
+            checks = [self._new_check(each.partition, each.producer, each.sequence) for each in checks]
+        return await self._run_checks(transactional_id, checks, add=True)
 
-    async def _ask_all(
-        self, transactional_id: str, questions: Sequence[Question], *, add: bool
+    async def _run_checks(
+        self, transactional_id: str, checks: Sequence[PartitionCheck], *, add: bool
     ) -> dict[PartitionName, ErrorCode]:
-        if len({question.producer for question in questions}) != 1:
+        if len({check.producer for check in checks}) != 1:
             # As in Kafka, a request has one producer. Each further producer would need its own call.
-            return {question.place: ErrorCode.INVALID_PRODUCER_ID_MAPPING for question in questions}
-        codes = await self._ask_one(transactional_id, questions, add)
-        taken_back = ErrorCode.CONCURRENT_TRANSACTIONS if add else ErrorCode.INVALID_TXN_STATE
+            return {check.name: ErrorCode.INVALID_PRODUCER_ID_MAPPING for check in checks}
+        codes = await self._error_codes(transactional_id, checks, add)
+        revoked = ErrorCode.CONCURRENT_TRANSACTIONS if add else ErrorCode.INVALID_TXN_STATE
         refused = {}
-        for question, code in zip(questions, codes, strict=True):
+        for check, code in zip(checks, codes, strict=True):
             granted = code is ErrorCode.NONE and (
-                question.partition.log.producers.verifications.grant(question.verification)
+                check.partition.log.producers.verifications.grant(check.verification)
             )
             if not granted:
-                refused[question.place] = code or taken_back
+                refused[check.name] = code or revoked
         return refused
 
-    async def _ask_one(
-        self, transactional_id: str, questions: Sequence[Question], add: bool
+    async def _error_codes(
+        self, transactional_id: str, checks: Sequence[PartitionCheck], add: bool
     ) -> Sequence[ErrorCode]:
         command = VerifyPartitions(
-            transactional_id, questions[0].producer, tuple(question.place for question in questions)
+            transactional_id, checks[0].producer, tuple(check.name for check in checks)
         )
         try:
-            return await self._ask_coordinator(command, add)
+            return await self._call_coordinator(command, add)
         except KafkaError as error:
             fenced = error.code is ErrorCode.PRODUCER_FENCED
-            return [ErrorCode.INVALID_PRODUCER_EPOCH if fenced else error.code] * len(questions)
+            return [ErrorCode.INVALID_PRODUCER_EPOCH if fenced else error.code] * len(checks)
 
-    async def _ask_coordinator(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
+    async def _call_coordinator(self, command: VerifyPartitions, add: bool) -> Sequence[ErrorCode]:
         index = self._coordinator.partition_for(command.transactional_id)
         broker = self._leader_of((TRANSACTION_STATE, index))
         if broker == self._local_id:
-            return await self._answer(command, add)
+            return await self._execute(command, add)
         peer = None if broker is None else self._neighbours.peer(broker)
         if broker is None or peer is None:
             raise KafkaError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -243,16 +243,16 @@ class TransactionVerification:
             [list(each) for each in command.partitions],
             add,
         ]
-        slots = self._slots[broker]
+        permits = self._permits[broker]
         try:
-            async with asyncio.timeout(VERIFY_TIMEOUT) if slots.locked() else nullcontext(), slots:
-                response = await peer.call(VERIFY, value, timeout=VERIFY_TIMEOUT)
+            async with asyncio.timeout(VERIFY_TIMEOUT) if permits.locked() else nullcontext(), permits:
+                reply = await peer.call(VERIFY, value, timeout=VERIFY_TIMEOUT)
         except (PeerError, TimeoutError) as error:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
-        return [ErrorCode(code) for code in response.value]
+        return [ErrorCode(code) for code in reply.value]
 
     @staticmethod
-    def settle(questions: Sequence[Question]) -> None:
+    def release(checks: Sequence[PartitionCheck]) -> None:
         """Release the verifications after the append or its failure."""
-        for question in questions:
-            question.partition.log.producers.verifications.revoke(question.producer.producer_id)
+        for check in checks:
+            check.partition.log.producers.verifications.revoke(check.producer.producer_id)

@@ -1,8 +1,8 @@
 """The transaction coordinator of one broker: runs the shards and sends markers.
 
 Once a Prepare record is committed, this broker or the next coordinator resends markers until every partition
-has one. This does not depend on a waiting client: after a disconnect or a commit timeout, `_watch` finds the
-prepared transaction.
+has its marker. Delivery does not depend on a waiting client: after a disconnect or a commit timeout, `_watch`
+finds the prepared transaction.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from metadata.image import TRANSACTION_STATE
 WATCH_INTERVAL: Final = 0.5
 """Seconds between checks for prepared transactions whose markers are not queued."""
 
-ENDING_PATIENCE: Final = 0.1
+COMPLETION_TIMEOUT: Final = 0.1
 """Seconds that a new transaction waits for the previous transaction's markers.
 
 Markers take a few milliseconds, while a client would back off for twenty or more after
@@ -76,7 +76,7 @@ class TransactionCoordinator:
         self._shards: dict[int, TransactionShard] = {}
         self._had_shards = asyncio.Event()
         self._endings: dict[tuple[int, str], asyncio.Event] = {}
-        self._markers = MarkerSender(leader_of, send, self._told, catch_up)
+        self._markers = MarkerSender(leader_of, send, self._complete, catch_up)
         self.runtime: CoordinatorRuntime[TransactionShard] = CoordinatorRuntime(
             TRANSACTION_STATE,
             lambda index, epoch: TransactionShard(settings, epoch, partial(self.runtime.room, index)),
@@ -96,7 +96,7 @@ class TransactionCoordinator:
     async def init_producer(self, command: InitProducer) -> TransactionOwner:
         """Assign an exclusive producer id and epoch.
 
-        CONCURRENT_TRANSACTIONS while an old transaction ends.
+        Raises CONCURRENT_TRANSACTIONS while an old transaction ends.
         """
         index = self.partition_for(command.transactional_id)
         reply = await self._begin(index, command)
@@ -124,9 +124,9 @@ class TransactionCoordinator:
         return self._delivering(index, future)
 
     async def add_partitions(self, command: AddPartitions) -> None:
-        """Add partitions. CONCURRENT_TRANSACTIONS if the previous transaction outlasts ENDING_PATIENCE."""
+        """Add partitions. CONCURRENT_TRANSACTIONS if the previous transaction outlasts COMPLETION_TIMEOUT."""
         index = self.partition_for(command.transactional_id)
-        until = asyncio.get_running_loop().time() + ENDING_PATIENCE
+        until = asyncio.get_running_loop().time() + COMPLETION_TIMEOUT
         while True:
             try:
                 return await self.runtime.submit(
@@ -135,10 +135,10 @@ class TransactionCoordinator:
             except KafkaError as error:
                 if error.code is not ErrorCode.CONCURRENT_TRANSACTIONS:
                     raise
-                if not await self._is_over(index, command.transactional_id, until):
+                if not await self._await_completion(index, command.transactional_id, until):
                     raise
 
-    async def _is_over(self, index: int, transactional_id: str, until: float) -> bool:
+    async def _await_completion(self, index: int, transactional_id: str, until: float) -> bool:
         """Wait for the previous transaction until the deadline; return whether a retry is useful."""
         shard = self._shards.get(index)
         if shard is None or not shard.is_ending(transactional_id):
@@ -178,7 +178,7 @@ class TransactionCoordinator:
         return await self.runtime.observe(index, lambda shard, _, __: shard.describe(transactional_id))
 
     async def listing(self, wanted: ListFilter) -> list[Listed]:
-        """The ids of every partition that this broker coordinates."""
+        """The transactional ids in every partition that this broker coordinates."""
         return await listing(self.runtime, lambda shard, _, now_ms: list(shard.listing(wanted, now_ms)))
 
     # -- markers ----------------------------------------------------------------------------------
@@ -201,26 +201,26 @@ class TransactionCoordinator:
         future.add_done_callback(settled)
         return outcome
 
-    def _told(self, index: int, decided: Decided) -> None:
+    def _complete(self, index: int, decided: Decided) -> None:
         """Complete a transaction whose markers are written. If the write fails, `_watch` retries."""
         self.runtime.submit(index, lambda shard, _, now_ms: shard.complete(decided, now_ms))
         if (ended := self._endings.pop((index, decided.transactional_id), None)) is not None:
             ended.set()
 
     def loaded(self, index: int, shard: TransactionShard) -> None:
-        """See `Following`. Prepared transactions arrive through `committed`."""
+        """See `ShardObserver`. Prepared transactions arrive through `committed`."""
         self._shards[index] = shard
         self._had_shards.set()
 
     def unloaded(self, index: int) -> None:
-        """See `Following`."""
+        """See `ShardObserver`."""
         self._shards.pop(index, None)
         self._markers.forget(index)
-        for place in [each for each in self._endings if each[0] == index]:
-            self._endings.pop(place).set()
+        for key in [each for each in self._endings if each[0] == index]:
+            self._endings.pop(key).set()
 
     def committed(self, index: int, reply: Any) -> None:
-        """Send the markers of a prepared transaction, unless it has completed meanwhile (see `Following`).
+        """Send the markers of a prepared transaction, unless it is already complete (see `ShardObserver`).
 
         A late marker could end the next transaction.
         """
@@ -243,7 +243,7 @@ class TransactionCoordinator:
             for decided in future.result():
                 self.committed(index, decided)
 
-    # -- life -------------------------------------------------------------------------------------
+    # -- lifecycle --------------------------------------------------------------------------------
 
     def reconcile(self) -> None:
         """Load and unload shards after role changes."""

@@ -23,12 +23,15 @@ _METADATA_ID = "metadata.id="
 
 
 class ClusterMemory:
-    """`metadata_id` is None for a broker that never followed a cluster. All methods raise StorageError."""
+    """The stored metadata id and bounds. All methods raise StorageError.
+
+    `metadata_id` is None for a broker that never followed a cluster.
+    """
 
     def __init__(self, storage: Storage, paths: Sequence[str], *, holds_logs: bool) -> None:
-        """`holds_logs` is whether logs exist.
+        """Read the files. `holds_logs` says whether any log exists.
 
-        Logs without the file come from a release without metadata ids.
+        Logs without `cluster.properties` come from a release without metadata ids.
         """
         self._storage = storage
         self._paths = tuple(paths)
@@ -61,7 +64,7 @@ class ClusterMemory:
         """Whether `image` is the metadata of the cluster that the logs belong to."""
         return self.metadata_id in (None, image.metadata_id)
 
-    def learn(self, image: MetadataImage) -> None:
+    def record(self, image: MetadataImage) -> None:
         """Store the id and bounds of `image`. Call before applying the image to the logs."""
         if self.metadata_id is None:
             self.metadata_id = image.metadata_id
@@ -82,9 +85,9 @@ class ClusterMemory:
 
 
 _ADVICE = (
-    "the controllers were restored from a copy that is older than this broker's logs: topics that they do "
-    "not know are kept as *-stray, and a replica that was out of sync may lead, so that others cut what it "
-    "lacks. If there is a newer copy of the controllers, stop all nodes now and start with that"
+    "the controllers were restored from a copy that is older than this broker's logs. Topics that they do "
+    "not know are kept as *-stray. An out-of-sync replica may become leader, and its followers then truncate "
+    "their logs. If there is a newer copy of the controllers, stop all nodes now and start with that copy"
 )
 
 

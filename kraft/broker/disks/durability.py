@@ -1,7 +1,7 @@
 """Decides when logs are synced, checkpointed and retained.
 
-Records are written to the page cache as they come, which survives the death of the process. `log_syncs`
-brings them to the disk.
+Records are appended to the page cache, which survives a crash of the process. `log_syncs` flushes the records
+to disk.
 """
 
 from __future__ import annotations
@@ -30,12 +30,11 @@ REMOVE_EVERY = 5.0
 """Seconds between checks for deleted segments whose `file.delete.delay.ms` has expired."""
 SEGMENTS_AT_ONCE = 8
 """Segments that retention deletes in one step. Each takes 0.6 ms, or more on a busy disk."""
-_LOOKS_AT_ONCE = 1000
+_LOGS_PER_STEP = 1000
 
 
 class DurabilitySettings(msgspec.Struct, frozen=True):
-    """Intervals in seconds: high watermark checkpoints, recovery point checkpoints, retention, file
-    removal."""
+    """Seconds between high watermark checkpoints, recovery point checkpoints, retention and file removal."""
 
     high_watermarks: float
     recovery_points: float
@@ -110,7 +109,7 @@ class Durability:
         """See `LogSyncs`."""
         await self._syncs.sync(partitions)
 
-    def _is_here(self, partition: LocalReplica) -> bool:
+    def _exists(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
 
@@ -132,12 +131,12 @@ class Durability:
     async def _retain(self) -> None:
         now_ms = self._clock.wall_ms()
         for partition in self._replicas:
-            if not self._is_here(partition):
+            if not self._exists(partition):
                 continue
             partition.log.expire_producers(now_ms)
             partition.log.producers.forget_replicated(partition.high_watermark)
             deleted = 0
-            while self._is_here(partition) and (
+            while self._exists(partition) and (
                 count := partition.log.apply_retention(
                     now_ms, partition.high_watermark, at_most=SEGMENTS_AT_ONCE
                 )
@@ -165,7 +164,7 @@ class Durability:
         expired: list[ExpiredFile] = []
         for number, partition in enumerate(self._replicas, 1):
             expired += partition.log.take_expired_files(now_ms)
-            if number % _LOOKS_AT_ONCE == 0:
+            if number % _LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
         if expired:
             await self._syncs.settled()

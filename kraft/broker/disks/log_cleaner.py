@@ -1,7 +1,8 @@
 """Schedules the compaction of this broker's logs.
 
 A log stays writable during its cleaning. Truncation or deletion aborts the cleaning, which restarts later.
-After a fruitless cleaning the log backs off for as long as the attempt took, so other logs get their turn.
+After a cleaning without progress, the log backs off for at least as long as the attempt took. Other logs are
+cleaned meanwhile.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import msgspec
 from kafkawire.errors import KafkaError
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.disks.log_directories import LogDirectories
-from kraft.broker.disks.spread_steps import REST, spread
+from kraft.broker.disks.spread_steps import PAUSE, spread
 from kraft.clock import Clock
 from kraft.events import Events
 from logstore.compaction.compaction import CleaningAborted
@@ -25,12 +26,11 @@ from metadata.image import MetadataImage
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
-_LOOKS_AT_ONCE = 64
+_LOGS_PER_STEP = 64
 
 
 class CleanerSettings(msgspec.Struct, frozen=True):
-    """The node's `log.cleaner.*`: backoff in seconds, bytes for keys and per read, and I/O bytes per
-    second."""
+    """The node's `log.cleaner.*`. `backoff` is seconds, `memory` bytes for keys, `chunk` bytes per read."""
 
     enabled: bool
     backoff: float
@@ -75,7 +75,7 @@ class LogCleaner:
         self._on_failure = on_failure
         self._uncleanable: set[tuple[bytes, int]] = set()
         self._not_before: dict[tuple[bytes, int], float] = {}
-        """The end of each log's backoff after a fruitless cleaning, in monotonic seconds."""
+        """The end of each log's backoff after a cleaning without progress, in monotonic seconds."""
         self._events = Events("log")
 
     async def run(self) -> None:
@@ -86,7 +86,7 @@ class LogCleaner:
             while True:
                 partition = await self._dirtiest()
                 if partition is None:
-                    await asyncio.sleep(max(self._settings().backoff, REST))
+                    await asyncio.sleep(max(self._settings().backoff, PAUSE))
                     continue
                 began = self._clock.monotonic()
                 if not await self._clean(partition):
@@ -98,12 +98,12 @@ class LogCleaner:
     async def _dirtiest(self) -> LocalReplica | None:
         """The due log with the largest dirty ratio."""
         now_ms = self._clock.wall_ms()
-        dirtiest, most = None, -1.0
+        dirtiest, max_ratio = None, -1.0
         self._uncleanable.intersection_update(partition.key for partition in self._replicas)
         now = self._clock.monotonic()
         self._not_before = {key: at for key, at in self._not_before.items() if at > now}
         for number, partition in enumerate(self._replicas, 1):
-            if number % _LOOKS_AT_ONCE == 0:
+            if number % _LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
             if (
                 partition.key in self._uncleanable
@@ -114,18 +114,18 @@ class LogCleaner:
             try:
                 cleanable = partition.log.compaction.cleanable(_stable_end(partition), now_ms)
             except KafkaError as error:
-                self._give_up(partition, error)
+                self._mark_uncleanable(partition, error)
                 continue
-            if cleanable.ratio > most and cleanable.is_due(partition.log.config):
-                dirtiest, most = partition, cleanable.ratio
+            if cleanable.ratio > max_ratio and cleanable.is_due(partition.log.config):
+                dirtiest, max_ratio = partition, cleanable.ratio
         return dirtiest
 
     def _is_wanted(self, partition: LocalReplica) -> bool:
-        """Whether the replica is still here, and its topic compacted."""
+        """Whether the replica still exists, has not failed, and belongs to a compacted topic."""
         here = self._replicas.by_key(partition.key) is partition
         return here and partition.log.failed is None and partition.log.config.compacts
 
-    def _give_up(self, partition: LocalReplica, error: KafkaError) -> None:
+    def _mark_uncleanable(self, partition: LocalReplica, error: KafkaError) -> None:
         self._uncleanable.add(partition.key)
         partition.log.integrity.mark_all_unverified()  # the next verification locates the damage
         self._events.error("log.uncleanable", **_name(partition), failure=error)
@@ -136,12 +136,12 @@ class LogCleaner:
         size, before, began = log.size, log.compaction.cleaned_to, self._clock.monotonic()
         try:
             await self._sync((partition,))
-            await self._do(partition)
+            await self._compact(partition)
         except (CleaningAborted, FileNotFoundError):
             self._events.info("log.cleaning_aborted", **_name(partition))
             return False
         except KafkaError as error:
-            self._give_up(partition, error)
+            self._mark_uncleanable(partition, error)
             return False
         except StorageFullError as error:
             if log.failed is not None:
@@ -156,7 +156,7 @@ class LogCleaner:
         )
         return cleaned_to > before
 
-    async def _do(self, partition: LocalReplica) -> None:
+    async def _compact(self, partition: LocalReplica) -> None:
         self._check_wanted(partition)
         settings = self._settings()
         steps = partition.log.compaction.clean(

@@ -47,8 +47,7 @@ Deleted = tuple[Log | None, str | None]
 
 
 class LogDirectories:
-    """Implements `replication.replicas.LogHost` over one or several directories. All methods raise
-    StorageError."""
+    """A `replication.replicas.LogHost` over one or several directories. All methods raise StorageError."""
 
     def __init__(self, storage: Storage, paths: Sequence[str], clock: Clock) -> None:
         self.paths = tuple(paths)
@@ -59,16 +58,16 @@ class LogDirectories:
         self.unopened = self._found.items()
         """Name and log directory of each log that was found at the start and is not open yet."""
         self._opening: set[str] = set()
-        self._made_anew: set[str] = set()
+        self._recreated: set[str] = set()
         self._counts = dict.fromkeys(self.paths, 0)
         self._preferred: dict[tuple[str, int], str] = {}
         self._checkpoints = OffsetCheckpoints(storage, self.paths)
         self._strays = StrayLogs(storage)
         self._live: dict[tuple[str, int], UUID] = {}
         """The topic ids of the open logs."""
-        self._doomed: dict[Deleted, float] = {}
+        self._deleted: dict[Deleted, float] = {}
         """Deleted logs, with the monotonic time at which their `file.delete.delay.ms` ends."""
-        self._fresh: dict[str, None] = {}
+        self._unsynced: dict[str, None] = {}
         self.clean_epoch = -1
         """The previous broker epoch if the shutdown was clean in every log directory, else -1."""
         self._clean = True
@@ -86,7 +85,7 @@ class LogDirectories:
             self._clean = self._clean and epoch is not None
             for name in self._storage.list(path):
                 if name.endswith(_DELETED):
-                    self._doomed[None, f"{path}/{name}"] = 0.0
+                    self._deleted[None, f"{path}/{name}"] = 0.0
                 elif self._storage.exists(f"{path}/{name}/{PARTITION_METADATA}"):
                     if name.endswith(STRAY):
                         self._strays.found(f"{path}/{name}")
@@ -118,20 +117,19 @@ class LogDirectories:
     def open_steps(
         self, topic: str, topic_id: UUID, index: int, config: LogConfig
     ) -> LogSteps[tuple[Log, int]]:
-        """See `LogHost`. A new log goes to its preferred directory, else to the directory with the fewest
-        logs."""
-        self._take_marks_back()
+        """See `LogHost`. A new log goes to its preferred directory, else to the one with the fewest logs."""
+        self._clear_clean_shutdown()
         key, name = (topic, index), f"{topic}-{index}"
         parent = self._found.get(name)
         if parent is not None and read_topic_id(self._storage, f"{parent}/{name}") != topic_id:
-            self._made_anew.add(topic)
+            self._recreated.add(topic)
             self._set_aside(parent, name)
             del self._found[name]
             parent = None
         known = {each: offsets.get(key, 0) for each, offsets in self._checkpoints.at_start.items()}
         clean = self._clean
         if parent is None and len(self._strays):
-            returned = self._strays.take_back(topic_id, key, CHECKPOINTS)
+            returned = self._strays.restore(topic_id, key, CHECKPOINTS)
             if returned is not None:
                 parent, known, clean = returned.parent, dict.fromkeys(CHECKPOINTS, 0), False
                 known.update(returned.checkpoints)
@@ -140,10 +138,10 @@ class LogDirectories:
                 self._events.warning("log.returned", directory=f"{parent}/{name}")
         is_new = parent is None
         if parent is None:
-            parent, known = self._place(key), dict.fromkeys(CHECKPOINTS, 0)
+            parent, known = self._choose_directory(key), dict.fromkeys(CHECKPOINTS, 0)
         elif not clean or not known[RECOVERY_POINTS]:
             # The directory may be unsynced: its creator was killed, or stopped while the log was empty.
-            self._fresh[f"{parent}/{name}"] = None
+            self._unsynced[f"{parent}/{name}"] = None
         open_log = partial(
             Log.open,
             self._storage,
@@ -162,27 +160,27 @@ class LogDirectories:
         finally:
             self._opening.discard(name)
         self._found.pop(name, None)  # the log's checkpoints were kept until now
-        self._tell_what_was_lost(log)
+        self._report_truncation(log)
         log.compaction.cleaned_to = min(known[CLEANED_OFFSETS], log.end_offset)
         self._checkpoints.lower(parent, key, log)
         self._live[key] = topic_id
         return log, known[HIGH_WATERMARKS]
 
-    def _take_marks_back(self) -> None:
+    def _clear_clean_shutdown(self) -> None:
         """Remove the clean shutdown markers, which only `close` writes again."""
         if self._untouched:
             self._untouched = False
             for path in self.paths:
                 clear_clean_shutdown(self._storage, path)
 
-    def _place(self, key: tuple[str, int]) -> str:
+    def _choose_directory(self, key: tuple[str, int]) -> str:
         """Choose the directory of a new log."""
         fewest = min(self.paths, key=lambda path: self._counts[path])
         parent = self._preferred.pop(key, fewest)
         self._counts[parent] += 1
         self._forget_checkpoints(key)
         # Synced later in a thread, before the first record: a thousand syncs here would block the broker.
-        self._fresh[f"{parent}/{key[0]}-{key[1]}"] = None
+        self._unsynced[f"{parent}/{key[0]}-{key[1]}"] = None
         return parent
 
     def _create(self, directory: str, topic_id: UUID, open_log: Callable[..., Log]) -> Log:
@@ -190,13 +188,13 @@ class LogDirectories:
         write_topic_id(self._storage, directory, topic_id)
         return open_log(new=is_empty)
 
-    def _tell_what_was_lost(self, log: Log) -> None:
+    def _report_truncation(self, log: Log) -> None:
         lost = log.recovered
         if lost is None:
             return
         # A torn tail is normal after a kill or power cut. The loss of synced records is an error.
-        tell = self._events.error if lost.was_synced else self._events.warning
-        tell(
+        report = self._events.error if lost.was_synced else self._events.warning
+        report(
             "log.cut",
             directory=log.directory,
             offset=lost.offset,
@@ -208,41 +206,41 @@ class LogDirectories:
         """Prefer the log directory `path` for a future replica. The preference ends with the process."""
         self._preferred[topic, index] = path
 
-    def new_names(self, logs: Iterable[Log] | None = None) -> list[Syncable]:
+    def take_unsynced_directories(self, logs: Iterable[Log] | None = None) -> list[Syncable]:
         """The directories to sync before any records, so that new logs survive a power cut.
 
         Covers `logs`, or all new logs. Each directory is returned once.
         """
-        wanted = tuple(self._fresh) if logs is None else [log.directory for log in logs]
-        fresh = [directory for directory in wanted if directory in self._fresh]
-        for directory in fresh:
-            del self._fresh[directory]
-        return [_NewDirectory(self._storage, directory) for directory in fresh]
+        wanted = tuple(self._unsynced) if logs is None else [log.directory for log in logs]
+        unsynced = [directory for directory in wanted if directory in self._unsynced]
+        for directory in unsynced:
+            del self._unsynced[directory]
+        return [_NewDirectory(self._storage, directory) for directory in unsynced]
 
     def delete(self, log: Log) -> None:
         """See `LogHost`."""
         parent, _, name = log.directory.rpartition("/")
-        doomed: str | None = self._doomed_name(parent, name)
+        renamed: str | None = self._deleted_name(parent, name)
         try:
-            self._storage.rename(log.directory, f"{doomed}")
+            self._storage.rename(log.directory, f"{renamed}")
         except CrossDeviceError:
-            # Files of a container's image can be removed, their directory cannot be renamed.
+            # Files of a container's image can be removed, but their directory cannot be renamed.
             self._storage.remove_directory(log.directory)
-            doomed = None
-        self._doomed[log, doomed] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
+            renamed = None
+        self._deleted[log, renamed] = self._clock.monotonic() + log.config.file_delete_delay_ms / 1000
         # Without syncs, the entries of deleted topics would pile up.
-        self._fresh.pop(log.directory, None)
+        self._unsynced.pop(log.directory, None)
         self._counts[parent] -= 1
         topic, _, index = name.rpartition("-")
         self._live.pop((topic, int(index)), None)
 
-    def _doomed_name(self, parent: str, name: str) -> str:
+    def _deleted_name(self, parent: str, name: str) -> str:
         """A unique name for a deleted log, since an earlier deletion of the replica may be pending."""
         stem = f"{parent}/{self._short_name(parent, name)}"
         number = 0
-        while self._storage.exists(doomed := f"{stem}{f'.{number}' if number else ''}{_DELETED}"):
+        while self._storage.exists(renamed := f"{stem}{f'.{number}' if number else ''}{_DELETED}"):
             number += 1
-        return doomed
+        return renamed
 
     def _short_name(self, parent: str, name: str) -> str:
         """A partition's directory name, shortened to fit 255 characters together with a suffix."""
@@ -255,9 +253,9 @@ class LogDirectories:
 
         Their files stay open for running syncs and fetches. Remove them only after earlier syncs end.
         """
-        deleted = [each for each, due in self._doomed.items() if due <= due_by]
+        deleted = [each for each, due in self._deleted.items() if due <= due_by]
         for each in deleted:
-            del self._doomed[each]
+            del self._deleted[each]
         return deleted
 
     def remove_deleted(self, deleted: Iterable[Deleted] | None = None) -> None:
@@ -312,7 +310,7 @@ class LogDirectories:
             CLEANED_OFFSETS, partitions, lambda each: each.log.compaction.cleaned_to or None
         )
 
-    def log_was_cut(self, partition: LocalReplica) -> None:
+    def log_truncated(self, partition: LocalReplica) -> None:
         """Lower the checkpoints of a truncated log.
 
         Otherwise a restart would treat newly appended records as synced, compacted or deleted.
@@ -321,13 +319,12 @@ class LogDirectories:
         self._checkpoints.lower(path, (partition.topic, partition.index), partition.log)
 
     def _forget_checkpoints(self, key: tuple[str, int]) -> None:
-        """Drop the checkpoints of all deleted logs, so that a restart cannot apply them to a recreated
-        log."""
-        self._checkpoints.forget(key, self._is_here)
+        """Drop the checkpoints of all deleted logs: a restart would apply them to a recreated log."""
+        self._checkpoints.forget(key, self._exists)
 
-    def _is_here(self, key: tuple[str, int]) -> bool:
+    def _exists(self, key: tuple[str, int]) -> bool:
         topic, index = key
-        return key in self._live or (f"{topic}-{index}" in self._found and topic not in self._made_anew)
+        return key in self._live or (f"{topic}-{index}" in self._found and topic not in self._recreated)
 
     def _checkpoint(
         self, name: str, partitions: Iterable[LocalReplica], offset_of: Callable[[LocalReplica], int | None]
@@ -389,7 +386,7 @@ class _NewDirectory:
         self._directory = directory
 
     def sync(self) -> None:
-        """See `Syncable`. Nothing happens if it was deleted meanwhile."""
+        """See `Syncable`. Nothing happens if the directory was deleted meanwhile."""
         with contextlib.suppress(FileNotFoundError):
             file = self._storage.open(f"{self._directory}/{PARTITION_METADATA}")
             try:

@@ -32,13 +32,13 @@ from logstore.steps import LogStep
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
-LOOK_EVERY = 1.0
+POLL_INTERVAL = 1.0
 """Seconds between checks for work."""
 RETRY_AFTER = 5.0
 """Seconds to back off after no replica could repair a log."""
-MOST_RETRY_AFTER = 60.0
+MAX_RETRY_AFTER = 60.0
 """The longest backoff. Each attempt may copy a whole segment before it fails."""
-_LOOKS_AT_ONCE = 1000
+_LOGS_PER_STEP = 1000
 _CHUNK = 512 * 1024
 _COPY_TIMEOUT = 10.0
 
@@ -82,9 +82,9 @@ class LogScrubber:
         self._on_repaired = on_repaired
         self._on_failure = on_failure
         self._retry_at: dict[TopicIdPartition, float] = {}
-        self._waits: dict[TopicIdPartition, float] = {}
-        self._told: set[tuple[TopicIdPartition, int]] = set()
-        self._look_at_all = clock.monotonic() + settings.interval
+        self._backoffs: dict[TopicIdPartition, float] = {}
+        self._reported: set[tuple[TopicIdPartition, int]] = set()
+        self._next_full_scrub = clock.monotonic() + settings.interval
         self._events = Events("log")
 
     async def run(self) -> None:
@@ -93,7 +93,7 @@ class LogScrubber:
             while True:
                 worked = await self._work()
                 # Always yield: a failed repair counts as work, yet may not have awaited anything.
-                await asyncio.sleep(0 if worked else LOOK_EVERY)
+                await asyncio.sleep(0 if worked else POLL_INTERVAL)
         except StorageError as failure:
             self._on_failure(failure)
 
@@ -104,53 +104,55 @@ class LogScrubber:
         for partition in suspects:
             log = partition.log
             if log.integrity.damaged and log.failed is None and self._retry_at.get(partition.key, now) <= now:
-                await self._mend(partition)
+                await self._repair(partition)
                 return True
         for partition in suspects:
             if partition.log.integrity.needs_scrub and partition.log.failed is None:
                 await self._spread(partition, partition.log.integrity.scrub(_CHUNK))
                 return True
-        if now >= self._look_at_all:
-            self._look_at_all = now + self._settings.interval
+        if now >= self._next_full_scrub:
+            self._next_full_scrub = now + self._settings.interval
             for partition in self._replicas:
                 partition.log.integrity.mark_all_unverified()
         return False
 
     async def _suspects(self) -> list[LocalReplica]:
-        """Find the replicas whose logs are damaged, and the first replica whose log is doubted."""
+        """Find the replicas whose logs are damaged, and the first replica whose log is unverified."""
         damaged: list[LocalReplica] = []
-        doubted: list[LocalReplica] = []
+        unverified: list[LocalReplica] = []
         for number, partition in enumerate(self._replicas, 1):
             log = partition.log
             if log.integrity.damaged:
                 damaged.append(partition)
-            elif not doubted and log.integrity.needs_scrub and log.failed is None:
-                doubted.append(partition)
-            if number % _LOOKS_AT_ONCE == 0:
+            elif not unverified and log.integrity.needs_scrub and log.failed is None:
+                unverified.append(partition)
+            if number % _LOGS_PER_STEP == 0:
                 await asyncio.sleep(0)
-        return [each for each in (*damaged, *doubted) if self._replicas.by_key(each.key) is each]
+        return [each for each in (*damaged, *unverified) if self._replicas.by_key(each.key) is each]
 
     async def _spread(self, partition: LocalReplica, steps: Iterable[LogStep]) -> None:
         with contextlib.suppress(RepairAborted, FileNotFoundError):
-            check = partial(self._check_here, partition)
+            check = partial(self._check_exists, partition)
             await spread(steps, self._clock, self._settings.bytes_per_second, check)
 
-    def _check_here(self, partition: LocalReplica) -> None:
+    def _check_exists(self, partition: LocalReplica) -> None:
         if self._replicas.by_key(partition.key) is not partition:
             raise RepairAborted("the replica has left")
 
     # Repairs.
 
-    async def _mend(self, partition: LocalReplica) -> None:
+    async def _repair(self, partition: LocalReplica) -> None:
         """Try every other replica. Raises StorageError."""
-        self._tell(partition)
+        self._report_damage(partition)
         self._retry_at[partition.key] = self._clock.monotonic() + RETRY_AFTER
         self._retry_at = {key: at for key, at in self._retry_at.items() if self._replicas.by_key(key)}
-        self._waits = {key: wait for key, wait in self._waits.items() if self._replicas.by_key(key)}
+        self._backoffs = {
+            key: backoff for key, backoff in self._backoffs.items() if self._replicas.by_key(key)
+        }
         refused = False
         for source, peer in self._sources(partition):
             try:
-                await self._mend_from(partition, peer)
+                await self._repair_from(partition, peer)
             except (KafkaError, PeerError) as reason:
                 self._events.info("log.copy_refused", **_name(partition), source=source, reason=str(reason))
                 refused = True
@@ -162,24 +164,24 @@ class LogScrubber:
                     raise
                 return
             self._retry_at.pop(partition.key, None)
-            self._waits.pop(partition.key, None)
+            self._backoffs.pop(partition.key, None)
             self._events.warning("log.repaired", **_name(partition), source=source)
             self._on_repaired(partition)
             return
         if refused:
-            self._wait_longer(partition)
+            self._back_off(partition)
 
-    def _wait_longer(self, partition: LocalReplica) -> None:
-        wait = self._waits.get(partition.key, RETRY_AFTER)
-        self._waits[partition.key] = min(2 * wait, MOST_RETRY_AFTER)
-        self._retry_at[partition.key] = self._clock.monotonic() + wait
+    def _back_off(self, partition: LocalReplica) -> None:
+        backoff = self._backoffs.get(partition.key, RETRY_AFTER)
+        self._backoffs[partition.key] = min(2 * backoff, MAX_RETRY_AFTER)
+        self._retry_at[partition.key] = self._clock.monotonic() + backoff
 
-    def _tell(self, partition: LocalReplica) -> None:
+    def _report_damage(self, partition: LocalReplica) -> None:
         """Log each corrupt segment once."""
-        self._told = {told for told in self._told if self._replicas.by_key(told[0])}
+        self._reported = {each for each in self._reported if self._replicas.by_key(each[0])}
         for base_offset, offset in partition.log.integrity.damaged.items():
-            if (partition.key, base_offset) not in self._told:
-                self._told.add((partition.key, base_offset))
+            if (partition.key, base_offset) not in self._reported:
+                self._reported.add((partition.key, base_offset))
                 self._events.error("log.damaged", **_name(partition), segment=base_offset, offset=offset)
 
     def _sources(self, partition: LocalReplica) -> Iterator[tuple[int, Peer]]:
@@ -194,25 +196,25 @@ class LogScrubber:
             if peer is not None and peer.connected:
                 yield broker_id, peer
 
-    async def _mend_from(self, partition: LocalReplica, peer: Peer) -> None:
+    async def _repair_from(self, partition: LocalReplica, peer: Peer) -> None:
         """Repair from one source.
 
         Raises KafkaError or PeerError for a bad source, RepairAborted, StorageError.
         """
         log = partition.log
         with repairing(log.integrity, partition.high_watermark, _CHUNK) as work:
-            await self._do(partition, work, work.copy())
+            await self._take_steps(partition, work, work.copy())
             while work.next_offset < work.up_to:
-                asked = CopyRequest(*partition.key, work.next_offset, work.up_to)
-                got = await peer.call(COPY, list(asked), timeout=_COPY_TIMEOUT)
-                told = CopyReply.from_wire(got.value)
-                await self._do(partition, work, work.add(got.payload, *told))
-            await self._do(partition, work, work.finish())
+                request = CopyRequest(*partition.key, work.next_offset, work.up_to)
+                result = await peer.call(COPY, list(request), timeout=_COPY_TIMEOUT)
+                reply = CopyReply.from_wire(result.value)
+                await self._take_steps(partition, work, work.add(result.payload, *reply))
+            await self._take_steps(partition, work, work.finish())
 
-    async def _do(self, partition: LocalReplica, work: Repair, steps: Iterable[LogStep]) -> None:
+    async def _take_steps(self, partition: LocalReplica, work: Repair, steps: Iterable[LogStep]) -> None:
         def check() -> None:
             work.check()
-            self._check_here(partition)
+            self._check_exists(partition)
 
         check()
         # No throttle, because consumers may be waiting.

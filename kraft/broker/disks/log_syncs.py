@@ -20,7 +20,7 @@ from replication.fetches.fetcher import LeaderFetcher
 from replication.partition import LocalReplica
 from replication.replicas import Replicas
 
-MOST_AT_ONCE = 32
+LOGS_PER_SYNC = 32
 """Logs per sync. Preparing a log takes up to 0.2 ms of the event loop."""
 
 
@@ -43,7 +43,7 @@ class LogSyncs:
         self._on_synced = on_synced
         self._on_failure = on_failure
         self._lanes = {True: asyncio.Lock(), False: asyncio.Lock()}
-        self._under_way: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
+        self._in_flight: dict[asyncio.Future[None], frozenset[LocalReplica]] = {}
 
     async def sync(self, partitions: Iterable[LocalReplica]) -> None:
         """Sync these logs at least up to their current ends. Raises StorageError."""
@@ -52,36 +52,36 @@ class LogSyncs:
         for each in partitions:
             (awaited if each.settings.sync_before_acknowledging else others).append(each)
         for lane, logs in ((True, awaited), (False, others)):
-            for first in range(0, len(logs), MOST_AT_ONCE):
+            for first in range(0, len(logs), LOGS_PER_SYNC):
                 async with self._lanes[lane]:
-                    await self._sync(logs[first : first + MOST_AT_ONCE])
+                    await self._sync(logs[first : first + LOGS_PER_SYNC])
 
     async def settled(self) -> None:
         """Wait for the running syncs."""
-        if self._under_way:
-            await asyncio.wait(tuple(self._under_way))
+        if self._in_flight:
+            await asyncio.wait(tuple(self._in_flight))
 
     async def _sync(self, partitions: Sequence[LocalReplica]) -> None:
         # A log may have changed its lane while it was being synced.
-        while busy := [each for each, logs in self._under_way.items() if not logs.isdisjoint(partitions)]:
+        while busy := [each for each, logs in self._in_flight.items() if not logs.isdisjoint(partitions)]:
             await asyncio.wait(busy)
-        ends = {each: each.log.end_offset for each in partitions if self._is_here(each)}
+        ends = {each: each.log.end_offset for each in partitions if self._exists(each)}
         if not ends:
             return
-        files = self._directories.new_names(each.log for each in ends)
+        files = self._directories.take_unsynced_directories(each.log for each in ends)
         files += [file for each in ends for file in each.log.files_to_sync()]
         work = self._stalls.begin()
         syncing = in_disk_thread(partial(_sync_all, files, work))
-        self._under_way[syncing] = frozenset(ends)
+        self._in_flight[syncing] = frozenset(ends)
         try:
-            await self._see_to_its_end(syncing)
+            await self._await_sync(syncing)
         finally:
-            del self._under_way[syncing]
+            del self._in_flight[syncing]
             self._stalls.end(work)
         for fetcher in self._replicas.synced(ends, self._clock.monotonic()):
             self._on_synced(fetcher)
 
-    async def _see_to_its_end(self, syncing: asyncio.Future[None]) -> None:
+    async def _await_sync(self, syncing: asyncio.Future[None]) -> None:
         """Wait for a sync, even when cancelled.
 
         A stopping broker must learn of a failure, because a repeated sync would falsely succeed.
@@ -94,7 +94,7 @@ class LogSyncs:
                 self._on_failure(failure)
             raise
 
-    def _is_here(self, partition: LocalReplica) -> bool:
+    def _exists(self, partition: LocalReplica) -> bool:
         """Whether the replica still exists. After a deletion, another log may have its directory."""
         return self._replicas.by_key(partition.key) is partition
 

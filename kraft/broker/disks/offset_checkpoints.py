@@ -33,7 +33,7 @@ OffsetEntry = tuple[PartitionName, int | None]
 
 
 class OffsetCheckpoints:
-    """A file is given by its log directory `path` and its `name`. All methods raise StorageError."""
+    """The checkpoint files, each given by log directory `path` and `name`. All methods raise StorageError."""
 
     def __init__(self, storage: Storage, paths: Sequence[str]) -> None:
         self._storage = storage
@@ -41,10 +41,10 @@ class OffsetCheckpoints:
             (path, name): read_offsets(storage, path, name) or {} for path in paths for name in CHECKPOINTS
         }
         """Contents of the files. During a replacement, the higher of the old and the new offsets."""
-        self._unsettled: set[tuple[str, str]] = set()
+        self._replacing: set[tuple[str, str]] = set()
         """Files whose replacement has begun and not ended."""
         self._log_changes = 0
-        """Counts the events that void offsets which were collected before."""
+        """Counts the log changes that invalidate offsets already collected."""
         self.at_start: dict[str, dict[PartitionName, int]] = {name: {} for name in CHECKPOINTS}
         """Offsets that the previous process left in all directories, by file name."""
         for (_, name), offsets in self._written.items():
@@ -55,10 +55,10 @@ class OffsetCheckpoints:
         return self._written[path, name]
 
     def replace(self, path: str, name: str, entries: Iterable[OffsetEntry]) -> LogSteps[None]:
-        """Replace a file. If a log is opened or truncated meanwhile, the next call may have to do so."""
+        """Replace a file. A log that is opened or truncated meanwhile may defer this to the next call."""
         file, old, changes = (path, name), self._written[path, name], self._log_changes
         offsets: dict[PartitionName, int] = {}
-        highest, differs = dict(old), file in self._unsettled
+        highest, differs = dict(old), file in self._replacing
         for count, (key, offset) in enumerate(entries, 1):
             if offset is not None:
                 offsets[key] = offset
@@ -83,17 +83,17 @@ class OffsetCheckpoints:
     ) -> LogSteps[None]:
         """Write and sync in a thread, unless `lower` or `forget` rewrites the file meanwhile."""
         file, staged = (path, name), f"{path}/{name}.next"
-        self._unsettled.add(file)
+        self._replacing.add(file)
         try:
             yield from in_thread(partial(write_whole, self._storage, staged, data, durable=True))
         except FileNotFoundError as error:
             raise StorageError(path, "the log directory is gone") from error
-        if file not in self._unsettled:
+        if file not in self._replacing:
             return
         self._storage.rename(staged, f"{path}/{name}")
         yield from in_thread(partial(self._storage.sync_directory, path))
-        if file in self._unsettled:
-            self._unsettled.remove(file)
+        if file in self._replacing:
+            self._replacing.remove(file)
             self._written[file] = offsets
 
     def lower(self, path: str, key: PartitionName, log: Log) -> None:
@@ -108,17 +108,17 @@ class OffsetCheckpoints:
             if written.get(key, 0) > offset:
                 self._write(path, name, {**written, key: offset})
 
-    def forget(self, key: PartitionName, is_here: Callable[[PartitionName], bool]) -> None:
+    def forget(self, key: PartitionName, exists: Callable[[PartitionName], bool]) -> None:
         """If any file lists `key`, drop all deleted partitions, so one write covers a whole topic."""
         self._log_changes += 1
         if not any(key in offsets for offsets in self._written.values()):
             return
         for (path, name), offsets in tuple(self._written.items()):
-            kept = {each: offset for each, offset in offsets.items() if is_here(each)}
+            kept = {each: offset for each, offset in offsets.items() if exists(each)}
             if len(kept) < len(offsets):
                 self._write(path, name, kept)
 
     def _write(self, path: str, name: str, offsets: dict[PartitionName, int]) -> None:
         write_offsets(self._storage, path, name, offsets, durable=True)
         self._written[path, name] = offsets
-        self._unsettled.discard((path, name))
+        self._replacing.discard((path, name))

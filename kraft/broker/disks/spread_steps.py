@@ -1,6 +1,6 @@
-"""Spreads long work on logs over slices of the event loop.
+"""Spreads long work on logs over many passes of the event loop.
 
-Python code runs on the loop, a slice at a time: in a thread it would delay the loop at each GIL switch. Disk
+Python code runs on the loop, a turn at a time: in a thread it would delay the loop at each GIL switch. Disk
 operations and the compression of large batches run in a thread.
 """
 
@@ -17,10 +17,10 @@ from logstore.steps import Aside, LogStep
 
 T = TypeVar("T")
 
-SLICE = 0.002
-"""Seconds of one slice."""
-REST = 0.004
-"""Seconds of pause after each slice."""
+TURN = 0.002
+"""Seconds of one turn."""
+PAUSE = 0.004
+"""Seconds of pause after each turn."""
 
 
 async def spread(
@@ -42,19 +42,19 @@ async def spread(
             ahead = moved / bytes_per_second - (clock.monotonic() - began)
             if ahead > 0:
                 await asyncio.sleep(ahead)
-        elif clock.monotonic() - resumed < SLICE:
+        elif clock.monotonic() - resumed < TURN:
             continue
         else:
-            await asyncio.sleep(REST)
+            await asyncio.sleep(PAUSE)
         resumed = clock.monotonic()
         check()
 
 
-async def in_slices(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
-    """Yield the items, and give the event loop one turn after each slice. For work that others wait for."""
+async def in_turns(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
+    """Yield the items, in one turn per pass of the event loop. Suits work that must not pause."""
     resumed = clock.monotonic()
     for item in items:
-        if clock.monotonic() - resumed >= SLICE:
+        if clock.monotonic() - resumed >= TURN:
             await asyncio.sleep(0)
             resumed = clock.monotonic()
         yield item

@@ -1,7 +1,7 @@
 """Keeps the logs of unknown topics until an operator removes them or their topic returns.
 
 Metadata may be wrong, for example after controllers were restored from an old copy. A stray log is therefore
-never deleted. It is renamed `topic-partition.<topic id>-stray`, with a number if that name is taken. Its
+never deleted. The log is renamed `topic-partition.<topic id>-stray`, with a number if that name is taken. Its
 checkpoints move into its directory. When the metadata have the topic id again, log and checkpoints are
 restored.
 """
@@ -22,7 +22,7 @@ STRAY: Final = "-stray"
 _NAME: Final = re.compile(r".*-([0-9]+)(?:\.([0-9a-f]{32}|unknown)(?:\.[0-9]+)?)?" + STRAY)
 
 
-class ReturnedLog(NamedTuple):
+class RestoredLog(NamedTuple):
     """A restored log: its log directory, and its checkpoints by file name."""
 
     parent: str
@@ -61,7 +61,7 @@ class StrayLogs:
             if key in offsets:
                 write_offsets(self._storage, directory, name, {key: offsets[key]}, durable=False)
         stray, number = f"{stem}{STRAY}", 0
-        # A directory without that file is left from an interrupted move, which continues now.
+        # A directory without `partition.metadata` is left from an interrupted move, which continues now.
         while self._storage.exists(f"{stray}/{PARTITION_METADATA}"):
             number += 1
             stray = f"{stem}.{number}{STRAY}"
@@ -69,7 +69,7 @@ class StrayLogs:
         self.found(stray)
         return stray
 
-    def take_back(self, topic_id: UUID, key: PartitionName, names: Sequence[str]) -> ReturnedLog | None:
+    def restore(self, topic_id: UUID, key: PartitionName, names: Sequence[str]) -> RestoredLog | None:
         """Restore the stray log of a partition, or return None. `names` are the checkpoint files."""
         stray = self._known.pop((topic_id, key[1]), None)
         if stray is None:
@@ -84,7 +84,7 @@ class StrayLogs:
         move_directory(self._storage, stray, directory)
         for name in names:
             self._storage.remove(f"{directory}/{name}")
-        return ReturnedLog(parent, checkpoints)
+        return RestoredLog(parent, checkpoints)
 
 
 def move_directory(storage: Storage, old: str, new: str) -> None:

@@ -46,7 +46,7 @@ def partition_error(topic: TopicImage | None, index: int, *, by_id: bool) -> Err
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic.partition(index) is None else None
 
 
-def answered_topics(
+def response_topics(
     message: OffsetCommitRequest | TxnOffsetCommitRequest,
     known: TopicsImage,
     codes: Iterable[ErrorCode],

@@ -21,40 +21,40 @@ OFFSETS_AT_ONCE: Final = 500
 """Offsets that one decision commits or deletes. The record of each offset repeats the group id."""
 
 
-async def answer_each(
+async def process_each(
     items: Sequence[T],
-    answer: Callable[[T], Awaitable[R]],
+    process: Callable[[T], Awaitable[R]],
     client: RequestOrigin | None = None,
     id_of: Callable[[T], str] = str,
 ) -> list[R]:
     """Compute the result of each item, in order. The work is cancelled when the client disconnects."""
-    answers: list[R] = []
-    while (start := len(answers)) < len(items):
+    results: list[R] = []
+    while (start := len(results)) < len(items):
         if client is not None and client.closed:
             raise asyncio.CancelledError
         part, _ = first_part(
             items[start : start + AT_ONCE], lambda each: len(id_of(each)), CHARACTERS_AT_ONCE
         )
-        answers += await asyncio.gather(*map(answer, part))
-    return answers
+        results += await asyncio.gather(*map(process, part))
+    return results
 
 
-async def answer_each_id(
-    ids: Sequence[str], answer: Callable[[str], Awaitable[R]], client: RequestOrigin
+async def process_each_id(
+    ids: Sequence[str], process: Callable[[str], Awaitable[R]], client: RequestOrigin
 ) -> list[R]:
-    """Like `answer_each`, but answer a repeated id once: each result may take megabytes."""
-    return await answer_each(list(dict.fromkeys(ids)), answer, client)
+    """Like `process_each`, but process a repeated id once: each result may take megabytes."""
+    return await process_each(list(dict.fromkeys(ids)), process, client)
 
 
-async def answer_in_parts(
-    items: Sequence[T], size: int, answer: Callable[[tuple[T, ...]], Awaitable[Sequence[R]]]
+async def process_in_parts(
+    items: Sequence[T], size: int, process: Callable[[tuple[T, ...]], Awaitable[Sequence[R]]]
 ) -> list[R]:
-    """Answer `size` items in each pass of the event loop, until a part raises. An empty list is one part."""
-    answers = list(await answer(tuple(items[:size])))
+    """Process `size` items in each pass of the event loop, until a part raises. An empty list is one part."""
+    results = list(await process(tuple(items[:size])))
     for start in range(size, len(items), size):
         await asyncio.sleep(0)
-        answers += await answer(tuple(items[start : start + size]))
-    return answers
+        results += await process(tuple(items[start : start + size]))
+    return results
 
 
 def count_in_steps(items: Iterable[T]) -> Steps[Counter[T]]:

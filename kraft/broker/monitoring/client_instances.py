@@ -27,7 +27,7 @@ MAX_POINTS: Final = 2000
 """Series of one client."""
 MAX_HELD_BYTES: Final = 32 * 1024 * 1024
 """Memory for the points of all clients, by `size_of_point`."""
-SHORTEST_EXPIRY: Final = 60.0
+MIN_EXPIRY: Final = 60.0
 _EXPIRED_AT_ONCE: Final = 8
 
 
@@ -52,8 +52,8 @@ class ClientInstance(msgspec.Struct, gc=False):
 
     def is_expired(self, now: float) -> bool:
         """Whether the client has missed three pushes, or has closed. Its last push stays for a minute."""
-        patience = 0 if self.terminated else 3 * self.wanted.interval_ms / 1000
-        return now - self.seen_at > max(SHORTEST_EXPIRY, patience)
+        timeout = 0 if self.terminated else 3 * self.wanted.interval_ms / 1000
+        return now - self.seen_at > max(MIN_EXPIRY, timeout)
 
     def admit_get(self, now: float) -> None:
         """Allow one GetTelemetrySubscriptions in each interval. Raises KafkaError."""

@@ -15,7 +15,7 @@ from kraft.transport.server.link import Link
 from replication.replicas import Replicas
 
 HIGH_WATERMARKS: Final = "broker.high_watermarks"
-PARTITIONS_A_CALL: Final = 500
+PARTITIONS_PER_CALL: Final = 500
 TIMEOUT: Final = 0.5
 """Seconds for one call. A paused broker must not make the scrapes of other brokers time out."""
 
@@ -27,17 +27,17 @@ class HighWatermarks:
         self._replicas = replicas
         self._peer = peer
 
-    def answer(self, _link: Link, keys: Sequence[TopicIdPartition]) -> CallResult:
+    def handle(self, _link: Link, keys: Sequence[TopicIdPartition]) -> CallResult:
         """Reply with a high watermark for each key, or None unless this broker leads the partition."""
-        if len(keys) > PARTITIONS_A_CALL:
-            raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_A_CALL} partitions")
+        if len(keys) > PARTITIONS_PER_CALL:
+            raise KafkaError(ErrorCode.INVALID_REQUEST, f"more than {PARTITIONS_PER_CALL} partitions")
         return CallResult([self._local((topic_id, index)) for topic_id, index in keys])
 
     async def ask(self, leader: int, keys: Sequence[TopicIdPartition]) -> dict[TopicIdPartition, int | None]:
         """The high watermarks at a leader. Keys are missing if the leader does not answer."""
         found: dict[TopicIdPartition, int | None] = {}
-        for start in range(0, len(keys), PARTITIONS_A_CALL):
-            some = keys[start : start + PARTITIONS_A_CALL]
+        for start in range(0, len(keys), PARTITIONS_PER_CALL):
+            some = keys[start : start + PARTITIONS_PER_CALL]
             if leader == self._replicas.local_id:
                 await asyncio.sleep(0)
                 found.update((key, self._local(key)) for key in some)

@@ -63,8 +63,8 @@ class _Fields:
         return self.last(number)[:LONGEST_TEXT].decode(errors="replace")
 
 
-def read_points(payload: bytes, most: int) -> Steps[list[DataPoint]]:
-    """The first `most` points. Raises KafkaError(INVALID_RECORD)."""
+def read_points(payload: bytes, limit: int) -> Steps[list[DataPoint]]:
+    """The first `limit` points. Raises KafkaError(INVALID_RECORD)."""
     points: list[DataPoint] = []
     for encoded in (yield from _read(payload)).every(_RESOURCE_METRICS):
         source = yield from _read(encoded)
@@ -72,16 +72,16 @@ def read_points(payload: bytes, most: int) -> Steps[list[DataPoint]]:
         shared = yield from _attributes(resource.every(_RESOURCE_ATTRIBUTES))
         for scope in source.every(_SCOPE_METRICS):
             for metric in (yield from _read(scope)).every(_METRICS):
-                points += yield from _points(metric, shared, most - len(points))
+                points += yield from _points(metric, shared, limit - len(points))
     return points
 
 
-def _points(encoded: bytes, shared: Attributes, most: int) -> Steps[list[DataPoint]]:
+def _points(encoded: bytes, shared: Attributes, limit: int) -> Steps[list[DataPoint]]:
     metric = yield from _read(encoded)
     data = yield from _read(metric.last(_SUM) or metric.last(_GAUGE))
     is_counter = data.varints.get(_TEMPORALITY) == _CUMULATIVE and bool(data.varints.get(_IS_MONOTONIC))
     name, points = metric.text(_NAME), []
-    for each in data.every(_POINTS)[:most]:
+    for each in data.every(_POINTS)[:limit]:
         point = yield from _read(each)
         if _AS_DOUBLE in point.fixed:
             (value,) = struct.unpack("<d", point.fixed[_AS_DOUBLE])

@@ -59,7 +59,7 @@ class BrokerTraffic(dict[TopicRef, TopicTraffic]):
         self._topics = topics
         self.by_name: dict[str, TopicTraffic] = {}
         self.others = TopicTraffic()
-        """The counts of unknown and deleted topics. Clients can therefore not add series."""
+        """The counts of unknown and deleted topics. Clients therefore cannot add series."""
 
     def __missing__(self, ref: TopicRef) -> TopicTraffic:
         topic = self._topics().find(ref)

@@ -27,13 +27,13 @@ FLUSH_FROM = 64 * 1024
 """Bytes up to which the responses of pipelined requests are collected into one write."""
 TURN = 0.005
 """Seconds after which pipelined requests yield the event loop to other connections."""
-_LOOK_AFTER = 8
+_CLOCK_CHECK_EVERY = 8
 """Requests between two readings of the clock."""
 QUIET_AFTER = 2
 """Consecutive reads with a heartbeat after which a connection counts as quiet."""
 
-POSITIONS_KEPT = 10_000
-"""Limit of `positions_told`, which is cleared beyond it. Lag monitors list offsets without ever fetching."""
+MAX_LISTED_PARTITIONS = 10_000
+"""Size at which `listed_partitions` is cleared. Lag monitors list offsets without ever fetching."""
 
 _EVENTS = Events("listener")
 
@@ -47,7 +47,7 @@ class SharedByConnections(msgspec.Struct, frozen=True):
     memory: RequestMemory
     open: dict[ClientConnection, None]
     """Open connections, oldest first."""
-    late: set[ClientConnection] = set()
+    backlogged: set[ClientConnection] = set()
     """Connections with requests left after their turn. They share the time of one turn."""
 
 
@@ -78,14 +78,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._ready_size = self._holds = self._heartbeats = 0
         self._reading = self._was_active = True
         self._must_not_read = self._turn_is_over = self._was_heartbeat = False
-        self._inside = self._scheduled = self.closed = False
-        self.dismissed = False
+        self._processing = self._scheduled = self.closed = False
+        self.closed_by_broker = False
         """Whether the broker has ended the connection."""
         self.peer: tuple[str, int] = ("", 0)
         self.client_software: tuple[str, str] = ("unknown", "unknown")
         self.accepted_batches = [0] * 8
         """Produced batches by the three codec bits, for sampling. Negative after an invalid record."""
-        self.positions_told: set[tuple[bytes, int]] = set()
+        self.listed_partitions: set[tuple[bytes, int]] = set()
         """Partitions whose offsets the client has listed since its last waiting fetch."""
         self._last_active = 0.0
         self.when_lost: Callable[[], object] | None = None
@@ -115,16 +115,16 @@ class ClientConnection(asyncio.BufferedProtocol):
         waiting = tuple(self._waiting)
         self._waiting.clear()
         self._outgoing.close()
-        for reply in waiting:
-            if reply.when_lost is not None:
-                reply.when_lost()
+        for slot in waiting:
+            if slot.when_lost is not None:
+                slot.when_lost()
         if self.when_lost is not None:
             self.when_lost()
         self._process_leftovers()
 
     def _process_leftovers(self) -> None:
         """Finish the acks=0 requests of a client that has left, then release their memory."""
-        if not self.dismissed:
+        if not self.closed_by_broker:
             if self._must_not_read:
                 return
             if self._frames.dispatch_leftover(partial(self._dispatch, self)):
@@ -146,7 +146,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             if self._heartbeats == QUIET_AFTER and self._reading and not self.closed:
                 self._shared.quiet.join(self)
         elif self._heartbeats:
-            self._become_lively()
+            self._end_quiet()
 
     def eof_received(self) -> bool:
         """Stay open while received requests wait, as Kafka does: a producer with acks=0 sends and closes."""
@@ -173,15 +173,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Note that the current request is a heartbeat."""
         self._was_heartbeat = True
 
-    def _become_lively(self) -> None:
+    def _end_quiet(self) -> None:
         self._heartbeats = 0
         self._shared.quiet.leave(self)
 
-    def position_told(self, partition: tuple[bytes, int]) -> None:
+    def offset_listed(self, partition: tuple[bytes, int]) -> None:
         """Note that the client has listed an offset of this partition."""
-        if len(self.positions_told) == POSITIONS_KEPT:
-            self.positions_told.clear()
-        self.positions_told.add(partition)
+        if len(self.listed_partitions) == MAX_LISTED_PARTITIONS:
+            self.listed_partitions.clear()
+        self.listed_partitions.add(partition)
 
     def fileno(self) -> int:
         """See `QuietConnection`."""
@@ -210,20 +210,20 @@ class ClientConnection(asyncio.BufferedProtocol):
         if count:
             self.buffer_updated(count)
         else:
-            self._become_lively()  # the event loop handles the error or end of stream
+            self._end_quiet()  # the event loop handles the error or end of stream
 
     # -- requests ---------------------------------------------------------------------------------
 
     def defer(self, *, hold: bool) -> ResponseSlot:
-        """Reserve the place of a later response. With `hold`, later requests wait for that response."""
-        reply = ResponseSlot(self, holds=hold)
-        self._waiting.append(reply)
+        """Reserve the slot of a later response. With `hold`, later requests wait for that response."""
+        slot = ResponseSlot(self, holds=hold)
+        self._waiting.append(slot)
         if hold:
             self._holds += 1
-        return reply
+        return slot
 
     def last_deferred(self) -> ResponseSlot | None:
-        """The place of the newest response that is not written yet."""
+        """The slot of the newest response that is not written yet."""
         return self._waiting[-1] if self._waiting else None
 
     def keep_frame(self) -> None:
@@ -256,7 +256,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         """Write the finished responses, drop the pending responses, and close."""
-        self.dismissed = True
+        self.closed_by_broker = True
         if not self.closed:
             self._flush()
             self._transport.close()
@@ -272,7 +272,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def abort(self) -> None:
         """Close at once, and drop unsent bytes."""
-        self.dismissed = True
+        self.closed_by_broker = True
         self._transport.abort()
 
     def idle_since(self) -> float:
@@ -280,7 +280,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
         The time is taken at the first call after any traffic, so requests need not read the clock.
         """
-        if self._was_active or self._waiting or self._outgoing.has_moved():
+        if self._was_active or self._waiting or self._outgoing.has_progressed():
             self._was_active = False
             self._last_active = self._loop.time()
         return self._last_active
@@ -293,31 +293,31 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _process_scheduled(self) -> None:
         self._scheduled = False
-        self._shared.late.discard(self)
+        self._shared.backlogged.discard(self)
         if self.closed:
             self._process_leftovers()
         else:
             self._process()
 
     def _process(self) -> None:
-        if self._inside:
+        if self._processing:
             return
-        self._inside = True
+        self._processing = True
         self._turn_is_over = False
         frames = self._frames
         held = self._is_held()
-        until = self._shared.now() + TURN / (1 + len(self._shared.late))
+        until = self._shared.now() + TURN / (1 + len(self._shared.backlogged))
         begun = 0
         try:
             while not held and (frame := frames.next_frame()) is not None:
-                answer = self._dispatch(self, frame)
-                held = self._is_held() if answer is None else self._answer(answer)
+                response = self._dispatch(self, frame)
+                held = self._is_held() if response is None else self._queue_response(response)
                 begun += 1
-                if begun == _LOOK_AFTER or len(frame) >= LONG_REQUEST:
+                if begun == _CLOCK_CHECK_EVERY or len(frame) >= LONG_REQUEST:
                     begun = 0
                     if self._shared.now() > until:
-                        self._turn_is_over = True  # uvloop would go on reading and calling us
-                        self._shared.late.add(self)
+                        self._turn_is_over = True  # uvloop would otherwise keep reading
+                        self._shared.backlogged.add(self)
                         self.process_soon()
                         break
         except FrameError as error:
@@ -325,7 +325,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.close()
             return
         finally:
-            self._inside = False
+            self._processing = False
             self._flush()
         if frames.has_changed:
             frames.take_memory(is_held=self._is_held())
@@ -336,43 +336,43 @@ class ClientConnection(asyncio.BufferedProtocol):
         return (
             self._holds > 0
             or self.closed
-            or len(self._waiting) >= self._limits.max_unanswered
+            or len(self._waiting) >= self._limits.max_in_flight
             or self._outgoing.busy
             or self._transport.is_closing()
         )
 
-    def _answer(self, segments: Sequence[ResponsePart]) -> bool:
+    def _queue_response(self, parts: Sequence[ResponsePart]) -> bool:
         """Queue a response; return whether the next request must wait (`_is_held`)."""
         if self._waiting:
-            reply = ResponseSlot(self, holds=False)
-            self._waiting.append(reply)
-            reply.send(segments)
+            slot = ResponseSlot(self, holds=False)
+            self._waiting.append(slot)
+            slot.send(parts)
             return self._is_held()
-        self._ready.extend(segments)
-        self._ready_size += len(segments[0]) if len(segments) == 1 else FLUSH_FROM
+        self._ready.extend(parts)
+        self._ready_size += len(parts[0]) if len(parts) == 1 else FLUSH_FROM
         if self._ready_size >= FLUSH_FROM:
             # Flush records and large responses at once, so that they do not pile up for a slow client.
             self._flush()
             return self._is_held()
         return False
 
-    def reply_ready(self, reply: ResponseSlot) -> None:
+    def response_ready(self, slot: ResponseSlot) -> None:
         """Send a deferred response, and the responses that waited behind it."""
         if self.closed:
             return
         self._was_active = True
-        if reply.holds:
+        if slot.holds:
             self._holds -= 1
             self._frames.end_keeping()
         waiting = self._waiting
-        while waiting and (segments := waiting[0].segments) is not None:
+        while waiting and (parts := waiting[0].parts) is not None:
             waiting.popleft()
-            self._ready.extend(segments)
+            self._ready.extend(parts)
         self._process_later()
 
     def _process_later(self) -> None:
         # A moving high watermark often completes several responses, which then share one write.
-        if not self._inside:
+        if not self._processing:
             self.process_soon()
 
     def _flush(self) -> None:
@@ -394,6 +394,6 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._reading = True
             self._transport.resume_reading()
         elif not wanted and self._reading:
-            self._become_lively()
+            self._end_quiet()
             self._reading = False
             self._transport.pause_reading()

@@ -13,8 +13,8 @@ class ConnectionLimits(msgspec.Struct, frozen=True):
 
     max_frame: int = 104_857_600
     max_request_memory: int = REQUEST_MEMORY
-    """Of all connections together."""
-    max_unanswered: int = 128
+    """The limit of all connections together."""
+    max_in_flight: int = 128
     max_idle: float = 600.0
 
 

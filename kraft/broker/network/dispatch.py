@@ -96,7 +96,7 @@ class Dispatcher:
             if handler is None:
                 return self._refuse_version(connection, APIS.get(header.api_key), header)
             return handler(Request(connection, header, frame[header.body :]))
-        except Exception as error:  # noqa: BLE001 - the root of every request; `_failed` tells whose failure it is
+        except Exception as error:  # noqa: BLE001 - the root of every request; `_failed` classifies the error
             self._failed(connection, error)
         return None
 
@@ -131,14 +131,14 @@ class Dispatcher:
     def _handle_message(self, api: Api, request: Request) -> Sequence[ResponsePart] | None:
         if len(request.body) >= LONG_REQUEST:
             request.connection.keep_frame()
-            self._answer_later(api, request, None)
+            self._respond_later(api, request, None)
             return None
         message = decode_request(api.key, request.header.api_version, request.body)
         result = self._message_handlers[api.key](request, message)
         if isinstance(result, Generator):
             result = self._turns.begin(result, request.connection)
         if not isinstance(result, Message):
-            self._answer_later(api, request, result)
+            self._respond_later(api, request, result)
             return None
         return [encode_response(api.key, request.version, request.header.correlation_id, result)]
 
@@ -159,15 +159,15 @@ class Dispatcher:
             return await self._turns.finish(result, request.connection)
         return result if isinstance(result, Message) else await result
 
-    def _answer_later(self, api: Api, request: Request, response: Awaitable[Message] | None) -> None:
+    def _respond_later(self, api: Api, request: Request, response: Awaitable[Message] | None) -> None:
         """Send `response` when it is ready. None stands for a long request that is not decoded yet."""
-        reply = request.connection.defer(hold=True)
-        task = asyncio.ensure_future(self._answer(api, request, response, reply))
+        slot = request.connection.defer(hold=True)
+        task = asyncio.ensure_future(self._respond(api, request, response, slot))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _answer(
-        self, api: Api, request: Request, response: Awaitable[Message] | None, reply: ResponseSlot
+    async def _respond(
+        self, api: Api, request: Request, response: Awaitable[Message] | None, slot: ResponseSlot
     ) -> None:
         header, size = request.header, len(request.body)
         try:
@@ -179,7 +179,7 @@ class Dispatcher:
             pieces = await self._turns.finish(steps, request.connection)
             if size + len(pieces[0]) >= FREED_IN_STEPS_FROM:
                 await self._turns.finish(_free_in_steps(messages))
-            reply.send(pieces)
+            slot.send(pieces)
         except Exception as error:  # noqa: BLE001 - as in `__call__`
             self._failed(request.connection, error)
 

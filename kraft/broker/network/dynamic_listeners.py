@@ -38,7 +38,7 @@ def _client_listeners(layers: ConfigLayers) -> dict[str, Address]:
 
 
 def _added(layers: ConfigLayers) -> set[ListenerAddress]:
-    """The PLAINTEXT listeners that the file lacks. The file may have changed since they were checked."""
+    """The PLAINTEXT listeners that the file lacks. The file may have changed since the config was checked."""
     of_file = _client_listeners(ConfigLayers(static=layers.static))
     protocols = parse_protocols(_text(_PROTOCOLS, layers))
     return {

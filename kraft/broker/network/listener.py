@@ -27,10 +27,10 @@ from kraft.transport.binding import bind_host, start_listening
 IDLE_CHECKS: Final = 40
 """Checks of all connections per `connections.max.idle.ms`."""
 BACKLOG: Final = 512
-AT_ONCE: Final = 64
+ACCEPTS_PER_PASS: Final = 64
 """Connections that are accepted together."""
 
-_PAUSE: Final = 1.0
+_ACCEPT_BACKOFF: Final = 1.0
 """Seconds to wait when no file descriptor is left for a connection."""
 _QUOTA_CHECK_INTERVAL: Final = 0.1
 """Seconds until a full listener notices a raised limit, or the next second of its rate."""
@@ -46,8 +46,11 @@ class _Bound(NamedTuple):
 
 
 class Listeners:
-    """The listening sockets. They are bound early, so that a port in use is noticed at once, and accept only
-    when the broker may serve. `quota` is asked at each connection."""
+    """The listening sockets. `quota` is called for each new connection.
+
+    The sockets are bound early, so that a port in use is noticed at once. They accept only when the broker
+    may serve.
+    """
 
     def __init__(
         self,
@@ -70,7 +73,7 @@ class Listeners:
         )
         self._bound: list[_Bound] = []
         self._counts = ConnectionCounts()
-        self._gone = asyncio.Event()
+        self._disconnected = asyncio.Event()
         self._is_short_of_files = False
 
     @property
@@ -79,8 +82,10 @@ class Listeners:
         return self._shared.open
 
     async def bind(self, name: str, host: str, port: int) -> int:
-        """Bind one listener, on every address of `host`, without accepting; returns its port. Raises
-        OSError."""
+        """Bind a listener on every address of `host`, without accepting.
+
+        Returns the port. Raises OSError.
+        """
         sockets = await bind_host(host, port)
         self._bound += [_Bound(name, bound) for bound in sockets]
         return int(sockets[0].getsockname()[1])
@@ -116,25 +121,25 @@ class Listeners:
             try:
                 first, address = await loop.sock_accept(bound)
                 accepted[first] = address[0]
-                # Another listener may have taken the free slot meanwhile.
+                # Another listener may have used up the quota meanwhile.
                 await self._until_room(listener)
                 self._accept_others(bound, accepted, self._room(listener))
-                welcomed = [self._welcome(listener, each, accepted) for each in accepted]
-                for failed in await asyncio.gather(*welcomed, return_exceptions=True):
+                admissions = [self._admit(listener, each, accepted) for each in accepted]
+                for failed in await asyncio.gather(*admissions, return_exceptions=True):
                     if failed is not None:
                         raise failed
             except OSError as error:
                 # Probably out of descriptors. New connections stay in the kernel's backlog.
                 _EVENTS.warning("listener.exhausted", reason=str(error))
-                await asyncio.sleep(_PAUSE)
+                await asyncio.sleep(_ACCEPT_BACKOFF)
             finally:
                 for left in accepted:
                     left.close()
 
     def _accept_others(self, bound: socket.socket, accepted: dict[socket.socket, str], room: int) -> None:
-        """Accept the connections in the backlog together, since a busy loop comes by too rarely."""
+        """Accept the connections in the backlog together: one for each pass is too slow on a busy loop."""
         with contextlib.suppress(BlockingIOError):
-            while len(accepted) < min(AT_ONCE, room) and self._files.take():
+            while len(accepted) < min(ACCEPTS_PER_PASS, room) and self._files.take():
                 other, address = bound.accept()
                 other.setblocking(False)
                 accepted[other] = address[0]
@@ -144,13 +149,13 @@ class Listeners:
 
     async def _until_room(self, listener: str) -> None:
         while self._room(listener) <= 0:
-            await self._until_one_left(_QUOTA_CHECK_INTERVAL)
+            await self._until_disconnect(_QUOTA_CHECK_INTERVAL)
 
-    async def _until_one_left(self, seconds: float) -> None:
-        self._gone.clear()
+    async def _until_disconnect(self, seconds: float) -> None:
+        self._disconnected.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._gone.wait()
+                await self._disconnected.wait()
 
     async def _until_files(self) -> None:
         """Wait until more file descriptors are free than logs and node links need."""
@@ -162,39 +167,37 @@ class Listeners:
                     reason="new clients wait: the remaining file descriptors are reserved for logs",
                     limit=limit(),
                 )
-            await self._until_one_left(_PAUSE)
+            await self._until_disconnect(_ACCEPT_BACKOFF)
         self._is_short_of_files = False
 
-    async def _welcome(
-        self, listener: str, accepted: socket.socket, not_welcomed: dict[socket.socket, str]
-    ) -> None:
-        address = not_welcomed.pop(accepted)
+    async def _admit(self, listener: str, accepted: socket.socket, pending: dict[socket.socket, str]) -> None:
+        address = pending.pop(accepted)
         if not self._counts.add(listener, address, self._quota(listener)):
             _EVENTS.info("connection.refused", peer=address, reason="too many connections from this address")
             accepted.close()
             await asyncio.sleep(0)  # otherwise a reconnecting client monopolises the loop
             return
         connection = self.connection(listener)
-        connection.when_lost = lambda: self._left(listener, address)
+        connection.when_lost = lambda: self._on_disconnect(listener, address)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, accepted)
         except OSError:
             accepted.close()
-            self._left(listener, address)
+            self._on_disconnect(listener, address)
             raise
 
     def connection(self, listener: str) -> ClientConnection:
         """Create the protocol for a new connection on this listener."""
         return ClientConnection(listener, self._dispatch, self._limits, self._shared)
 
-    def _left(self, listener: str, address: str) -> None:
+    def _on_disconnect(self, listener: str, address: str) -> None:
         self._counts.remove(listener, address)
-        self._gone.set()
+        self._disconnected.set()
 
     async def close_idle(self) -> None:
         """Close connections idle for `connections.max.idle.ms`, until cancelled.
 
-        A negative value disables this.
+        A negative value disables the check.
         """
         loop = asyncio.get_running_loop()
         max_idle = self._limits.max_idle

@@ -25,13 +25,13 @@ SENDFILE_FROM: Final = 32 * 1024
 """Size in bytes below which a read and a write cost less than the extra system calls of `sendfile`."""
 PIECE: Final = 128 * 1024
 """Bytes that are read from files and sent together."""
-AT_ONCE: Final = 4 * 1024 * 1024
+TURN_BYTES: Final = 4 * 1024 * 1024
 """Budget of one client per pass of the event loop, in bytes of `sendfile`."""
 PIECE_COST: Final = 4
 """Cost of a byte that is read and written, relative to `sendfile`."""
-SEGMENT_COST: Final = 16 * 1024
+PART_COST: Final = 16 * 1024
 """Fixed cost of a response part, in bytes: each slice needs a file access."""
-_LEAST_PART: Final = 256
+_MIN_PART_BYTES: Final = 256
 """Minimum bytes charged for a part, which bounds the parts in a piece."""
 
 
@@ -46,7 +46,7 @@ class Outgoing:
         self._sent = 0
         """Sent bytes of the first part in the queue."""
         self._unsent_before = (0, 0, 0)
-        """Unsent bytes at the last call of `has_moved`."""
+        """Unsent bytes at the last call of `has_progressed`."""
         self._paused = False
         self._closed = False
         self.socket = _borrow_socket(transport)
@@ -63,7 +63,7 @@ class Outgoing:
 
     @property
     def busy(self) -> bool:
-        """True while replies wait: nothing more should be produced for this client."""
+        """Whether responses wait to be sent. The client's next request must then wait."""
         return self._paused or bool(self._queue)
 
     @property
@@ -72,31 +72,31 @@ class Outgoing:
         queued = sum([len(each) for each in self._queue if isinstance(each, bytes)])
         return queued + self._transport.get_write_buffer_size()
 
-    def has_moved(self) -> bool:
+    def has_progressed(self) -> bool:
         """Whether bytes were sent or queued since the last call."""
         before = self._unsent_before
         self._unsent_before = (len(self._queue), self._sent, self._transport.get_write_buffer_size())
         return self._unsent_before != before
 
-    def write(self, segments: Sequence[ResponsePart]) -> None:
+    def write(self, parts: Sequence[ResponsePart]) -> None:
         """Send a response's parts after all earlier responses."""
         if self._closed:
             return
         if not self._queue and not self._paused:
-            if len(segments) == 1 and isinstance(segments[0], bytes):
-                self._transport.write(segments[0])
+            if len(parts) == 1 and isinstance(parts[0], bytes):
+                self._transport.write(parts[0])
                 return
-            size = sum([len(each) if isinstance(each, bytes) else each.size for each in segments])
+            size = sum([len(each) if isinstance(each, bytes) else each.size for each in parts])
             if size <= SENDFILE_FROM:
-                self._write_together(segments, size)
+                self._write_together(parts, size)
                 return
-        self._queue.extend(segments)
+        self._queue.extend(parts)
         if self._watched < 0 and self._next_pass is None and not self._paused:
             self._send_queue()
 
-    def _write_together(self, segments: Sequence[ResponsePart], size: int) -> None:
+    def _write_together(self, parts: Sequence[ResponsePart], size: int) -> None:
         try:
-            data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in segments])
+            data = b"".join([each if isinstance(each, bytes) else each.bytes() for each in parts])
         except StorageError:  # as in `_piece`
             self.abort()
             return
@@ -107,7 +107,7 @@ class Outgoing:
 
     def _send_queue(self) -> None:
         """Send until the socket is full or the connection's budget is spent."""
-        left = AT_ONCE
+        left = TURN_BYTES
         while self._queue and not self._closed and not self._paused:
             if left <= 0:
                 self._stop_watching()
@@ -118,7 +118,7 @@ class Outgoing:
             if is_direct and _is_for_sendfile(first):
                 sent = self._send_file(first)
             elif isinstance(first, bytes) and len(first) > PIECE:
-                sent = self._hand_over(first)
+                sent = self._write_to_transport(first)
             else:
                 sent = self._send_piece(is_direct=is_direct)
             if sent is None:
@@ -126,8 +126,8 @@ class Outgoing:
             left -= sent
         self._stop_watching()
 
-    def _hand_over(self, data: bytes) -> int:
-        """Give the rest of a large response to the transport, whose buffer `UnreadAnswers` bounds."""
+    def _write_to_transport(self, data: bytes) -> int:
+        """Give the rest of a large response to the transport, whose buffer `UnreadResponses` bounds."""
         rest = memoryview(data)[self._sent :]
         self._advance(len(rest))
         self._transport.write(rest)
@@ -155,7 +155,7 @@ class Outgoing:
                 sent = count
         else:
             self._transport.write(piece)
-        cost = sent * PIECE_COST + SEGMENT_COST * self._advance(sent)
+        cost = sent * PIECE_COST + PART_COST * self._advance(sent)
         return cost if sent == count else None
 
     def _piece(self, *, is_direct: bool) -> bytes | None:
@@ -164,35 +164,35 @@ class Outgoing:
         Returns None if a slice was truncated or deleted. The connection must then close, or the client would
         misread the following bytes.
         """
-        parts: list[bytes | memoryview] = []
+        views: list[bytes | memoryview] = []
         room = PIECE
         start = self._sent
-        for segment in self._queue:
-            if isinstance(segment, bytes):
-                part: bytes | memoryview = memoryview(segment)[start : start + room]
-            elif is_direct and _is_for_sendfile(segment):
+        for part in self._queue:
+            if isinstance(part, bytes):
+                view: bytes | memoryview = memoryview(part)[start : start + room]
+            elif is_direct and _is_for_sendfile(part):
                 break
             else:
-                wanted = min(segment.size - start, room)
+                wanted = min(part.size - start, room)
                 try:
-                    part = segment.file.read_at(segment.position + start, wanted)
+                    view = part.file.read_at(part.position + start, wanted)
                 except StorageError:
-                    part = b""
-                if len(part) < wanted:
+                    view = b""
+                if len(view) < wanted:
                     self.abort()
                     return None
-            parts.append(part)
-            room -= len(part) + _LEAST_PART
+            views.append(view)
+            room -= len(view) + _MIN_PART_BYTES
             start = 0
             if room <= 0:
                 break
-        return b"".join(parts)
+        return b"".join(views)
 
     def _is_more_than(self, count: int) -> bool:
         """Whether more than `count` bytes are queued."""
         count += self._sent
-        for segment in self._queue:
-            count -= _size(segment)
+        for part in self._queue:
+            count -= _size(part)
             if count < 0:
                 return True
         return False
@@ -208,13 +208,13 @@ class Outgoing:
         self._sent = sent
         return ended
 
-    def _send_file(self, segment: ResponsePart) -> int | None:
-        """Send from a large slice with `sendfile`. The result is that of `_send_piece`."""
+    def _send_file(self, part: ResponsePart) -> int | None:
+        """Send from a large slice with `sendfile`. Returns the same as `_send_piece`."""
         assert self.socket is not None
-        assert isinstance(segment, LogSlice)
-        left = min(segment.size - self._sent, AT_ONCE)
+        assert isinstance(part, LogSlice)
+        left = min(part.size - self._sent, TURN_BYTES)
         try:
-            sent = send_file(self.socket.fileno(), segment.file.fileno(), segment.position + self._sent, left)
+            sent = send_file(self.socket.fileno(), part.file.fileno(), part.position + self._sent, left)
         except BlockingIOError:
             return None if self._watch() else self._send_piece(is_direct=False)
         except OSError:
@@ -258,7 +258,7 @@ class Outgoing:
             self._continue()
 
     def abort(self) -> None:
-        """Give up on the connection at once."""
+        """Close the connection at once."""
         self._transport.abort()
 
     def close(self) -> None:
@@ -266,7 +266,7 @@ class Outgoing:
         self._closed = True
         # Break the reference cycle with the connection. Its large buffer would otherwise wait for the garbage
         # collector.
-        self._drained = _nobody_waits
+        self._drained = _do_nothing
         self._stop_watching()
         if self._next_pass is not None:
             self._next_pass.cancel()
@@ -277,15 +277,15 @@ class Outgoing:
             self.socket = None
 
 
-def _size(segment: ResponsePart) -> int:
-    return len(segment) if isinstance(segment, bytes) else segment.size
+def _size(part: ResponsePart) -> int:
+    return len(part) if isinstance(part, bytes) else part.size
 
 
-def _is_for_sendfile(segment: ResponsePart) -> bool:
-    return not isinstance(segment, bytes) and segment.size >= SENDFILE_FROM and segment.file.fileno() >= 0
+def _is_for_sendfile(part: ResponsePart) -> bool:
+    return not isinstance(part, bytes) and part.size >= SENDFILE_FROM and part.file.fileno() >= 0
 
 
-def _nobody_waits() -> None:
+def _do_nothing() -> None:
     """The `drained` callback of a lost connection."""
 
 

@@ -15,13 +15,13 @@ from typing import Final, NamedTuple, Protocol
 
 INTERVAL: Final = 0.02
 """Seconds between polls, and thus the longest delay of a request on a quiet connection."""
-CALM_INTERVAL: Final = 0.05
-CALM_AFTER: Final = 50
-"""Polls after which CALM_INTERVAL replaces INTERVAL, until a connection sends another request or closes."""
-WORTH_WHILE: Final = 200
+SLOW_INTERVAL: Final = 0.05
+SLOW_AFTER: Final = 50
+"""Polls after which SLOW_INTERVAL replaces INTERVAL, until a connection sends another request or closes."""
+POLL_THRESHOLD: Final = 200
 """Number of quiet connections from which polling starts: about 70 heartbeats a second at Kafka's default
 interval of three seconds."""
-_AT_ONCE: Final = 64
+_READS_PER_PASS: Final = 64
 """Connections that are read in one pass of the event loop."""
 
 
@@ -38,7 +38,7 @@ class QuietConnection(Protocol):
         """Read the bytes that have arrived."""
 
 
-class _Gathered(NamedTuple):
+class _PollSet(NamedTuple):
     """The polled connections by descriptor, and their `epoll` set."""
 
     poll: select.epoll
@@ -46,25 +46,25 @@ class _Gathered(NamedTuple):
 
 
 class QuietConnections:
-    """Polls the quiet connections once there are at least `worth_while`."""
+    """Polls the quiet connections once there are at least `threshold`."""
 
-    def __init__(self, worth_while: int = WORTH_WHILE) -> None:
-        self._worth_while = worth_while
+    def __init__(self, threshold: int = POLL_THRESHOLD) -> None:
+        self._threshold = threshold
         self._quiet: dict[QuietConnection, int] = {}
         """The descriptor of each quiet connection."""
-        self._gathered: _Gathered | None = None
-        self._next_look: Callable[[], None] | None = None
-        self._calm_polls = 0
+        self._polled: _PollSet | None = None
+        self._cancel_poll: Callable[[], None] | None = None
+        self._quiet_polls = 0
 
     @property
     def interval(self) -> float:
         """Seconds between polls."""
-        return INTERVAL if self._calm_polls < CALM_AFTER else CALM_INTERVAL
+        return INTERVAL if self._quiet_polls < SLOW_AFTER else SLOW_INTERVAL
 
     @property
-    def gathering(self) -> bool:
+    def is_polling(self) -> bool:
         """Whether the quiet connections are being polled."""
-        return self._gathered is not None
+        return self._polled is not None
 
     def join(self, connection: QuietConnection) -> None:
         """Add a connection that has become quiet."""
@@ -72,19 +72,19 @@ class QuietConnections:
         if descriptor < 0:
             return
         self._quiet[connection] = descriptor
-        if self._gathered is not None:
-            self._take(self._gathered, connection, descriptor)
-        elif len(self._quiet) >= self._worth_while:
+        if self._polled is not None:
+            self._register(self._polled, connection, descriptor)
+        elif len(self._quiet) >= self._threshold:
             self._begin()
 
     def leave(self, connection: QuietConnection) -> None:
         """Remove an active or closed connection, if it had joined."""
         descriptor = self._quiet.pop(connection, -1)
-        if self._gathered is not None and descriptor >= 0:
-            self._calm_polls = 0
-            self._give_back(self._gathered, connection, descriptor)
-            if len(self._quiet) < self._worth_while // 2:
-                self._end(self._gathered)
+        if self._polled is not None and descriptor >= 0:
+            self._quiet_polls = 0
+            self._unregister(self._polled, connection, descriptor)
+            if len(self._quiet) < self._threshold // 2:
+                self._end(self._polled)
 
     def _begin(self) -> None:
         if not hasattr(select, "epoll"):
@@ -93,50 +93,50 @@ class QuietConnections:
             poll = select.epoll()
         except OSError:
             return  # out of descriptors: the next quiet connection retries
-        self._gathered = _Gathered(poll, {})
+        self._polled = _PollSet(poll, {})
         for connection, descriptor in self._quiet.items():
-            self._take(self._gathered, connection, descriptor)
-        self._look_in(INTERVAL)
+            self._register(self._polled, connection, descriptor)
+        self._schedule_poll(INTERVAL)
 
-    def _end(self, gathered: _Gathered) -> None:
-        self._gathered = None
+    def _end(self, polled: _PollSet) -> None:
+        self._polled = None
         for connection, descriptor in self._quiet.items():
-            self._give_back(gathered, connection, descriptor)
-        gathered.poll.close()
-        if self._next_look is not None:
-            self._next_look()
+            self._unregister(polled, connection, descriptor)
+        polled.poll.close()
+        if self._cancel_poll is not None:
+            self._cancel_poll()
 
     @staticmethod
-    def _take(gathered: _Gathered, connection: QuietConnection, descriptor: int) -> None:
+    def _register(polled: _PollSet, connection: QuietConnection, descriptor: int) -> None:
         connection.pause_reading()
-        gathered.by_descriptor[descriptor] = connection
-        gathered.poll.register(descriptor, select.EPOLLIN)
+        polled.by_descriptor[descriptor] = connection
+        polled.poll.register(descriptor, select.EPOLLIN)
 
     @staticmethod
-    def _give_back(gathered: _Gathered, connection: QuietConnection, descriptor: int) -> None:
-        gathered.poll.unregister(descriptor)
-        del gathered.by_descriptor[descriptor]
+    def _unregister(polled: _PollSet, connection: QuietConnection, descriptor: int) -> None:
+        polled.poll.unregister(descriptor)
+        del polled.by_descriptor[descriptor]
         connection.resume_reading()
 
-    def _look_in(self, delay: float) -> None:
-        self._next_look = asyncio.get_running_loop().call_later(delay, self._look).cancel
+    def _schedule_poll(self, delay: float) -> None:
+        self._cancel_poll = asyncio.get_running_loop().call_later(delay, self._poll).cancel
 
-    def _look(self) -> None:
-        self._next_look = None
-        if self._gathered is None:
+    def _poll(self) -> None:
+        self._cancel_poll = None
+        if self._polled is None:
             return
-        poll, by_descriptor = self._gathered
-        self._calm_polls += 1
-        found = poll.poll(0, _AT_ONCE)
+        poll, by_descriptor = self._polled
+        self._quiet_polls += 1
+        found = poll.poll(0, _READS_PER_PASS)
         for descriptor, _ in found:
             # Handling one connection may close another, or end the polling.
             connection = by_descriptor.get(descriptor)
             if connection is not None:
                 connection.read_now()
-        if self.gathering:
-            self._look_in(0 if len(found) == _AT_ONCE else self.interval)
+        if self.is_polling:
+            self._schedule_poll(0 if len(found) == _READS_PER_PASS else self.interval)
 
     def close(self) -> None:
         """Stop polling."""
-        if self._gathered is not None:
-            self._end(self._gathered)
+        if self._polled is not None:
+            self._end(self._polled)

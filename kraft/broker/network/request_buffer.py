@@ -20,7 +20,7 @@ class Owner(Protocol):
 
 
 class RequestBuffer(FrameReader):
-    """Cuts requests out of a stream, within the memory that all connections have together; see `Receiver`."""
+    """Cuts requests out of a stream, within the memory limit of all connections. See `Receiver`."""
 
     def __init__(self, max_frame: int, memory: RequestMemory, owner: Owner) -> None:
         super().__init__(max_frame)
@@ -117,7 +117,7 @@ class RequestBuffer(FrameReader):
             super().give_back()
             self._account()
 
-    def memory_is_there(self) -> None:
+    def memory_released(self) -> None:
         """See `Receiver`."""
         if self._owner is not None:
             self._owner.process_soon()

@@ -2,7 +2,7 @@
 
 A small request fits into its connection's own buffer. A larger request reserves its whole size before it is
 read, and waits while no memory is left. Any free memory admits a request, so every request can be received
-under any limit. Requests above MIDDLING bytes leave a quarter of the limit to smaller requests, and
+under any limit. Requests above LARGE bytes leave a quarter of the limit to smaller requests, and
 requests above HUGE bytes leave half.
 
 While connections wait, a client that stalls within a request is disconnected. If waiting connections hold all
@@ -20,13 +20,14 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 LIMIT: Final = 512 * 1024 * 1024
 """The default limit in bytes."""
-MIDDLING: Final = 256 * 1024
+LARGE: Final = 256 * 1024
 HUGE: Final = 4 * 1024 * 1024
 INTERVAL: Final = 5.0
 """Seconds between progress checks while connections wait for memory."""
-LEAST_PROGRESS: Final = 64 * 1024
-"""Bytes that must arrive per INTERVAL; for a longer request, SHARE of its size."""
-SHARE: Final = 60
+MIN_PROGRESS: Final = 64 * 1024
+"""Bytes of a request that must arrive per INTERVAL."""
+MAX_INTERVALS: Final = 60
+"""A long request must also arrive fast enough to be complete within this many intervals."""
 REBALANCE_LIMIT: Final = 256 * 1024 * 1024
 """Bytes of all long requests that wait for a rebalance."""
 
@@ -42,14 +43,14 @@ class Arrival(NamedTuple):
 
 
 class Receiver(Protocol):
-    """A connection, as far as its memory is concerned."""
+    """The methods that `RequestMemory` needs of a connection."""
 
     def progress(self) -> Arrival: ...
 
     def give_back(self) -> None:
         """Release a spare buffer."""
 
-    def memory_is_there(self) -> None:
+    def memory_released(self) -> None:
         """Retry the refused reservation."""
 
     def abort(self) -> None: ...
@@ -63,7 +64,7 @@ class RequestMemory:
         self._taken: dict[Receiver, int] = {}
         self._waiting: dict[Receiver, None] = {}
         self._progress: dict[Receiver, Arrival] = {}
-        self._next_look: asyncio.TimerHandle | None = None
+        self._next_check: asyncio.TimerHandle | None = None
         self.total = 0
         self.is_short = False
         """Whether connections wait for memory. Other connections then release their spare buffers."""
@@ -85,7 +86,7 @@ class RequestMemory:
         return all(each is receiver or each in self._waiting for each in self._taken)
 
     def _has_room(self, size: int) -> bool:
-        if size <= MIDDLING:
+        if size <= LARGE:
             return self.total < self._limit
         return self.total < self._limit - self._limit // (4 if size <= HUGE else 2)
 
@@ -103,8 +104,8 @@ class RequestMemory:
         """Queue a connection for notification when memory is released, first come first served."""
         self._waiting.setdefault(receiver)
         self.is_short = True
-        if self._next_look is None:
-            self._look_later()
+        if self._next_check is None:
+            self._schedule_check()
 
     def leave(self, receiver: Receiver) -> None:
         """Release the memory of a closed connection."""
@@ -118,14 +119,14 @@ class RequestMemory:
             waiting, self._waiting = self._waiting, {}
             self.is_short = False
             for receiver in waiting:
-                receiver.memory_is_there()
+                receiver.memory_released()
 
-    def _look_later(self) -> None:
-        self._next_look = asyncio.get_running_loop().call_later(INTERVAL, self.look)
+    def _schedule_check(self) -> None:
+        self._next_check = asyncio.get_running_loop().call_later(INTERVAL, self.disconnect_stalled)
 
-    def look(self) -> None:
-        """Disconnect clients that have stopped in the middle of a request, if others wait."""
-        self._next_look = None
+    def disconnect_stalled(self) -> None:
+        """Disconnect clients that have stopped in the middle of a request, if connections wait."""
+        self._next_check = None
         if not self._waiting:
             self._progress.clear()
             return
@@ -134,9 +135,9 @@ class RequestMemory:
             last = before.get(receiver)
             if last is None or not size or last.size != size:
                 continue
-            if arrived - last.arrived < max(LEAST_PROGRESS, size // SHARE):
+            if arrived - last.arrived < max(MIN_PROGRESS, size // MAX_INTERVALS):
                 receiver.abort()
-        self._look_later()
+        self._schedule_check()
 
 
 class RebalanceMemory:

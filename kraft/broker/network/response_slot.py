@@ -13,25 +13,25 @@ class ResponseOrder(Protocol):
 
     def released(self) -> None: ...
 
-    def reply_ready(self, reply: ResponseSlot) -> None: ...
+    def response_ready(self, slot: ResponseSlot) -> None: ...
 
 
 class ResponseSlot:
     """The place of a deferred response in the connection's response order."""
 
-    __slots__ = ("_connection", "_segments", "holds", "when_lost", "when_sent")
+    __slots__ = ("_connection", "_parts", "holds", "when_lost", "when_sent")
 
     def __init__(self, connection: ResponseOrder, *, holds: bool) -> None:
         self._connection = connection
-        self._segments: Sequence[ResponsePart] | None = None
+        self._parts: Sequence[ResponsePart] | None = None
         self.holds = holds
         self.when_lost: Callable[[], object] | None = None
         """Called if the connection closes before the response, so that the handler can stop."""
         self.when_sent: Callable[[], object] | None = None
 
     @property
-    def segments(self) -> Sequence[ResponsePart] | None:
-        return self._segments
+    def parts(self) -> Sequence[ResponsePart] | None:
+        return self._parts
 
     def release(self) -> None:
         """Let later requests start while this response is still pending."""
@@ -39,10 +39,10 @@ class ResponseSlot:
             self.holds = False
             self._connection.released()
 
-    def send(self, segments: Sequence[ResponsePart]) -> None:
+    def send(self, parts: Sequence[ResponsePart]) -> None:
         """Set the response. It is written after all earlier responses."""
-        assert self._segments is None, "a request is answered once"
-        self._segments = segments
+        assert self._parts is None, "a request is answered once"
+        self._parts = parts
         if self.when_sent is not None:
             self.when_sent()
-        self._connection.reply_ready(self)
+        self._connection.response_ready(self)

@@ -1,12 +1,12 @@
 """Runs long requests in steps, so that they do not block the event loop.
 
 A handler that loops over a request's names, keys or partitions is a generator. It yields every few items and
-returns the response. Short work finishes within the call. All longer work shares SLICE seconds in each pass
-of the event loop, so other clients wait for one slice at most.
+returns the response. Short work finishes within the call. All longer work shares PASS_BUDGET seconds in each
+pass of the event loop, so other clients wait for that long at most.
 
 Partial responses take memory, so only a few requests run concurrently. Young requests, which have used little
 time, have their own queue and do not wait behind old requests. A third queue holds the requests that arrived
-in a crowded pass, until they have had their first AT_ONCE seconds.
+in a crowded pass, until they have had their first FIRST_TURN seconds.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ T = TypeVar("T")
 Item = TypeVar("Item")
 Steps = Generator[None, None, T]
 
-AT_ONCE: Final = 0.002
+FIRST_TURN: Final = 0.002
 """Seconds that a request may take before it has to wait for its turn."""
-AT_ONCE_OF_MANY: Final = 0.0001
-"""Replaces AT_ONCE when other requests in the same pass of the loop have taken SLICE seconds."""
+CROWDED_FIRST_TURN: Final = 0.0001
+"""Replaces FIRST_TURN when other requests in the same pass of the loop have taken PASS_BUDGET seconds."""
 NEGLIGIBLE: Final = 0.0002
 """Seconds of work that are not counted, which spares ordinary requests a further pass of the loop."""
-SLICE: Final = 0.005
+PASS_BUDGET: Final = 0.005
 """Seconds of the event loop that long requests take in each of its passes."""
 CHUNK: Final = 128
 """Items in one step of work that takes microseconds for an item."""
 
 YOUNG_FOR: Final = 0.05
 """Seconds of work after which a request moves to the queue of old requests."""
-YOUNG_AT_ONCE: Final = 32
-OLD_AT_ONCE: Final = 4
+MAX_YOUNG: Final = 32
+MAX_OLD: Final = 4
 """Maximum number of requests of each kind in progress at a time."""
 
 
@@ -80,14 +80,14 @@ class RequestOrigin(Protocol):
     closed: bool
 
 
-class _Long(msgspec.Struct, eq=False):
-    """Work that needs more than its first piece, the future of its result, and the client that waits."""
+class _Job(msgspec.Struct, eq=False):
+    """Work that needs more than its first turn, with the future of its result and the waiting client."""
 
     steps: Steps[Any]
     result: asyncio.Future[Any]
     client: RequestOrigin | None
     used: float = 0.0
-    """Seconds of the event loop."""
+    """Seconds that the job has run."""
 
     @property
     def is_wanted(self) -> bool:
@@ -95,28 +95,28 @@ class _Long(msgspec.Struct, eq=False):
 
 
 class _Queue:
-    """Queued work. The first `at_once` entries take turns, and the others wait."""
+    """Queued work. The first `concurrency` entries take turns, and the others wait."""
 
-    def __init__(self, at_once: int) -> None:
-        self._at_once = at_once
-        self._begun: deque[_Long] = deque()
-        self._others: deque[_Long] = deque()
+    def __init__(self, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._running: deque[_Job] = deque()
+        self._waiting: deque[_Job] = deque()
 
     def __len__(self) -> int:
-        return len(self._begun) + len(self._others)
+        return len(self._running) + len(self._waiting)
 
-    def add(self, work: _Long) -> None:
+    def add(self, work: _Job) -> None:
         """Append new work."""
-        (self._begun if len(self._begun) < self._at_once else self._others).append(work)
+        (self._running if len(self._running) < self._concurrency else self._waiting).append(work)
 
-    def add_again(self, work: _Long) -> None:
-        """Put work back that has had its turn."""
-        self._begun.append(work)
+    def add_again(self, work: _Job) -> None:
+        """Requeue work after its turn."""
+        self._running.append(work)
 
-    def next(self) -> _Long | None:
+    def next(self) -> _Job | None:
         """Remove and return the next work. Abandoned work is dropped."""
-        while self._begun:
-            work = self._begun.popleft()
+        while self._running:
+            work = self._running.popleft()
             if work.is_wanted:
                 return work
             work.steps.close()
@@ -126,16 +126,16 @@ class _Queue:
 
     def fill(self) -> None:
         """Start waiting work after other work has left the queue."""
-        if self._others and len(self._begun) < self._at_once:
-            self._begun.append(self._others.popleft())
+        if self._waiting and len(self._running) < self._concurrency:
+            self._running.append(self._waiting.popleft())
 
     def close(self) -> None:
         """Drop everything."""
-        for work in (*self._begun, *self._others):
+        for work in (*self._running, *self._waiting):
             work.steps.close()
             work.result.cancel()
-        self._begun.clear()
-        self._others.clear()
+        self._running.clear()
+        self._waiting.clear()
 
 
 class Turns:
@@ -143,8 +143,8 @@ class Turns:
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._young = _Queue(YOUNG_AT_ONCE)
-        self._old = _Queue(OLD_AT_ONCE)
+        self._young = _Queue(MAX_YOUNG)
+        self._old = _Queue(MAX_OLD)
         self._postponed = _Queue(1)
         self._queues = deque((self._young, self._old, self._postponed))
         self._spent = 0.0
@@ -156,13 +156,14 @@ class Turns:
         return sum(map(len, self._queues))
 
     def begin(self, steps: Steps[T], client: RequestOrigin | None = None) -> T | asyncio.Future[T]:
-        """Run the first step. Returns the result if the work is done, else a future.
+        """Run the first turn. Returns the result if the work is done, else a future.
+
         Exceptions of the steps propagate. If the connection of `client` closes, the work is abandoned and the
         future is cancelled.
         """
-        began, is_crowded = self._now(), self._spent >= SLICE
+        began, is_crowded = self._now(), self._spent >= PASS_BUDGET
         try:
-            self._advance(steps, began + (AT_ONCE_OF_MANY if is_crowded else AT_ONCE))
+            self._advance(steps, began + (CROWDED_FIRST_TURN if is_crowded else FIRST_TURN))
         except StopIteration as end:
             value: T = end.value
             return value
@@ -171,7 +172,7 @@ class Turns:
                 self._spent += took
                 self._schedule()
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        (self._postponed if is_crowded else self._young).add(_Long(steps, result, client))
+        (self._postponed if is_crowded else self._young).add(_Job(steps, result, client))
         self._schedule()
         return result
 
@@ -203,10 +204,10 @@ class Turns:
             self._next_pass = asyncio.get_running_loop().call_soon(self._pass)
 
     def _pass(self) -> None:
-        """Give requests their turns for one slice. Each pass begins with the next queue."""
+        """Give requests their turns for PASS_BUDGET seconds. Each pass begins with the next queue."""
         self._next_pass = None
         self._spent = 0.0
-        until = self._now() + SLICE
+        until = self._now() + PASS_BUDGET
         for _ in range(len(self._queues)):
             self._queues.rotate(-1)
             if not self._serve(self._queues[-1], until):
@@ -222,13 +223,13 @@ class Turns:
                 return False
         return True
 
-    def _take_turn(self, work: _Long, queue: _Queue, until: float) -> None:
+    def _take_turn(self, work: _Job, queue: _Queue, until: float) -> None:
         began = self._now()
         try:
-            self._advance(work.steps, began + AT_ONCE if queue is self._postponed else until)
+            self._advance(work.steps, began + FIRST_TURN if queue is self._postponed else until)
         except StopIteration as end:
             work.result.set_result(end.value)
-        except Exception as error:  # noqa: BLE001 - whoever waits for the result judges it
+        except Exception as error:  # noqa: BLE001 - the caller gets the error through the future
             work.result.set_exception(error)
             del work.result  # avoids a cycle, as in `finish`
         else:

@@ -1,7 +1,7 @@
 """Bounds the memory of responses that clients do not read.
 
 Records stay in their files, but other responses, such as a large cluster's metadata, wait in memory. Above
-UNREAD_AT_MOST bytes in total, clients that hardly read are disconnected, the largest backlog first.
+MAX_UNREAD_BYTES bytes in total, clients that hardly read are disconnected, the largest backlog first.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Protocol
 
-UNREAD_AT_MOST: Final = 256 * 1024 * 1024
+MAX_UNREAD_BYTES: Final = 256 * 1024 * 1024
 """Bytes of all connections."""
 INTERVAL: Final = 1.0
 """Seconds between checks."""
-READ_AT_LEAST: Final = 64 * 1024
+MIN_READ_BYTES: Final = 64 * 1024
 """Bytes that a client has to read in an INTERVAL while memory is short."""
 
 
@@ -28,37 +28,37 @@ class SlowClient(Protocol):
 
 
 class UnreadResponses:
-    """Tracks the clients with unread responses. `at_most` is in bytes."""
+    """Tracks the clients with unread responses. `limit` is in bytes."""
 
-    def __init__(self, at_most: int = UNREAD_AT_MOST) -> None:
-        self._at_most = at_most
+    def __init__(self, limit: int = MAX_UNREAD_BYTES) -> None:
+        self._limit = limit
         self._unread: dict[SlowClient, int] = {}
         """Each client's unread bytes at the last check."""
-        self._next_look: asyncio.TimerHandle | None = None
+        self._next_check: asyncio.TimerHandle | None = None
 
     def begin(self, reader: SlowClient) -> None:
         """Track a client whose response could not be sent at once."""
         self._unread[reader] = 2**63
-        if self._next_look is None:
-            self._look_later()
+        if self._next_check is None:
+            self._schedule_check()
 
     def end(self, reader: SlowClient) -> None:
         """Stop tracking a client that has read everything or disconnected."""
         self._unread.pop(reader, None)
 
-    def _look_later(self) -> None:
-        self._next_look = asyncio.get_running_loop().call_later(INTERVAL, self.look)
+    def _schedule_check(self) -> None:
+        self._next_check = asyncio.get_running_loop().call_later(INTERVAL, self.disconnect_stalled)
 
-    def look(self) -> None:
-        """Disconnect clients that do not read, if too much waits."""
-        self._next_look = None
+    def disconnect_stalled(self) -> None:
+        """Disconnect clients that do not read, if the unread bytes exceed the limit."""
+        self._next_check = None
         before = self._unread
         self._unread = {reader: reader.unread for reader in before}
-        excess = sum(self._unread.values()) - self._at_most
+        excess = sum(self._unread.values()) - self._limit
         if excess > 0:
             for reader, unread in sorted(self._unread.items(), key=lambda item: item[1], reverse=True):
-                if excess > 0 and before[reader] - unread < READ_AT_LEAST:
+                if excess > 0 and before[reader] - unread < MIN_READ_BYTES:
                     excess -= unread
                     reader.abort()
         if self._unread:
-            self._look_later()
+            self._schedule_check()

@@ -31,7 +31,7 @@ from metadata.controller.decision import check_items, check_nested_items
 from metadata.pieces import from_pieces, is_long, to_pieces
 from metadata.serde import from_wire, to_wire
 
-RETRY_PAUSE = 0.02
+RETRY_BACKOFF = 0.02
 """Seconds between two rounds through the controllers while none of them is active."""
 MAX_FORWARDED = DEFAULT_LIMITS.calls_per_link // 4
 """Calls in flight for clients. The controller closes a link with too many calls, and may fence its broker."""
@@ -51,10 +51,10 @@ class ControllerChannel:
         self.replied_at = monotonic()
         self.leader_id: int | None = None
         self._silent: int | None = None
-        """Controllers whose last call timed out. They may be paused with their links open."""
+        """The controller whose call timed out last, which may be paused with its link open."""
         self._monotonic = monotonic
         self._turns = Turns(monotonic) if turns is None else turns
-        self._slots = asyncio.Semaphore(MAX_FORWARDED)
+        self._permits = asyncio.Semaphore(MAX_FORWARDED)
         self.on_active: Callable[[int], None] = lambda _: None
         """Called with the active controller's id after each of its replies."""
         self.on_leader: Callable[[], None] = lambda: None
@@ -79,36 +79,36 @@ class ControllerChannel:
                 if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                     raise
             timeout = deadline - self._monotonic()
-        ask = self._ask if urgent else self._ask_in_turn
-        value = await ask(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
+        call = self._call_active if urgent else self._call_limited
+        value = await call(COMMAND_PREFIX + spec.name, to_wire(command), timeout)
         return from_wire(spec.reply, value)
 
     async def _call_in_pieces(self, spec: CommandSpec, command: Command, timeout: float) -> Reply:
         await self._turns.finish(check_nested_items(command))
         pieces = await self._turns.finish(to_pieces(command))
-        value = await self._ask_in_turn(LONG_COMMAND_PREFIX + spec.name, pieces, timeout)
+        value = await self._call_limited(LONG_COMMAND_PREFIX + spec.name, pieces, timeout)
         return await self._turns.finish(from_pieces(spec.reply, value))
 
     async def describe_quorum(self, timeout: float) -> QuorumDescription:
         """The quorum's state; raises as `call` does."""
-        return from_wire(QuorumDescription, await self._ask_in_turn(DESCRIBE_QUORUM, None, timeout))
+        return from_wire(QuorumDescription, await self._call_limited(DESCRIBE_QUORUM, None, timeout))
 
-    async def _ask_in_turn(self, method: str, value: object, timeout: float) -> object:
-        """As `_ask`, once fewer than MAX_FORWARDED calls are in flight."""
+    async def _call_limited(self, method: str, value: object, timeout: float) -> object:
+        """As `_call_active`, once fewer than MAX_FORWARDED calls are in flight."""
         deadline = self._monotonic() + timeout
         try:
             async with asyncio.timeout(timeout):
-                await self._slots.acquire()
+                await self._permits.acquire()
         except TimeoutError:
             raise KafkaError(
                 ErrorCode.REQUEST_TIMED_OUT, "too many requests wait for the controller"
             ) from None
         try:
-            return await self._ask(method, value, deadline - self._monotonic())
+            return await self._call_active(method, value, deadline - self._monotonic())
         finally:
-            self._slots.release()
+            self._permits.release()
 
-    async def _ask(self, method: str, value: Any, timeout: float) -> Any:
+    async def _call_active(self, method: str, value: Any, timeout: float) -> Any:
         deadline = self._monotonic() + timeout
         while True:
             for peer in self._candidates():
@@ -116,26 +116,26 @@ class ControllerChannel:
                 if left <= 0:
                     break
                 try:
-                    response = await peer.call(method, value, timeout=left)
+                    reply = await peer.call(method, value, timeout=left)
                 except PeerTimeout:
                     self._silent = peer.peer_id
                     continue
                 except PeerError:
                     continue
                 except KafkaError as error:
-                    self._answered(peer)
+                    self._replied(peer)
                     if error.code is not ErrorCode.NOT_CONTROLLER:
                         raise
-                    self.heard_of_leader(leader_named_by(error))
+                    self.note_leader(leader_named_by(error))
                     continue
-                self._answered(peer)
+                self._replied(peer)
                 self.leader_id, self.replied_at = peer.peer_id, self._monotonic()
                 self.on_active(peer.peer_id)
-                return response.value
-            if self._monotonic() + RETRY_PAUSE >= deadline:
+                return reply.value
+            if self._monotonic() + RETRY_BACKOFF >= deadline:
                 states = "; ".join(map(self._describe, self.peers.values()))
                 raise KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"no active controller responded: {states}")
-            await asyncio.sleep(RETRY_PAUSE)
+            await asyncio.sleep(RETRY_BACKOFF)
 
     def _describe(self, peer: Peer) -> str:
         """The reason why a controller did not serve a call."""
@@ -148,18 +148,18 @@ class ControllerChannel:
         host, port = peer.address
         return f"controller {peer.peer_id} at {host}:{port} {state}"
 
-    def _answered(self, peer: Peer) -> None:
+    def _replied(self, peer: Peer) -> None:
         if self._silent == peer.peer_id:
             self._silent = None
 
-    def heard_of_leader(self, leader_id: int | None) -> None:
+    def note_leader(self, leader_id: int | None) -> None:
         """Record a hint about the active controller."""
         if leader_id in self.peers:
             self.leader_id = leader_id
             self.on_leader()
 
     def _candidates(self) -> list[Peer]:
-        """The reachable controllers: the presumed leader first, silent controllers last.
+        """The reachable controllers: the presumed leader first, the silent controller last.
 
         The other controllers know whether a silent leader has been replaced.
         """

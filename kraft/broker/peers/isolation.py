@@ -1,7 +1,7 @@
 """Detects that a broker has lost contact with the controllers and with all its followers.
 
-Such a broker has probably been replaced as a group coordinator, and cannot learn of that. If the broker went
-on confirming heartbeats, its successor would expire the members and give their partitions to other members.
+Such a broker has probably been replaced as a group coordinator, and cannot learn of that. If the broker kept
+confirming heartbeats, its successor would expire the members and give their partitions to other members.
 """
 
 from __future__ import annotations

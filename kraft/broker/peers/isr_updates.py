@@ -1,4 +1,4 @@
-"""Carries ISR changes from the leaders on this broker to the controller, and the answers back (KIP-497)."""
+"""Carries ISR changes from the leaders on this broker to the controller, and the replies back (KIP-497)."""
 
 from __future__ import annotations
 
@@ -84,9 +84,9 @@ class IsrUpdates:
             await asyncio.sleep(0.05)
             return
         for (partition, change), result in zip(changes, reply.partitions, strict=True):
-            self._answered(partition, change, result)
+            self._apply_result(partition, change, result)
 
-    def _answered(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
+    def _apply_result(self, partition: LocalReplica, change: IsrChange, result: AlterPartitionResult) -> None:
         now = self._monotonic()
         if result.error_code is ErrorCode.NONE:
             self._events.info(

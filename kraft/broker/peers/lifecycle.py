@@ -22,7 +22,7 @@ from metadata.controller.commands.all_commands import (
     RegisterBrokerReply,
 )
 
-_RETRY_PAUSE = 0.05
+_RETRY_BACKOFF = 0.05
 
 HEARTBEATS_PER_SESSION = 3
 """Heartbeat attempts per session timeout. The controller may be paused while another controller is active."""
@@ -44,7 +44,7 @@ class BrokerSupersededError(Exception):
     """The broker must stop: another process has registered with its id, or it was unregistered."""
 
 
-_CONTROLLERS_TROUBLE = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_SERVER_ERROR})
+_CONTROLLER_ERRORS = frozenset({ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_SERVER_ERROR})
 """Errors of the controller itself. The broker retries them, although clients would not."""
 
 
@@ -88,9 +88,9 @@ class BrokerLifecycle:
             except KafkaError as error:
                 if waits_for is not error.code:
                     waits_for = error.code
-                    self._say_what_it_waits_for(error)
+                    self._log_or_raise(error)
                 unregistered = error.code is ErrorCode.BROKER_ID_NOT_REGISTERED
-                await asyncio.sleep(self._settings.interval if unregistered else _RETRY_PAUSE)
+                await asyncio.sleep(self._settings.interval if unregistered else _RETRY_BACKOFF)
                 continue
             assert isinstance(reply, RegisterBrokerReply)
             self._controller.broker_epoch = reply.broker_epoch
@@ -105,14 +105,14 @@ class BrokerLifecycle:
                 )
             return reply.broker_epoch
 
-    def _say_what_it_waits_for(self, error: KafkaError) -> None:
+    def _log_or_raise(self, error: KafkaError) -> None:
         """Log a retriable error in one line, or raise a permanent error."""
         if error.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             self._events.info("broker.waits_for_old_session", reason=error.message)
         elif error.code is ErrorCode.BROKER_ID_NOT_REGISTERED:
             # The process stays up: it may be a controller too, which the quorum needs.
             self._events.error("broker.unregistered", reason=error.message)
-        elif error.code in _CONTROLLERS_TROUBLE or error.code.retriable:
+        elif error.code in _CONTROLLER_ERRORS or error.code.retriable:
             self._events.warning("broker.waits_for_controller", reason=error.message or error.code.name)
         else:
             raise error
@@ -126,14 +126,14 @@ class BrokerLifecycle:
         while True:
             self._wake.clear()
             try:
-                await self._beat()
+                await self._send_heartbeat()
             except KafkaError as error:
                 if error.code in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
                     raise BrokerSupersededError(
                         f"broker {self._broker_id} has lost its registration: {error.message}"
                     ) from error
                 self._events.warning("heartbeat.failed", reason=error.message or error.code.name)
-                await asyncio.sleep(_RETRY_PAUSE)
+                await asyncio.sleep(_RETRY_BACKOFF)
                 continue
             timer = asyncio.get_running_loop().call_later(self._settings.interval, self._wake.set)
             try:
@@ -141,7 +141,7 @@ class BrokerLifecycle:
             finally:
                 timer.cancel()
 
-    async def _beat(self) -> None:
+    async def _send_heartbeat(self) -> None:
         heartbeat = BrokerHeartbeat(
             self._broker_id,
             self._controller.broker_epoch,
@@ -162,7 +162,7 @@ class BrokerLifecycle:
             self.unfenced.set()
 
     async def leave(self, timeout: float) -> bool:
-        """Controlled shutdown: ask that leaderships move; True if they have within `timeout` seconds."""
+        """Request a controlled shutdown. Returns whether the leaderships moved within `timeout` seconds."""
         self._wants_shutdown = True
         self._settings = replace(self._settings, interval=min(self._settings.interval, 0.05))
         self.nudge()

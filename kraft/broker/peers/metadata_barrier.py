@@ -28,8 +28,10 @@ class MetadataBarrier:
         self._controller = controller
 
     async def catch_up(self) -> None:
-        """Return when the image has everything that was committed before the call. Raises KafkaError if no
-        controller answers, or the image does not follow in time."""
+        """Return when the image has everything that was committed before the call.
+
+        Raises KafkaError if no controller replies, or if the image does not catch up in time.
+        """
         command = AllocateProducerIds(self._broker_id, self._controller.broker_epoch)
         reply = await self._controller.call(command, TIMEOUT)
         assert isinstance(reply, AllocateProducerIdsReply)

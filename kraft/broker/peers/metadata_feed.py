@@ -16,7 +16,7 @@ from metadata.loader import MetadataLoader, MetadataPublisher
 from metadata.log import CommittedBatch, batch_bytes
 from metadata.serde import MalformedError
 
-RETRY_PAUSE = 0.02
+RETRY_BACKOFF = 0.02
 BYTES_PER_TURN = 4096
 """Bytes of applied records after which the event loop serves others: some dozens of new topics."""
 
@@ -34,25 +34,25 @@ class MetadataFeed:
         self._publisher = publisher
         self._on_leader = on_leader
         self._loader = MetadataLoader([publisher])
-        self._told: int | None = None
+        self._published_offset: int | None = None
         """The last published offset while the image is being rebuilt; otherwise None."""
         self._pieces: list[bytes] = []
         """The received pieces of a snapshot."""
         self._bytes_since_pause = 0
         self._leader_id: int | None = None
         self._followed: tuple[int, asyncio.Timeout] | None = None
-        """The controller being followed, and the means to stop following."""
+        """The controller being followed, and the timeout that ends its stream."""
         self._events = Events("metadata")
 
     async def run(self) -> None:
         """Follow the log until cancelled. The active controller is preferred, since it has records first."""
         while True:
             for peer in sorted(self._peers.values(), key=lambda peer: peer.peer_id != self._leader_id):
-                if peer.connected and await self._is_left(peer):
+                if peer.connected and await self._follow_until_switch(peer):
                     break
-            await asyncio.sleep(RETRY_PAUSE)
+            await asyncio.sleep(RETRY_BACKOFF)
 
-    async def _is_left(self, peer: Peer) -> bool:
+    async def _follow_until_switch(self, peer: Peer) -> bool:
         """Follow one controller until the stream ends; return whether another controller is preferred."""
         try:
             async with asyncio.timeout(None) as end:
@@ -95,17 +95,19 @@ class MetadataFeed:
         Nothing is published until the image reaches the last published offset: until then, newer topics would
         look deleted.
         """
-        self._told = self._loader.image.offset if self._told is None else self._told
+        self._published_offset = (
+            self._loader.image.offset if self._published_offset is None else self._published_offset
+        )
         self._loader = MetadataLoader()
 
-    def _tell_if_come_as_far(self) -> None:
-        if self._told is not None and self._loader.image.offset >= self._told:
-            self._told = None
+    def _publish_if_caught_up(self) -> None:
+        if self._published_offset is not None and self._loader.image.offset >= self._published_offset:
+            self._published_offset = None
             self._loader.add_publisher(self._publisher)
 
     async def _apply(self, batches: list[CommittedBatch]) -> None:
         self._loader.on_batches(batches)
-        self._tell_if_come_as_far()
+        self._publish_if_caught_up()
         self._bytes_since_pause += sum(batch_bytes(each.records) for each in batches)
         if self._bytes_since_pause >= BYTES_PER_TURN:
             self._bytes_since_pause = 0
@@ -119,7 +121,7 @@ class MetadataFeed:
                     snapshot, self._pieces = b"".join(self._pieces), []
                     publish = await asyncio.to_thread(self._loader.load_snapshot, snapshot, next_offset)
                     publish()
-                    self._tell_if_come_as_far()
+                    self._publish_if_caught_up()
             case {"batches": list(batches)}:
                 await self._apply([_batch(each) for each in batches])
             case {"leader": leader, "term": int(_)} if leader is None or isinstance(leader, int):

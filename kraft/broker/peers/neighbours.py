@@ -27,7 +27,7 @@ PING_TIMEOUT = 0.1
 
 
 class Neighbours:
-    """Keeps a link to every other registered broker. A lost link is suspected for `suspicion` seconds."""
+    """Keeps a link to each other registered broker. A lost link raises suspicion for `suspicion` seconds."""
 
     def __init__(
         self, local_id: int, make_peer: MakePeer, suspicion: float, monotonic: Callable[[], float]
@@ -40,13 +40,13 @@ class Neighbours:
         self._registered: dict[int, str] = {}
         """The incarnation of each broker."""
         self._lost_at: dict[int, float] = {}
-        self._parting: set[asyncio.Task[None]] = set()
+        self._closing: set[asyncio.Task[None]] = set()
 
     def peer(self, broker_id: int) -> Peer | None:
         """The link to a broker, if it is registered."""
         return self._peers.get(broker_id)
 
-    def meet(self, image: MetadataImage) -> None:
+    def update_links(self, image: MetadataImage) -> None:
         """Update the links from the registered brokers and their addresses."""
         self._registered = {each: broker.incarnation.hex for each, broker in image.brokers.items()}
         for broker_id, broker in image.brokers.items():
@@ -59,13 +59,13 @@ class Neighbours:
                 peer.incarnation = broker.incarnation.hex
             else:
                 peer = self._make_peer(
-                    broker_id, address, partial(self._back, broker_id), partial(self._lost, broker_id)
+                    broker_id, address, partial(self._reconnected, broker_id), partial(self._lost, broker_id)
                 )
                 self._peers[broker_id] = peer
                 peer.incarnation = broker.incarnation.hex
                 peer.start()
         for broker_id in sorted(self._peers.keys() - image.brokers.keys()):
-            self._part_with(broker_id)
+            self._close_link(broker_id)
 
     def registered_only(self, handler: CallHandler) -> CallHandler:
         """Accept calls only from a broker's registered incarnation; raises KafkaError STALE_BROKER_EPOCH.
@@ -75,7 +75,7 @@ class Neighbours:
         is also rejected until its registration arrives here, and retries.
         """
 
-        def answer(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
+        def handle(link: Link, value: Any) -> Awaitable[CallResult] | CallResult:
             known = self._registered.get(link.peer_id)
             if known is not None and link.peer_incarnation not in ("", known):
                 raise KafkaError(
@@ -83,20 +83,20 @@ class Neighbours:
                 )
             return handler(link, value)
 
-        return answer
+        return handle
 
-    def _part_with(self, broker_id: int) -> None:
+    def _close_link(self, broker_id: int) -> None:
         """Close the link to an unregistered broker. A new registration gets a new link."""
         self._lost_at.pop(broker_id, None)
         task = asyncio.ensure_future(self._peers.pop(broker_id).close())
-        self._parting.add(task)
-        task.add_done_callback(self._parting.discard)
+        self._closing.add(task)
+        task.add_done_callback(self._closing.discard)
 
     def _lost(self, broker_id: int) -> None:
         if broker_id in self._peers:
             self._lost_at.setdefault(broker_id, self._monotonic())
 
-    def _back(self, broker_id: int) -> None:
+    def _reconnected(self, broker_id: int) -> None:
         self._lost_at.pop(broker_id, None)
 
     def lost_at(self, broker_id: int) -> float | None:
@@ -104,7 +104,7 @@ class Neighbours:
         lost_at = self._lost_at.get(broker_id)
         return None if lost_at is None or self._monotonic() - lost_at >= self._suspicion else lost_at
 
-    async def look_at(self, broker_ids: Iterable[int]) -> None:
+    async def ping(self, broker_ids: Iterable[int]) -> None:
         """Ping these brokers, to bring `lost_at` up to date."""
         peers = [self._peers[each] for each in broker_ids if each in self._peers]
         await asyncio.gather(*(self._ping(peer) for peer in peers if peer.connected))
@@ -121,5 +121,5 @@ class Neighbours:
         """Close every link."""
         for peer in self._peers.values():
             await peer.close()
-        if self._parting:
-            await asyncio.wait(self._parting)
+        if self._closing:
+            await asyncio.wait(self._closing)

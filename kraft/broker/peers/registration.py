@@ -15,7 +15,7 @@ from metadata.records import Endpoint, PeerEndpoint
 from replication.partition import LocalReplica
 
 _INVENTED_PRODUCER_IDS = 2**62
-"""Ids from here on were made up by clients. Allocating above such an id could exhaust all ids."""
+"""Ids from this value up were made up by clients. Allocating above such an id could exhaust all ids."""
 
 
 class BrokerIdentity(msgspec.Struct, frozen=True):

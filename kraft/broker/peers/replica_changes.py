@@ -1,10 +1,10 @@
 """Applies metadata images to this broker's replicas without blocking the event loop.
 
 1. The image's changes are queued at once.
-2. Open replicas change their roles on the event loop, a slice at a time.
-3. Missing logs are opened, existing logs in threads, and their replicas start.
+2. Open replicas change their roles on the event loop, a turn at a time.
+3. The other logs are created, or opened in threads. Their replicas then start.
 
-The image is published after the first slice, and new partitions once their logs are open. A request for a
+The image is published after the first turn, and new partitions once their logs are open. A request for a
 replica with a pending change applies that change first (see `Replicas`).
 """
 
@@ -23,38 +23,38 @@ from logstore.steps import LogSteps
 from metadata.image import EMPTY_IMAGE, MetadataImage
 from replication.replicas import Replicas
 
-SLICE: Final = 0.005
+TURN: Final = 0.005
 """Seconds of the event loop that changes take in each of its passes."""
-LOOKS_AT_ONCE: Final = 1000
+PARTITIONS_PER_STEP: Final = 1000
 """Partitions whose deadlines are checked in one step of a few milliseconds."""
 TRUST_DISK: Final = 0.25
 """Seconds for which a disk that responded in a thread is trusted on the event loop."""
-SHOW_EVERY: Final = 0.1
+PUBLISH_INTERVAL: Final = 0.1
 """Seconds between publications of newly opened topics."""
-SHOW_SHARE: Final = 0.05
+PUBLISH_SHARE: Final = 0.05
 """The largest share of time that publishing may take.
 
-With thousands of topics it costs milliseconds, and much more on a busy processor.
+With thousands of topics, publishing costs milliseconds, and much more on a busy processor.
 """
 
 
 class ReplicaChanges:
-    """Applies images. Calls `roles_changed`, then passes each publishable image to `show`."""
+    """Applies images. Calls `roles_changed`, then passes each publishable image to `publish`."""
 
     def __init__(
         self,
         replicas: Replicas,
         clock: Clock,
-        show: Callable[[MetadataImage], None],
+        publish: Callable[[MetadataImage], None],
         roles_changed: Callable[[], None],
     ) -> None:
         self._replicas = replicas
         self._clock = clock
-        self._show = show
+        self._publish = publish
         self._roles_changed = roles_changed
-        self._image = self._shown = self._whole = EMPTY_IMAGE
-        self._show_again_at = 0.0
-        self._late = asyncio.Event()
+        self._image = self._published = self._complete = EMPTY_IMAGE
+        self._next_publish_at = 0.0
+        self._roles_pending = asyncio.Event()
         self._deadlines_due = asyncio.Event()
         self._unopened = asyncio.Event()
         self._events = Events("broker")
@@ -66,20 +66,20 @@ class ReplicaChanges:
         if changed:
             self._events.info("partitions.changed", offset=image.offset, **changed)
         if self._change_roles():
-            self._late.set()
+            self._roles_pending.set()
         if self._replicas.has_unopened_logs:
             self._unopened.set()
-        self._show_visible()
+        self._publish_and_reschedule()
 
     async def run(self) -> None:
         """Apply the remaining changes, until cancelled. Raises StorageError."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._go_on_changing())
+            group.create_task(self._change_remaining_roles())
             group.create_task(self._open_logs())
             group.create_task(self._check_deadlines())
 
-    def look_at_deadlines(self, now: float) -> None:
-        """Have the partitions' deadlines checked. Call several times a second."""
+    def request_deadline_check(self, now: float) -> None:
+        """Trigger a check of the partitions' deadlines. Call several times a second."""
         if self._replicas.outbox.awake:
             self._deadlines_due.set()
         else:
@@ -89,27 +89,27 @@ class ReplicaChanges:
         while True:
             await self._deadlines_due.wait()
             for number, _ in enumerate(self._replicas.tick_steps(self._clock.monotonic()), 1):
-                if number % LOOKS_AT_ONCE == 0:
+                if number % PARTITIONS_PER_STEP == 0:
                     await asyncio.sleep(0)
             self._deadlines_due.clear()
 
     def _change_roles(self) -> bool:
-        """Change roles for a slice; whether there are more to change."""
+        """Change roles for one turn. Returns whether changes remain."""
         now = self._clock.monotonic
-        until = now() + SLICE
+        until = now() + TURN
         with contextlib.closing(self._replicas.change_roles()) as steps:
             for _ in steps:
                 if now() >= until:
                     return True
         return False
 
-    async def _go_on_changing(self) -> None:
+    async def _change_remaining_roles(self) -> None:
         while True:
-            await self._late.wait()
-            self._late.clear()
+            await self._roles_pending.wait()
+            self._roles_pending.clear()
             await asyncio.sleep(0)
             if self._change_roles():
-                self._late.set()
+                self._roles_pending.set()
             self._roles_changed()
 
     async def _open_logs(self) -> None:
@@ -118,7 +118,7 @@ class ReplicaChanges:
             self._unopened.clear()
             with contextlib.closing(self._replicas.open_logs()) as steps:
                 await self._take_steps(steps)
-            self._show_visible()
+            self._publish_and_reschedule()
 
     async def _take_steps(self, steps: LogSteps[None]) -> None:
         """Take steps; new logs are created on the event loop while the disk is fast.
@@ -129,8 +129,8 @@ class ReplicaChanges:
         trusted_until = float("-inf")
         for step in steps:
             if step is None:
-                if now() > self._show_again_at:
-                    self._show_visible()
+                if now() > self._next_publish_at:
+                    self._publish_and_reschedule()
             elif step.is_short and now() < trusted_until:
                 step()
                 await asyncio.sleep(0)
@@ -138,19 +138,19 @@ class ReplicaChanges:
                 await aside(step)
                 trusted_until = now() + TRUST_DISK
 
-    def _show_visible(self) -> None:
+    def _publish_and_reschedule(self) -> None:
         began = self._clock.monotonic()
-        self._show_what_is_open()
+        self._publish_opened()
         ended = self._clock.monotonic()
-        self._show_again_at = ended + max(SHOW_EVERY, (ended - began) / SHOW_SHARE)
+        self._next_publish_at = ended + max(PUBLISH_INTERVAL, (ended - began) / PUBLISH_SHARE)
 
-    def _show_what_is_open(self) -> None:
+    def _publish_opened(self) -> None:
         self._roles_changed()
         unopened = self._replicas.unopened_topics()
         if not unopened:
-            self._shown = self._whole = self._image
-        elif self._whole is EMPTY_IMAGE:
+            self._published = self._complete = self._image
+        elif self._complete is EMPTY_IMAGE:
             return  # a starting broker serves no requests until all its logs are open
         else:
-            self._shown = without_unopened(self._image, unopened, self._shown, self._whole)
-        self._show(self._shown)
+            self._published = without_unopened(self._image, unopened, self._published, self._complete)
+        self._publish(self._published)

@@ -47,14 +47,14 @@ class CopyReply(NamedTuple):
         match value:
             case [int(next_offset), [*aborted]]:
                 return cls(next_offset, [_transaction(each) for each in aborted])
-        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed answer")
+        raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
 
 
 def _transaction(value: Any) -> AbortedTransaction:
     match value:
         case [int(), int(), int(), int()]:
             return AbortedTransaction(*value)
-    raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed answer")
+    raise KafkaError(ErrorCode.CORRUPT_MESSAGE, "a malformed reply")
 
 
 class CopyServer:

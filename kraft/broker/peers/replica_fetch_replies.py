@@ -1,4 +1,4 @@
-"""Answers replica fetches: one waiting answer for each follower."""
+"""Serves replica fetches. Each follower has at most one waiting fetch."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.broker.disks.spread_steps import in_slices
+from kraft.broker.disks.spread_steps import in_turns
 from kraft.clock import Clock
 from kraft.transport.messages import CallResult
 from kraft.transport.server.link import Link
@@ -34,7 +34,7 @@ class FetchServer:
         self.fetched_at = clock.monotonic()
         self._sessions = ReplicaSessions(first_session_id)
         self._on_storage_failure = on_storage_failure
-        self._waits: dict[int, _Wait] = {}
+        self._waits: dict[int, _DelayedReply] = {}
         self._nudged: dict[int, object] = {}
         """Session epoch of each follower's last nudge. A nudge can overtake a bulk fetch."""
 
@@ -53,11 +53,11 @@ class FetchServer:
         if collected is not None:
             return _reply(*collected)
         if not may_wait:
-            return _nothing(session)
+            return _empty_reply(session)
         previous = self._waits.pop(request.replica_id, None)
         if previous is not None:
             previous.finish()
-        wait = _Wait(self, session, request)
+        wait = _DelayedReply(self, session, request)
         self._waits[request.replica_id] = wait
         return wait.future
 
@@ -77,7 +77,7 @@ class FetchServer:
         """Handle `CHECKSUMS`. Raises KafkaError for a malformed request, StorageError."""
         found = []
         try:
-            async for batch in in_slices(decode_as(value, list[ComparedBatch]), self._clock):
+            async for batch in in_turns(decode_as(value, list[ComparedBatch]), self._clock):
                 leader = self._replicas.up_to_date((batch.topic_id, batch.partition))
                 found.append(leader_checksum(leader, batch))
         except StorageError as error:
@@ -97,7 +97,7 @@ class FetchServer:
         self._sessions.retain(tuple(brokers))
 
 
-class _Wait:
+class _DelayedReply:
     """A follower's fetch that waits for records."""
 
     __slots__ = ("_loop", "_max_bytes", "_scheduled", "_server", "_session", "_timer", "future")
@@ -117,19 +117,19 @@ class _Wait:
         # All appends of this pass of the loop share one reply.
         if not self._scheduled:
             self._scheduled = True
-            self._loop.call_soon(self._look)
+            self._loop.call_soon(self._try_complete)
 
-    def _look(self) -> None:
+    def _try_complete(self) -> None:
         self._scheduled = False
         if not self.future.done():
-            self._answer(only_if_any=True)
+            self._complete(only_if_any=True)
 
     def finish(self) -> None:
         """Reply now, even without records."""
         if not self.future.done():
-            self._answer(only_if_any=False)
+            self._complete(only_if_any=False)
 
-    def _answer(self, *, only_if_any: bool) -> None:
+    def _complete(self, *, only_if_any: bool) -> None:
         try:
             collected = self._server.collect(self._session, self._max_bytes, may_wait=only_if_any)
         except (KafkaError, StorageError) as error:
@@ -138,7 +138,7 @@ class _Wait:
         if collected is not None:
             self.future.set_result(_reply(*collected))
         elif not only_if_any:
-            self.future.set_result(_nothing(self._session))
+            self.future.set_result(_empty_reply(self._session))
 
     def _done(self, future: asyncio.Future[CallResult]) -> None:  # noqa: ARG002 - it is `self.future`
         self._timer.cancel()
@@ -150,5 +150,5 @@ def _reply(reply: ReplicaFetchReply, slices: list[LogSlice]) -> CallResult:
     return CallResult(reply.to_wire(), slices)
 
 
-def _nothing(session: ReplicaSession) -> CallResult:
+def _empty_reply(session: ReplicaSession) -> CallResult:
     return CallResult(ReplicaFetchReply(ErrorCode.NONE, session.session_id, ()).to_wire())

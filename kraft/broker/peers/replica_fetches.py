@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kafkawire.errors import ErrorCode, KafkaError
-from kraft.broker.disks.spread_steps import SLICE, in_slices
+from kraft.broker.disks.spread_steps import TURN, in_turns
 from kraft.broker.peers.controller_channel import ControllerChannel
 from kraft.clock import Clock
 from kraft.events import Events
@@ -27,7 +27,7 @@ NUDGE = "replica.nudge"
 CHECKSUMS = "replica.checksums"
 """The call by which a follower compares its logs with the leader's; see `replication.reused_epochs`."""
 
-PAUSE_AFTER_MISTAKE = 1.0
+ERROR_BACKOFF = 1.0
 """Seconds to back off after an unexpected exception."""
 RETRY_BULK_AFTER = 300.0
 """Seconds to fetch over the link after a failed bulk fetch. New connections may fail while a link works."""
@@ -37,7 +37,7 @@ class FetchSettings(msgspec.Struct, frozen=True):
     """Times in seconds, sizes in bytes. `wait` is replica.fetch.wait.max.ms.
 
     After a reply of `bulk_from` bytes the follower is catching up. Its next fetch is a separate HTTP request,
-    served by `sendfile`. None disables this.
+    served by `sendfile`. None disables bulk fetches.
     """
 
     wait: float = 0.5
@@ -118,10 +118,10 @@ class FollowerLoops:
             except StorageError as error:
                 self._on_storage_failure(error)
                 return
-            except Exception as error:  # noqa: BLE001 - one leader's answer: the other leaders are followed on
+            except Exception as error:  # noqa: BLE001 - one bad reply must not stop the other fetchers
                 self._events.error("fetch.failed", failure=error, leader=leader_id)
                 fetcher.reset()
-                await asyncio.sleep(PAUSE_AFTER_MISTAKE)
+                await asyncio.sleep(ERROR_BACKOFF)
 
     async def _exchange(self, fetcher: LeaderFetcher, peer: Peer, *, bulk: bool) -> bool:
         settings = self._settings
@@ -138,13 +138,13 @@ class FollowerLoops:
         self._to_nudge[fetcher.leader_id] = request.session_epoch
         try:
             timeout = settings.wait + settings.timeout
-            response = await peer.call(FETCH, request.to_wire(), timeout=timeout, bulk=bulk)
+            result = await peer.call(FETCH, request.to_wire(), timeout=timeout, bulk=bulk)
         finally:
             self._to_nudge.pop(fetcher.leader_id, None)
-        payload = memoryview(response.payload)
-        reply, resumed = ReplicaFetchReply.from_wire(response.value), self._clock.monotonic()
-        for _ in fetcher.apply_steps(reply, payload, resumed):  # `in_slices` would make every fetch costlier
-            if self._clock.monotonic() - resumed >= SLICE:
+        payload = memoryview(result.payload)
+        reply, resumed = ReplicaFetchReply.from_wire(result.value), self._clock.monotonic()
+        for _ in fetcher.apply_steps(reply, payload, resumed):  # `in_turns` would make every fetch costlier
+            if self._clock.monotonic() - resumed >= TURN:
                 await asyncio.sleep(0)
                 resumed = self._clock.monotonic()
         return settings.bulk_from is not None and len(payload) >= settings.bulk_from
@@ -159,7 +159,7 @@ class FollowerLoops:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
             checksums = [NO_CHECKSUM] * len(asked)  # the leader runs an earlier release
-        async for (replica, batch), checksum in in_slices(zip(asked, checksums, strict=True), self._clock):
+        async for (replica, batch), checksum in in_turns(zip(asked, checksums, strict=True), self._clock):
             still_follows = replica.follows(fetcher.leader_id, batch.leader_epoch)
             if still_follows and truncate_if_different(replica, batch, checksum):
                 self._events.warning(

@@ -24,12 +24,12 @@ ELECTION_TIMEOUT: Final = 0.5
 
 
 class SuspectedLeaders:
-    """Lets answers wait for the successors of leaders that were just lost."""
+    """Delays responses until suspected leaders have successors."""
 
     def __init__(self, neighbours: Neighbours, metadata: MetadataCache) -> None:
         self._neighbours = neighbours
         self._metadata = metadata
-        self._told: WeakKeyDictionary[ClientConnection, dict[int, float]] = WeakKeyDictionary()
+        self._notified: WeakKeyDictionary[ClientConnection, dict[int, float]] = WeakKeyDictionary()
 
     def suspects(self, broker_id: int) -> bool:
         """See `Neighbours`."""
@@ -40,22 +40,22 @@ class SuspectedLeaders:
 
         Returns at once if `client` must first learn of the loss.
         """
-        await self._neighbours.look_at(leaders())
+        await self._neighbours.ping(leaders())
         lost = self._lost(leaders())
-        if lost and not (client is not None and self._is_news(client, lost)):
+        if lost and not (client is not None and self._needs_notice(client, lost)):
             await self._metadata.wait_until(lambda _image: not self._lost(leaders()), ELECTION_TIMEOUT)
 
     def _lost(self, leaders: set[int]) -> dict[int, float]:
         """The suspected brokers, with the times at which their links broke."""
         return {each: at for each in leaders if (at := self._neighbours.lost_at(each)) is not None}
 
-    def _is_news(self, client: ClientConnection, lost: dict[int, float]) -> bool:
+    def _needs_notice(self, client: ClientConnection, lost: dict[int, float]) -> bool:
         """Whether the client still needs an immediate response about these lost brokers."""
         if not is_librdkafka(client.client_software):
             return False
-        if lost.items() <= self._told.get(client, {}).items():
+        if lost.items() <= self._notified.get(client, {}).items():
             return False
-        self._told[client] = lost
+        self._notified[client] = lost
         return True
 
 

@@ -34,7 +34,7 @@ class BrokerCollector:
         self._context = broker.context
         self._shrinks = self._expands = 0
         self._space: asyncio.Future[dict[str, tuple[int, int]]] | None = None
-        broker.on_shown.append(self._count_isr_changes)
+        broker.on_published.append(self._count_isr_changes)
 
     def _count_isr_changes(self, delta: MetadataDelta) -> None:
         for change in delta.partitions:

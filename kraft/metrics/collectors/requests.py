@@ -63,7 +63,7 @@ class _Meter:
         earlier, began = request.connection.last_deferred(), self._now()
         response = self._handler(request)
         slot = request.connection.last_deferred()
-        if slot is None or slot is earlier or slot.segments is not None:
+        if slot is None or slot is earlier or slot.parts is not None:
             self._record_time(began, self._times.stride)
         else:
             slot.when_sent = partial(self._record_time, began, self._times.stride)

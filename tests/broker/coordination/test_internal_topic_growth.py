@@ -8,7 +8,7 @@ from uuid import UUID
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kraft.broker.coordination.internal_topic_growth import next_step
+from kraft.broker.coordination.internal_topic_growth import next_command
 from kraft.broker.coordination.internal_topics import Wanted
 from metadata.controller.commands.config_commands import IncrementalAlterConfigs
 from metadata.controller.commands.partition_commands import AlterPartitionReassignments, Reassignment
@@ -55,7 +55,7 @@ def cluster(
 
 
 def added(image: MetadataImage, topic: TopicImage) -> list[tuple[int, ...] | None]:
-    step = next_step(image, topic, WANTED)
+    step = next_command(image, topic, WANTED)
     return (
         [each.replicas for each in step.partitions] if isinstance(step, AlterPartitionReassignments) else []
     )
@@ -73,7 +73,7 @@ def test_replicas_are_added_evenly_and_none_is_taken_away(
         st.lists(st.lists(ids, min_size=1, max_size=3, unique=True).map(tuple), min_size=1, max_size=12)
     )
     image, topic = cluster(racks, replicas)
-    step = next_step(image, topic, WANTED)
+    step = next_command(image, topic, WANTED)
     lacking = [number for number, each in enumerate(replicas) if len(each) < min(3, len(racks))]
     if not lacking:
         assert step is None
@@ -114,27 +114,27 @@ def test_what_is_being_moved_and_who_is_fenced_are_left_alone() -> None:
         ],
         image.next_offset,
     )
-    step = next_step(image, image.topics.by_name[TRANSACTION_STATE], WANTED)
+    step = next_command(image, image.topics.by_name[TRANSACTION_STATE], WANTED)
     assert step == AlterPartitionReassignments((Reassignment(TRANSACTION_STATE, 1, (1, 3)),))
 
 
 def test_min_insync_replicas_follow_when_all_replicas_are_in_sync() -> None:
     three = {1: None, 2: None, 3: None}
     image, topic = cluster(three, [(1, 2, 3), (2, 3, 1)], min_isr=1)
-    step = next_step(image, topic, WANTED)
+    step = next_command(image, topic, WANTED)
     assert isinstance(step, IncrementalAlterConfigs)
     assert step.resources[0].ops == (("min.insync.replicas", 0, "2"),)
     behind = replay(image, [PartitionChangeRecord(1, TOPIC_ID, isr=(2, 3))], image.next_offset)
-    assert next_step(behind, behind.topics.by_name[TRANSACTION_STATE], WANTED) is None
-    assert next_step(image, topic, Wanted(3, None)) is None
+    assert next_command(behind, behind.topics.by_name[TRANSACTION_STATE], WANTED) is None
+    assert next_command(image, topic, Wanted(3, None)) is None
     for image, topic in (cluster(three, [(1, 2, 3)], min_isr=2), cluster(three, [(1, 2, 3)])):
-        assert next_step(image, topic, WANTED) is None
+        assert next_command(image, topic, WANTED) is None
 
 
 def test_min_insync_replicas_are_as_many_as_if_the_topic_were_created_now() -> None:
     image, topic = cluster({1: None, 2: None}, [(1, 2), (2, 1)], min_isr=1)
-    step = next_step(image, topic, Wanted(replicas=3, min_isr=3))
+    step = next_command(image, topic, Wanted(replicas=3, min_isr=3))
     assert isinstance(step, IncrementalAlterConfigs)
     assert step.resources[0].ops == (("min.insync.replicas", 0, "2"),)
     image, topic = cluster({1: None}, [(1,), (1,)], min_isr=1)
-    assert next_step(image, topic, WANTED) is None
+    assert next_command(image, topic, WANTED) is None

@@ -117,7 +117,7 @@ async def test_offsets_are_committed_while_their_topics_logs_are_being_opened() 
 
 
 async def test_a_partition_that_nobody_hears_of_does_not_exist(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(offset_commit, "KNOWN_TIMEOUT", 0.01)
+    monkeypatch.setattr(offset_commit, "METADATA_TIMEOUT", 0.01)
     connection = begin(MetadataCache())
     assert code_of(await connection.answer) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 

@@ -35,7 +35,7 @@ class Loading:
     def partition_of(self, group_id: str) -> int:
         return len(group_id)
 
-    def question(self, partition: object, producer: object) -> None:
+    def begin(self, partition: object, producer: object) -> None:
         """The producer's transaction is open."""
 
     async def submit(self, group_id: str, decide: object) -> None:

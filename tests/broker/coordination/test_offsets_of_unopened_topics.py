@@ -60,7 +60,7 @@ class Place:
         self.storage.make_directory(ROOT)
         clock = SystemClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = PendingWork(lambda: None, directories.log_was_cut)
+        outbox = PendingWork(lambda: None, directories.log_truncated)
         configuration = BrokerConfiguration(1, {})
         self.failures: list[BaseException] = []
         self.metadata = MetadataCache()

@@ -79,8 +79,8 @@ def transactional_producer(
 
     def send(sequence: int) -> ErrorCode:
         request = produce(sequence)
-        questions = verification.questions(request, begins_at_zero=begins_at_zero)
-        refused = asyncio.run(verification.ask("copier", questions))
+        checks = verification.begin_all(request, begins_at_zero=begins_at_zero)
+        refused = asyncio.run(verification.verify("copier", checks))
         try:
             if refused:
                 return refused["orders", 0]
@@ -88,7 +88,7 @@ def transactional_producer(
         except KafkaError as error:
             return error.code
         finally:
-            verification.settle(questions)
+            verification.release(checks)
         return ErrorCode.NONE
 
     return send
@@ -119,13 +119,13 @@ async def test_a_partition_joins_a_transaction_once_its_coordinator_knows_it() -
     verification = TransactionVerification(
         1, cast(Any, coordinator), cast(Any, None), cast(Any, None), coordinator.leaders.get, metadata
     )
-    question = ["pay", 7, 0, [["new", 0]], True]
+    check = ["pay", 7, 0, [["new", 0]], True]
     with pytest.raises(KafkaError) as refused:
-        await verification.handle(cast(Any, None), question)
+        await verification.handle(cast(Any, None), check)
     assert refused.value.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     assert not coordinator.added
 
-    waiting = asyncio.ensure_future(verification.handle(cast(Any, None), question))
+    waiting = asyncio.ensure_future(verification.handle(cast(Any, None), check))
     await asyncio.sleep(0)
     coordinator.leaders["new", 0] = 2
     metadata.publish(MetadataImage())
@@ -185,8 +185,8 @@ async def test_a_request_of_several_producers_is_refused() -> None:
     verification = TransactionVerification(
         1, cast(Any, coordinator), cast(Any, None), cast(Any, None), coordinator.leader_of, MetadataCache()
     )
-    questions = [verification.question(partition, TransactionOwner(each, 0)) for each in (7, 8)]
-    refused = await verification.ask("copier", [each for each in questions if each])
+    checks = [verification.begin(partition, TransactionOwner(each, 0)) for each in (7, 8)]
+    refused = await verification.verify("copier", [each for each in checks if each])
     assert refused == {("orders", 0): ErrorCode.INVALID_PRODUCER_ID_MAPPING}
 
 
@@ -231,17 +231,17 @@ async def test_thousands_of_verifications_do_not_close_the_link() -> None:
     verification = TransactionVerification(
         1, cast(Any, Coordinator()), neighbours, cast(Any, None), lambda _: 2, MetadataCache()
     )
-    question = verification.question(led_partition("orders"), TransactionOwner(7, 0))
-    assert question is not None
+    check = verification.begin(led_partition("orders"), TransactionOwner(7, 0))
+    assert check is not None
     try:
         async with asyncio.timeout(60), asyncio.TaskGroup() as clients:
             await up.wait()
             for _ in range(DEFAULT_LIMITS.calls_per_link + 1):
-                clients.create_task(verification.ask("copier", [question]))
+                clients.create_task(verification.verify("copier", [check]))
             await asyncio.sleep(0)
             await peer.call("ping", None, timeout=10)
             decided.set()
-        assert await verification.ask("copier", [question]) == {}
+        assert await verification.verify("copier", [check]) == {}
     finally:
         await peer.close()
         await server.close()

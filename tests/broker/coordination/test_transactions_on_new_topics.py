@@ -64,6 +64,6 @@ async def test_a_partition_whose_log_is_not_open_here_exists() -> None:
 
 
 async def test_a_partition_that_nobody_hears_of_does_not_exist(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(add_partitions_to_txn, "KNOWN_TIMEOUT", 0.01)
+    monkeypatch.setattr(add_partitions_to_txn, "METADATA_TIMEOUT", 0.01)
     answer = begin(MetadataCache(), SimpleNamespace(topics=EMPTY_IMAGE.topics))
     assert code_of(await answer) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

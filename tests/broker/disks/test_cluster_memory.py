@@ -38,7 +38,7 @@ def test_a_new_broker_joins_any_cluster_and_stays_with_it():
     memory = start(storage).memory
     assert memory.metadata_id is None
     assert memory.accepts(image(OURS))
-    memory.learn(image(OURS, 1000))
+    memory.record(image(OURS, 1000))
     memory = start(storage).memory
     assert (memory.metadata_id, memory.next_producer_id) == (OURS, 1000)
     assert memory.accepts(image(OURS))
@@ -47,7 +47,7 @@ def test_a_new_broker_joins_any_cluster_and_stays_with_it():
 
 def test_one_of_two_disks_is_enough_to_remember():
     storage = new_storage()
-    start(storage).memory.learn(image(OURS, 1000))
+    start(storage).memory.record(image(OURS, 1000))
     storage.remove(f"a/{CLUSTER_PROPERTIES}")
     storage.write_text_atomically(f"a/{METADATA_CHECKPOINT}", "")  # a power cut
     memory = start(storage).memory
@@ -57,8 +57,8 @@ def test_one_of_two_disks_is_enough_to_remember():
 def test_producer_ids_never_go_back():
     storage = new_storage()
     memory = start(storage).memory
-    memory.learn(image(OURS, 5000))
-    memory.learn(image(OURS, 2000))
+    memory.record(image(OURS, 5000))
+    memory.record(image(OURS, 2000))
     assert start(storage).memory.next_producer_id == 5000
 
 
@@ -82,12 +82,12 @@ def test_a_broker_that_is_refused_leaves_the_mark_of_a_clean_stop():
 
 def test_the_end_of_the_leader_epochs_survives_a_restart():
     storage = new_storage()
-    start(storage).memory.learn(image(OURS))
+    start(storage).memory.record(image(OURS))
     assert start(storage).memory.leader_epochs_end == image(OURS).leader_epochs_end > 0
 
 
 def test_a_disk_that_was_added_later_remembers_without_the_first_disk():
     storage = new_storage()
-    start(storage, "a").memory.learn(image(OURS))
-    start(storage, "a", "b").memory.learn(image(OURS))
+    start(storage, "a").memory.record(image(OURS))
+    start(storage, "a", "b").memory.record(image(OURS))
     assert start(storage, "b").memory.metadata_id == OURS

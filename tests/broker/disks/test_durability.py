@@ -17,7 +17,7 @@ import pytest
 from kafkawire.records import build_batch
 from kraft.broker.disks.durability import SEGMENTS_AT_ONCE, Durability, DurabilitySettings
 from kraft.broker.disks.log_directories import Deleted, LogDirectories
-from kraft.broker.disks.log_syncs import MOST_AT_ONCE
+from kraft.broker.disks.log_syncs import LOGS_PER_SYNC
 from kraft.broker.disks.stalls import StallDetector
 from kraft.clock import SystemClock
 from logstore.checkpoints import RECOVERY_POINTS, read_offsets
@@ -148,7 +148,7 @@ class Place:
         log, _ = self.directories.open(topic, topic_id, 0, CONFIG)
         for _ in range(9):
             log.append_as_leader(build_batch([(1_000, None, b"x" * 60)]), 0, 1_000)
-        outbox = PendingWork(lambda: None, self.directories.log_was_cut)
+        outbox = PendingWork(lambda: None, self.directories.log_truncated)
         settings = ReplicationSettings(sync_before_acknowledging=awaited)
         partition = LocalReplica(topic, (topic_id.bytes, 0), log, 1, settings, outbox, high_watermark=9)
         self.hosted.partitions[partition.key] = partition
@@ -248,7 +248,7 @@ async def test_a_log_whose_acknowledgements_wait_does_not_queue_behind_others() 
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set), f"{ROOT}/idle")
     place = Place(storage)
-    others = [place.host(f"idle{number}", number) for number in range(2 * MOST_AT_ONCE)]
+    others = [place.host(f"idle{number}", number) for number in range(2 * LOGS_PER_SYNC)]
     awaited = place.host("awaited", 1000, awaited=True)
     async with asyncio.timeout(TIMEOUT):
         syncing = asyncio.create_task(place.durability.sync(others))
@@ -311,7 +311,7 @@ async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int
     for step in islice(steps, steps_before):
         step()
     partition.log.truncate_to(4)
-    place.directories.log_was_cut(partition)
+    place.directories.log_truncated(partition)
     run(steps)
     assert read_offsets(place.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
 
@@ -325,7 +325,7 @@ async def test_a_checkpoint_that_is_collected_in_steps_vouches_for_no_later_reco
     assert next(steps) is None
     if change == "truncated":
         partition.log.truncate_to(4)
-        place.directories.log_was_cut(partition)
+        place.directories.log_truncated(partition)
     else:
         place.hosted.leave(partition)
         partition = place.host("here", 2)
@@ -347,11 +347,11 @@ async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
 
         def sync(self, path: str, inode: Any) -> None:
             self.now += 1
-            place.stalls.look(self.now)
+            place.stalls.check(self.now)
             super().sync(path, inode)
 
     storage = OneSecondEach(random.Random(1))
     place = Place(storage)
     await place.durability.sync([place.host("here", 1)])
     assert storage.now > 2 * STALL
-    assert not place.stalls.resting(storage.now)
+    assert not place.stalls.in_cooldown(storage.now)

@@ -102,7 +102,7 @@ class Place:
         for number in range(count):
             batch = build_batch([(NOW_MS, b"k%d" % (number % 3), b"%d" % number)])
             log.append_as_leader(batch, 0, NOW_MS)
-        outbox = PendingWork(lambda: None, self.directories.log_was_cut)
+        outbox = PendingWork(lambda: None, self.directories.log_truncated)
         partition = LocalReplica(
             topic, (topic_id.bytes, 0), log, 1, ReplicationSettings(), outbox, high_watermark=count
         )

@@ -112,7 +112,7 @@ def test_a_log_that_is_being_synced_may_be_deleted() -> None:
     place = directories(storage)
     log = opened(place)
     append(log, 3)
-    under_way = [*place.new_names(), *log.files_to_sync()]
+    under_way = [*place.take_unsynced_directories(), *log.files_to_sync()]
     place.delete(log)
     for part in under_way:
         part.sync()
@@ -189,7 +189,7 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
     storage = storage_with_root()
     place = directories(storage)
     log = opened(place)
-    outbox = PendingWork(lambda: None, place.log_was_cut)
+    outbox = PendingWork(lambda: None, place.log_truncated)
     partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 5)
     sync(log)
@@ -204,7 +204,7 @@ def test_what_was_checkpointed_of_an_end_that_was_cut_says_nothing_of_what_takes
     """Otherwise a log that restarts behind its leader would be dropped entirely, or never compacted."""
     storage = storage_with_root()
     place = directories(storage)
-    outbox = PendingWork(lambda: None, place.log_was_cut)
+    outbox = PendingWork(lambda: None, place.log_truncated)
     log = opened(place)
     partition = LocalReplica("orders", (TOPIC_ID.bytes, 0), log, 1, ReplicationSettings(), outbox)
     append(log, 9)
@@ -245,7 +245,7 @@ def test_a_power_cut_after_a_kill_leaves_what_was_synced_in_between() -> None:
     storage.kill()
     place = directories(storage)
     log = opened(place)
-    for name in place.new_names():
+    for name in place.take_unsynced_directories():
         name.sync()
     sync(log)
     storage.crash()
@@ -263,7 +263,7 @@ def test_a_log_that_was_empty_at_a_clean_stop_keeps_synced_records_through_a_pow
         place = directories(storage)
         log = opened(place)
         append(log, 2)
-        for name in place.new_names():
+        for name in place.take_unsynced_directories():
             name.sync()
         sync(log)
         storage.crash()
@@ -274,8 +274,8 @@ def test_names_of_new_logs_are_synced_once() -> None:
     storage = storage_with_root()
     place = directories(storage)
     opened(place)
-    assert len(place.new_names()) == 1
-    assert place.new_names() == []
+    assert len(place.take_unsynced_directories()) == 1
+    assert place.take_unsynced_directories() == []
 
 
 def test_of_a_log_that_is_deleted_before_anything_is_synced_nothing_is_kept() -> None:
@@ -285,7 +285,7 @@ def test_of_a_log_that_is_deleted_before_anything_is_synced_nothing_is_kept() ->
         place.delete(opened(place, UUID(int=number)))
         place.remove_deleted()
     kept = opened(place)
-    (name,) = place.new_names()
+    (name,) = place.take_unsynced_directories()
     assert name._directory == kept.directory  # type: ignore[attr-defined]
 
 

@@ -15,7 +15,7 @@ import pytest
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.records import build_batch
 from kraft.broker.disks import log_scrubber
-from kraft.broker.disks.log_scrubber import MOST_RETRY_AFTER, RETRY_AFTER, LogScrubber, ScrubberSettings
+from kraft.broker.disks.log_scrubber import MAX_RETRY_AFTER, RETRY_AFTER, LogScrubber, ScrubberSettings
 from logstore.config import LogConfig
 from logstore.disk.memory import MemoryStorage
 from logstore.log import Log
@@ -93,7 +93,7 @@ class Here:
 
 async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each attempt copies the data before the damage, up to a whole segment."""
-    monkeypatch.setattr(log_scrubber, "LOOK_EVERY", 0.0)
+    monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.0)
     clock = Clock()
     peers = {OTHER: Refusing(clock, 8), THIRD: Refusing(clock, 8)}
     here: Any = Here()
@@ -108,7 +108,7 @@ async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.Monk
     waits = [after - before for before, after in itertools.pairwise(times)]
     assert waits == sorted(waits)
     assert waits[0] >= RETRY_AFTER
-    assert MOST_RETRY_AFTER <= waits[-1] < 2 * MOST_RETRY_AFTER
+    assert MAX_RETRY_AFTER <= waits[-1] < 2 * MAX_RETRY_AFTER
     assert not failures
 
 

@@ -19,17 +19,17 @@ class Watched:
         self.computed = 0.0
         self.stalls: list[float] = []
         self.detector = StallDetector(BOUND, REST, self.stalls.append, lambda: self.computed)
-        self.detector.look(self.now)
+        self.detector.check(self.now)
 
     @property
-    def resting(self) -> bool:
-        return self.detector.resting(self.now)
+    def in_cooldown(self) -> bool:
+        return self.detector.in_cooldown(self.now)
 
     def ticks(self, seconds: float) -> Iterator[None]:
         """Advance time, checking for stalls at each tick."""
         for _ in range(round(seconds / TICK)):
             self.now += TICK
-            self.detector.look(self.now)
+            self.detector.check(self.now)
             yield
 
     def wait(self, seconds: float) -> None:
@@ -48,7 +48,7 @@ def test_thousands_of_short_operations_are_none() -> None:
     for _ in watched.ticks(60.0):
         worked(work, 30)
     watched.detector.end(work)
-    assert (watched.stalls, watched.resting) == ([], False)
+    assert (watched.stalls, watched.in_cooldown) == ([], False)
 
 
 def test_an_operation_that_hangs_is_noticed_while_it_does() -> None:
@@ -56,15 +56,15 @@ def test_an_operation_that_hangs_is_noticed_while_it_does() -> None:
     work = watched.detector.begin()
     worked(work, 5)
     watched.wait(BOUND)
-    assert not watched.resting
+    assert not watched.in_cooldown
     watched.wait(3 * TICK)
-    assert watched.resting
+    assert watched.in_cooldown
     watched.wait(60.0)
     assert len(watched.stalls) == 1
     worked(work, 1)
     watched.detector.end(work)
     watched.wait(REST + TICK)
-    assert not watched.resting
+    assert not watched.in_cooldown
 
 
 def test_one_thread_may_hang_while_another_works() -> None:
@@ -72,7 +72,7 @@ def test_one_thread_may_hang_while_another_works() -> None:
     hanging, busy = watched.detector.begin(), watched.detector.begin()
     for _ in watched.ticks(BOUND + 3 * TICK):
         worked(busy, 1)
-    assert watched.resting
+    assert watched.in_cooldown
     watched.detector.end(hanging)
 
 
@@ -80,8 +80,8 @@ def test_a_process_that_was_paused_does_not_blame_its_disk() -> None:
     watched = Watched()
     watched.detector.begin()
     watched.now += 1000.0
-    watched.detector.look(watched.now)
-    assert not watched.resting
+    watched.detector.check(watched.now)
+    assert not watched.in_cooldown
 
 
 def test_a_long_write_on_the_event_loop_is_one_but_not_what_it_computed() -> None:
@@ -90,10 +90,10 @@ def test_a_long_write_on_the_event_loop_is_one_but_not_what_it_computed() -> Non
     watched.now += BOUND + 1.0
     watched.computed += 1.5
     watched.detector.measured(began, watched.now)
-    assert not watched.resting
-    watched.detector.look(watched.now)
+    assert not watched.in_cooldown
+    watched.detector.check(watched.now)
     began = watched.now
     watched.now += BOUND + 1.0
     watched.computed += 0.5
     watched.detector.measured(began, watched.now)
-    assert (watched.stalls, watched.resting) == ([BOUND + 0.5], True)
+    assert (watched.stalls, watched.in_cooldown) == ([BOUND + 0.5], True)

@@ -50,7 +50,7 @@ def logs() -> Logs:
 
 def fetched(logs: Any, *, min_bytes: int = 20 * BATCH, max_bytes: int = 50 * BATCH) -> FetchResults:
     fetch = FetchRequest(-1, 500, min_bytes, max_bytes, 0, 0, -1, PARTS, [], "")
-    found = FetchResults(logs, fetch, PARTS, {}, most=10**9)
+    found = FetchResults(logs, fetch, PARTS, {}, max_bytes=10**9)
     assert found.read(lambda: 0.0, 1.0)
     return found
 

@@ -14,7 +14,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.compression import Compression
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch
-from kraft.broker.handlers.records.record_work import USUAL
+from kraft.broker.handlers.records.record_work import USUAL_BYTES
 from kraft.broker.network import turns
 from kraft.local_cluster import plan_cluster
 from tests.broker.handlers.test_requests_in_steps import BATCHES, ask
@@ -39,11 +39,11 @@ def garbage() -> Iterator[list[object]]:
 async def test_checked_batches_are_not_left_to_the_garbage_collector(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(turns, "AT_ONCE", 0)
+    monkeypatch.setattr(turns, "FIRST_TURN", 0)
     cases = {
         "valid": (b"key", LARGE, Compression.NONE, ErrorCode.NONE),
         "without keys": (None, LARGE, Compression.NONE, ErrorCode.INVALID_RECORD),
-        "highly compressed": (b"key", USUAL, Compression.GZIP, ErrorCode.NONE),
+        "highly compressed": (b"key", USUAL_BYTES, Compression.GZIP, ErrorCode.NONE),
     }
     left = {}
     async with contextlib.AsyncExitStack() as stack:

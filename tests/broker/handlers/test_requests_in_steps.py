@@ -104,7 +104,7 @@ async def most_calls_in_a_turn(port: int, frame: bytes) -> int:
 async def test_no_turn_visits_every_item(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str, version: int | None
 ) -> None:
-    for module, name in ((turns, "AT_ONCE"), (turns, "SLICE"), (produce, "TURN")):
+    for module, name in ((turns, "FIRST_TURN"), (turns, "PASS_BUDGET"), (produce, "TURN")):
         monkeypatch.setattr(module, name, 0.00005)
     frame = long_request(
         key,
@@ -128,7 +128,7 @@ async def test_no_turn_visits_every_item(
 async def test_forwarded_commands_are_coded_in_steps(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str
 ) -> None:
-    for name in ("AT_ONCE", "SLICE"):
+    for name in ("FIRST_TURN", "PASS_BUDGET"):
         monkeypatch.setattr(turns, name, 0.00005)
     await exchange(port, frame := long_request(key, path, 2 * ITEMS))  # compiles the codecs
     assert await most_calls_in_a_turn(port, frame) < 4 * ITEMS
@@ -216,7 +216,7 @@ async def test_described_configs_are_bounded(port: int, monkeypatch: pytest.Monk
 async def test_the_partitions_of_waiting_fetches_are_bounded(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fetch, "MANY", 0)
+    monkeypatch.setattr(fetch, "MANY_PARTITIONS", 0)
     monkeypatch.setattr(fetch, "MAX_WAITING_PARTITIONS", 1)
     record = long_request(ApiKey.PRODUCE, BATCHES, 1, 12, acks=1, records=batch(1, 1))
     for offset in range(2):

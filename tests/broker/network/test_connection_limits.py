@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 
 import pytest
 
-from kraft.broker.network.connection import POSITIONS_KEPT, ClientConnection
+from kraft.broker.network.connection import MAX_LISTED_PARTITIONS, ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.connection_quota import ConnectionQuota
 from kraft.broker.network.listener import Listeners
@@ -23,7 +23,7 @@ from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.response_slot import ResponseSlot
 from kraft.process import open_files
 
-LIMITS = ConnectionLimits(max_frame=1_000_000, max_unanswered=4, max_idle=0.2)
+LIMITS = ConnectionLimits(max_frame=1_000_000, max_in_flight=4, max_idle=0.2)
 AT_ONCE, LATER, HOLD = b"a", b"l", b"h"
 MEGABYTE = bytes(1_000_000)
 
@@ -145,9 +145,9 @@ async def test_unanswered_requests_are_bounded(connect: Callable, answers: Answe
     reader, writer = await connect()
     requests = [b"l%d" % number for number in range(9)]
     writer.write(b"".join(map(framed, requests)))
-    await answers.until_begun(LIMITS.max_unanswered)
-    assert await quiet(answers) == LIMITS.max_unanswered
-    for begun, request in enumerate(requests, LIMITS.max_unanswered + 1):
+    await answers.until_begun(LIMITS.max_in_flight)
+    assert await quiet(answers) == LIMITS.max_in_flight
+    for begun, request in enumerate(requests, LIMITS.max_in_flight + 1):
         answers.answer(request)
         assert await receive(reader) == request
         await answers.until_begun(min(begun, len(requests)))
@@ -218,7 +218,7 @@ async def test_many_who_send_much_share_a_turn(answers: Answers) -> None:
     await answers.until_begun(4000)
     turns = Counter(len(list(turn)) for _, turn in itertools.groupby(answers.begun))
     assert turns.most_common(1)[0][0] == 8
-    assert not listeners._shared.late
+    assert not listeners._shared.backlogged
     for _, writer in clients:
         writer.close()
     accepting.cancel()
@@ -330,9 +330,9 @@ async def test_who_asks_for_positions_and_never_fetches_is_not_remembered_for_ev
     listeners: Listeners,
 ) -> None:
     connection = listeners.connection("PLAINTEXT")
-    for number in range(2 * POSITIONS_KEPT):
-        connection.position_told((bytes(16), number))
-    assert len(connection.positions_told) == POSITIONS_KEPT
+    for number in range(2 * MAX_LISTED_PARTITIONS):
+        connection.offset_listed((bytes(16), number))
+    assert len(connection.listed_partitions) == MAX_LISTED_PARTITIONS
 
 
 async def test_connections_beyond_the_limit_wait_for_their_turn(

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kraft.broker.handlers.long_lists import AT_ONCE, answer_each
+from kraft.broker.handlers.long_lists import AT_ONCE, process_each
 from tests.background import running
 
 
@@ -31,7 +31,7 @@ async def test_others_are_served_while_a_long_list_is_answered() -> None:
         return 2 * number
 
     async with running(count_passes()):
-        assert await answer_each(range(1000), double) == [2 * number for number in range(1000)]
+        assert await process_each(range(1000), double) == [2 * number for number in range(1000)]
     assert max(seen.values()) <= AT_ONCE
 
 
@@ -44,7 +44,7 @@ async def test_nobody_works_for_a_client_that_has_left() -> None:
         client.closed = True
 
     with pytest.raises(asyncio.CancelledError):
-        await answer_each(range(1000), leave, client)
+        await process_each(range(1000), leave, client)
     assert done == AT_ONCE
 
 
@@ -56,5 +56,5 @@ async def test_long_ids_are_answered_one_at_a_time() -> None:
         client.closed = True
 
     with pytest.raises(asyncio.CancelledError):
-        await answer_each(["a" * 30_000, "b" * 30_000], leave, client)
+        await process_each(["a" * 30_000, "b" * 30_000], leave, client)
     assert done == ["a"]

@@ -11,7 +11,7 @@ import pytest
 
 from kafkawire.errors import ErrorCode
 from kafkawire.records import build_batch, stamp
-from kraft.broker.handlers.records.awaited_produce import MOST_AT_ONCE
+from kraft.broker.handlers.records.awaited_produce import PARTITIONS_PER_TURN
 from logstore.log import EpochEnd
 from replication.partition import LocalReplica
 from tests.counted_calls import calls_of
@@ -68,7 +68,9 @@ async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> 
 async def test_a_duplicate_at_the_end_does_not_acknowledge_the_batches_before_it() -> None:
     partition = led_partition("t")
     repeated = build_batch([(CLOCK.wall_ms(), None, b"")], producer_id=1, producer_epoch=0, base_sequence=0)
-    answer = OwnHandler(partition).send(("t", repeated), *[("t", batch(1))] * MOST_AT_ONCE, ("t", repeated))
+    answer = OwnHandler(partition).send(
+        ("t", repeated), *[("t", batch(1))] * PARTITIONS_PER_TURN, ("t", repeated)
+    )
     async with asyncio.timeout(20):
         while not partition.acknowledgements:  # noqa: ASYNC110 - it is the loop that has to go round
             await asyncio.sleep(0)

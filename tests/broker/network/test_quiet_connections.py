@@ -17,12 +17,12 @@ from kraft.broker.network.connection import QUIET_AFTER, ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.quiet_connections import CALM_INTERVAL, INTERVAL, QuietConnections
+from kraft.broker.network.quiet_connections import INTERVAL, SLOW_INTERVAL, QuietConnections
 from kraft.broker.network.response_slot import ResponseSlot
 
-WORTH_WHILE = 4
+POLL_THRESHOLD = 4
 BEAT, OTHER, LATER = b"b", b"o", b"l"
-LIMITS = ConnectionLimits(max_frame=1_000_000, max_unanswered=4)
+LIMITS = ConnectionLimits(max_frame=1_000_000, max_in_flight=4)
 
 Returned = TypeVar("Returned")
 Run = Callable[[Awaitable[Returned]], Returned]
@@ -36,7 +36,7 @@ class Broker:
     """Echoes each request at once, or on the test's signal if it starts with LATER."""
 
     def __init__(self) -> None:
-        self.quiet = QuietConnections(WORTH_WHILE)
+        self.quiet = QuietConnections(POLL_THRESHOLD)
         self.listeners = Listeners(self._answer, LIMITS, quiet=self.quiet)
         self.waiting: list[tuple[ResponseSlot, bytes]] = []
         self._clients: list[Client] = []
@@ -70,7 +70,7 @@ class Broker:
         self._clients.append(Client(*await asyncio.open_connection("127.0.0.1", self.port)))
         return self._clients[-1]
 
-    async def quiet_clients(self, count: int = WORTH_WHILE) -> list[Client]:
+    async def quiet_clients(self, count: int = POLL_THRESHOLD) -> list[Client]:
         """Clients that are already classified as quiet."""
         clients = [await self.client() for _ in range(count)]
         for client in clients:
@@ -121,14 +121,14 @@ def leave_no_descriptor() -> Iterator[Callable[[], None]]:
 def test_without_a_descriptor_they_stay_the_loops(run: Run, leave_no_descriptor: Callable[[], None]) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
-            clients = await broker.quiet_clients(WORTH_WHILE - 1)
+            clients = await broker.quiet_clients(POLL_THRESHOLD - 1)
             clients.append(await broker.client())
             assert await clients[-1].ask(b"b0") == b"b0"
             leave_no_descriptor()
             for client in reversed(clients):
                 assert await client.ask(b"b1") == b"b1"
                 assert await client.ask(b"b2") == b"b2"
-            assert not broker.quiet.gathering
+            assert not broker.quiet.is_polling
 
     run(scenario())
 
@@ -136,8 +136,8 @@ def test_without_a_descriptor_they_stay_the_loops(run: Run, leave_no_descriptor:
 def test_few_of_them_are_left_to_the_loop(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
-            await broker.quiet_clients(WORTH_WHILE - 1)
-            assert not broker.quiet.gathering
+            await broker.quiet_clients(POLL_THRESHOLD - 1)
+            assert not broker.quiet.is_polling
 
     run(scenario())
 
@@ -146,14 +146,14 @@ def test_many_of_them_are_read_together(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
-            assert broker.quiet.gathering
+            assert broker.quiet.is_polling
             for round_number in range(3):
                 beats = [b"b%d-%d" % (round_number, number) for number in range(len(clients))]
                 answers = await asyncio.gather(
                     *(client.ask(beat) for client, beat in zip(clients, beats, strict=True))
                 )
                 assert answers == beats
-            assert broker.quiet.gathering
+            assert broker.quiet.is_polling
 
     run(scenario())
 
@@ -174,13 +174,13 @@ def test_one_that_asks_for_something_is_the_loops_again(run: Run) -> None:
 
 
 def test_polls_are_rarer_until_a_connection_leaves(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(quiet_connections, "CALM_AFTER", 1)
+    monkeypatch.setattr(quiet_connections, "SLOW_AFTER", 1)
 
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
             assert await clients[0].ask(b"b") == b"b"
-            assert broker.quiet.interval == CALM_INTERVAL
+            assert broker.quiet.interval == SLOW_INTERVAL
             broker.quiet.leave(next(iter(broker.listeners.connections)))
             assert broker.quiet.interval == INTERVAL
 
@@ -191,9 +191,9 @@ def test_when_few_are_left_the_loop_has_them_all(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
-            for client in clients[: WORTH_WHILE // 2 + 1]:
+            for client in clients[: POLL_THRESHOLD // 2 + 1]:
                 assert await client.ask(b"o") == b"o"
-            assert not broker.quiet.gathering
+            assert not broker.quiet.is_polling
             assert all(each._transport.is_reading() for each in broker.listeners.connections)
             assert await clients[-1].ask(b"b") == b"b"
 
@@ -226,8 +226,8 @@ def test_one_that_hangs_up_is_noticed(run: Run, abruptly: bool) -> None:
                 clients[0].writer.transport.abort()
             else:
                 clients[0].writer.close()
-            await until_open(broker, WORTH_WHILE - 1)
-            assert [await client.ask(b"b") for client in clients[1:]] == [b"b"] * (WORTH_WHILE - 1)
+            await until_open(broker, POLL_THRESHOLD - 1)
+            assert [await client.ask(b"b") for client in clients[1:]] == [b"b"] * (POLL_THRESHOLD - 1)
 
     run(scenario())
 
@@ -239,8 +239,8 @@ def test_one_that_is_closed_is_forgotten(run: Run) -> None:
             (connection, *_) = broker.listeners.connections
             connection.abort()
             assert await clients[0].reader.read() == b""
-            await until_open(broker, WORTH_WHILE - 1)
-            assert [await client.ask(b"b") for client in clients[1:]] == [b"b"] * (WORTH_WHILE - 1)
+            await until_open(broker, POLL_THRESHOLD - 1)
+            assert [await client.ask(b"b") for client in clients[1:]] == [b"b"] * (POLL_THRESHOLD - 1)
 
     run(scenario())
 
@@ -286,7 +286,7 @@ def test_what_has_to_wait_is_not_read(run: Run) -> None:
             clients[0].writer.write(flood)
             for _ in range(3000):
                 assert (await clients[0].receive())[:1] == b"b"
-            slow = b"".join(framed(b"l%d" % number) for number in range(LIMITS.max_unanswered))
+            slow = b"".join(framed(b"l%d" % number) for number in range(LIMITS.max_in_flight))
             clients[0].writer.write(framed(b"b") + slow + flood)
             assert await clients[0].receive() == b"b"
             async with asyncio.timeout(10):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kafkawire.errors import ErrorCode
 from kafkawire.produce import ProducePartition
 from kafkawire.records import build_batch, stamp
-from kraft.broker.handlers.records.refused_batches import MAX_DECOMPRESSED_BYTES, ON_THEIR_WAY, RefusedBatches
+from kraft.broker.handlers.records.refused_batches import BLOCK_TIMEOUT, MAX_REMEMBERED, RefusedBatches
 from replication.settings import ReplicationSettings
 from tests.produce_requests import CLOCK, OwnHandler, give_to, led_partition
 
@@ -58,7 +58,7 @@ async def test_a_client_that_gives_a_batch_up_can_go_on_behind_it() -> None:
     assert await leader.answer(batch(0)) == [REFUSED]
     leader.needs(1)
     assert await leader.answer(batch(1)) == [REFUSED]
-    leader.handler.clock.ahead += ON_THEIR_WAY
+    leader.handler.clock.ahead += BLOCK_TIMEOUT
     assert await leader.answer(batch(1)) == [ErrorCode.NONE]
 
 
@@ -77,7 +77,7 @@ async def test_a_producer_goes_on_here_after_another_leader_has_taken_the_batch(
 
 def test_what_is_remembered_is_bounded() -> None:
     refused = RefusedBatches()
-    for producer in range(MAX_DECOMPRESSED_BYTES + 5):
+    for producer in range(MAX_REMEMBERED + 5):
         part = ProducePartition("orders", producer % 100, memoryview(batch(0, producer)))
         refused.note(part, REFUSED, 0.0)
     assert sum(len(each) for each in refused.by_partition.values()) == 5

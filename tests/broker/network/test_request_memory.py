@@ -16,7 +16,7 @@ from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import ResponsePart
-from kraft.broker.network.request_memory import LEAST_PROGRESS, Arrival, RebalanceMemory, RequestMemory
+from kraft.broker.network.request_memory import MIN_PROGRESS, Arrival, RebalanceMemory, RequestMemory
 
 LARGE = 1_000_000
 LIMIT = 8 * LARGE
@@ -104,10 +104,10 @@ async def test_who_stops_in_the_middle_makes_room_for_those_who_wait(
     writer.write(framed(bytes(LARGE)))
     await until_quiet(listeners)
     memory = listeners._shared.memory
-    memory.look()
+    memory.disconnect_stalled()
     await until_quiet(listeners)
     assert len(listeners.connections) == 9, "they have had no time yet"
-    memory.look()
+    memory.disconnect_stalled()
     assert await receive(reader) == b"%d" % LARGE
 
 
@@ -140,7 +140,7 @@ class Slow:
     def give_back(self) -> None:
         """The connection is in the middle of a request."""
 
-    def memory_is_there(self) -> None:
+    def memory_released(self) -> None:
         """Called when memory is granted."""
 
     def abort(self) -> None:
@@ -154,10 +154,10 @@ async def test_progress_is_measured_by_the_size() -> None:
         assert memory.take(each, each.size)
     memory.wait(Slow(1))
     for _ in range(3):
-        memory.look()
-        trickles.arrived += LEAST_PROGRESS
+        memory.disconnect_stalled()
+        trickles.arrived += MIN_PROGRESS
         flows.arrived += 2_000_000
-        small.arrived += LEAST_PROGRESS
+        small.arrived += MIN_PROGRESS
     assert [each.aborted for each in (trickles, flows, small)] == [True, False, False]
 
 
@@ -172,7 +172,7 @@ async def test_who_waits_is_not_taken_for_one_who_has_stopped(connect: Connect, 
     assert waiting
     memory = listeners._shared.memory
     for _ in range(3):
-        memory.look()
+        memory.disconnect_stalled()
         await until_quiet(listeners)
     assert all(not each.closed for each in waiting)
 
@@ -198,7 +198,7 @@ async def test_successive_requests_of_one_size_are_not_taken_for_a_stalled_one()
     for _ in range(3):
         assert memory.take(producer, LARGE)
         memory.wait(Slow(LARGE))
-        memory.look()
+        memory.disconnect_stalled()
         memory.set(producer, 0)
     assert not producer.aborted
 
@@ -234,7 +234,7 @@ async def test_a_stream_of_equal_requests_is_not_taken_for_a_stalled_request(
     connect: Connect, listeners: Listeners, size: int
 ) -> None:
     """Every read ends within a request, so the buffer is never empty."""
-    request, count = framed(bytes(size)), LEAST_PROGRESS // size + 1
+    request, count = framed(bytes(size)), MIN_PROGRESS // size + 1
     memory = listeners._shared.memory
     reader, writer = await connect()
     writer.write(request[:50])
@@ -243,7 +243,7 @@ async def test_a_stream_of_equal_requests_is_not_taken_for_a_stalled_request(
         for _ in range(count):
             assert await receive(reader) == b"%d" % size
         memory.wait(Slow(LARGE))
-        memory.look()
+        memory.disconnect_stalled()
 
 
 async def test_clients_that_stop_within_a_size_prefix_make_room(

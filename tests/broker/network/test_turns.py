@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kraft.broker.network.turns import AT_ONCE, SLICE, Steps, Turns
+from kraft.broker.network.turns import FIRST_TURN, PASS_BUDGET, Steps, Turns
 
 STEP = 0.001
 
@@ -50,14 +50,14 @@ async def test_all_long_requests_together_take_one_slice_of_a_pass(work: Work) -
     while len(work.turns):
         await asyncio.sleep(0)
         longest, before = max(longest, work.time - before), work.time
-    assert longest <= SLICE + 2 * STEP
+    assert longest <= PASS_BUDGET + 2 * STEP
     assert await asyncio.gather(*begun) == [str(each) for each in range(20)]  # type: ignore[arg-type]
 
 
 async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> None:
     def short() -> Steps[None]:
         for _ in range(15):
-            work.time += AT_ONCE / 16
+            work.time += FIRST_TURN / 16
             yield
 
     for _ in range(100):
@@ -67,7 +67,7 @@ async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> 
     while len(work.turns):
         await asyncio.sleep(0)
         passes += 1
-    assert passes <= work.time / SLICE, "a pass finishes as many requests as fit into its slice"
+    assert passes <= work.time / PASS_BUDGET, "a pass finishes as many requests as fit into its slice"
     assert work.turns.begin(short()) is None
 
 
@@ -112,4 +112,4 @@ async def test_a_failure_is_its_callers(work: Work) -> None:
         work.turns.begin(fails(0))
     with pytest.raises(ValueError, match="50"):
         await work.turns.finish(fails(50))
-    assert AT_ONCE < 50 * STEP
+    assert FIRST_TURN < 50 * STEP

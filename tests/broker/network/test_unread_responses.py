@@ -16,7 +16,7 @@ from kraft.broker.network.connection import ClientConnection
 from kraft.broker.network.connection_limits import ConnectionLimits
 from kraft.broker.network.listener import Listeners
 from kraft.broker.network.outgoing import PIECE, ResponsePart
-from kraft.broker.network.unread_responses import READ_AT_LEAST, UnreadResponses
+from kraft.broker.network.unread_responses import MIN_READ_BYTES, UnreadResponses
 from logstore.disk.storage import File, LocalStorage
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
@@ -127,14 +127,14 @@ class Slow:
 
 
 async def test_all_unread_answers_together_are_bounded() -> None:
-    unread = UnreadResponses(at_most=10_000_000)
+    unread = UnreadResponses(limit=10_000_000)
     reads, stuck, smaller, last = Slow(6_000_000), Slow(5_000_000), Slow(4_000_000), Slow(1_000_000)
     for each in (reads, stuck, smaller, last):
         unread.begin(each)
-    unread.look()
+    unread.disconnect_stalled()
     assert not any(each.aborted for each in (reads, stuck, smaller, last)), "they have had no time to read"
-    reads.unread -= READ_AT_LEAST
-    unread.look()
+    reads.unread -= MIN_READ_BYTES
+    unread.disconnect_stalled()
     assert [each.aborted for each in (reads, stuck, smaller, last)] == [False, True, True, False]
     for each in (reads, stuck, smaller, last):
         unread.end(each)

@@ -50,20 +50,20 @@ async def test_nobody_dials_a_broker_that_was_unregistered() -> None:
 
     neighbours = Neighbours(1, make_peer, 0.5, asyncio.get_running_loop().time)
     image = registered(registered(EMPTY_IMAGE, 1, port), 2, port)
-    neighbours.meet(image)
+    neighbours.update_links(image)
     assert neighbours.peer(1) is None
     before = neighbours.peer(2)
     assert before is not None
     async with asyncio.timeout(10):
         await dialled.acquire()
     image = unregistered(image, 2)
-    neighbours.meet(image)
+    neighbours.update_links(image)
     assert neighbours.peer(2) is None
     assert neighbours.lost_at(2) is None
     assert before._task is not None
     async with asyncio.timeout(10):
         await asyncio.wait((before._task,))
-    neighbours.meet(registered(image, 2, port))
+    neighbours.update_links(registered(image, 2, port))
     assert neighbours.peer(2) not in (None, before)
     await neighbours.close()
     server.close()
@@ -100,10 +100,10 @@ async def test_a_broker_that_refuses_a_ping_is_alive() -> None:
     up = asyncio.Event()
     peer = Peer(1, "cluster", b"secret", 2, ("127.0.0.1", port), on_up=up.set)
     neighbours = Neighbours(1, lambda *_: peer, 0.5, lambda: 0.0)
-    neighbours.meet(registered(EMPTY_IMAGE, 2, port))
+    neighbours.update_links(registered(EMPTY_IMAGE, 2, port))
     try:
         await asyncio.wait_for(up.wait(), 60)
-        await neighbours.look_at([2])
+        await neighbours.ping([2])
         assert neighbours.lost_at(2) is None
     finally:
         await neighbours.close()

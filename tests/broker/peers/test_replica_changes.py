@@ -65,7 +65,7 @@ class Place:
         self.storage.make_directory(ROOT)
         clock = SteppingClock()
         directories = LogDirectories(self.storage, [ROOT], clock)
-        outbox = PendingWork(lambda: None, directories.log_was_cut)
+        outbox = PendingWork(lambda: None, directories.log_truncated)
         self.replicas = Replicas(1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None)
         self.shown: list[MetadataImage] = []
         self.changes = ReplicaChanges(self.replicas, clock, self._show, lambda: None)

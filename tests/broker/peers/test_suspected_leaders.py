@@ -71,7 +71,7 @@ class Cluster:
         endpoints = (Endpoint("PLAINTEXT", "127.0.0.1", 9092),)
         epoch = EMPTY_IMAGE.next_offset
         record = RegisterBrokerRecord(2, UUID(int=1), epoch, endpoints, node, fenced=False)
-        self.neighbours.meet(replay(EMPTY_IMAGE, [record], epoch))
+        self.neighbours.update_links(replay(EMPTY_IMAGE, [record], epoch))
         await self.until_link(True)
 
     async def kill(self) -> None:

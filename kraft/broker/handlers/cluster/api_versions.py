@@ -1,6 +1,6 @@
 """ApiVersions (key 18): the requests and versions that this broker serves. Versions 0-5.
 
-A connection may send it twice. From version 3 the client names its software; an invalid name gets
+A connection may send this request twice. From version 3 the client names its software; an invalid name gets
 INVALID_REQUEST (KIP-511). From version 5 the client may name the cluster and broker that it expects; any
 other broker responds with REBOOTSTRAP_REQUIRED (KIP-1242).
 

@@ -17,7 +17,7 @@ _ReplicaState = _Partition.ReplicaState
 
 METADATA_TOPIC = "__cluster_metadata"
 TIMEOUT = 1.0
-"""Seconds to wait for an active controller. Short, because the error is retriable and names the dead ones."""
+"""Seconds to wait for an active controller. Short: the error is retriable, and names the dead controllers."""
 
 
 class DescribeQuorumHandler:
@@ -33,9 +33,9 @@ class DescribeQuorumHandler:
             return DescribeQuorumResponse(
                 error_code=error.code, error_message=error.message or None, topics=[], nodes=[]
             )
-        return await self._context.turns.finish(self._answer(message, quorum), request.connection)
+        return await self._context.turns.finish(self._response(message, quorum), request.connection)
 
-    def _answer(
+    def _response(
         self, message: DescribeQuorumRequest, quorum: QuorumDescription
     ) -> Steps[DescribeQuorumResponse]:
         described = self._partition(quorum)

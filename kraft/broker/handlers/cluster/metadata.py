@@ -30,16 +30,16 @@ _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = _Topic.MetadataResponsePartition
 
 CREATION_TIMEOUT = 5.0
-CREATED_TOGETHER = 200
+TOPICS_PER_COMMAND = 200
 """Topics in one command to the controller."""
-CREATED_AT_MOST = 2000
+MAX_AUTO_CREATED = 2000
 """Topics that one request may create. The client retries for the rest."""
-MANY = 200
+MANY_TOPICS = 200
 """Number of topics above which a request is processed in steps."""
 LEADERS_TIMEOUT = 2.0
 """Seconds to wait for an automatically created topic to be known here with its leaders."""
 
-PARTITIONS_A_STEP = 16
+PARTITIONS_PER_STEP = 16
 
 
 class MetadataHandler:
@@ -51,22 +51,22 @@ class MetadataHandler:
     def __call__(self, request: Request, message: MetadataRequest) -> Eventually[MetadataResponse]:
         if not metadata_by_id(request.version) and _asks_by_id(message):
             return self._refuse(message)
-        if message.topics is not None and len(message.topics) > MANY:
-            return self._answer_many(request, message)
+        if message.topics is not None and len(message.topics) > MANY_TOPICS:
+            return self._respond_to_many(request, message)
         names = [name for topic in message.topics or () if (name := self._name_to_create(message, topic))]
         if names:
-            return self._create_and_answer(request, message, names)
+            return self._create_and_respond(request, message, names)
         if self._leaders_elsewhere(message):
-            return self._look_and_answer(request, message)
-        return self._answer(request, message, {})
+            return self._ping_and_respond(request, message)
+        return self._response(request, message, {})
 
-    async def _answer_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
+    async def _respond_to_many(self, request: Request, message: MetadataRequest) -> MetadataResponse:
         """Handle a request for many topics in steps."""
         found = await self._context.turns.each(partial(self._name_to_create, message), message.topics or ())
         names = [name for name in found if name]
         if names:
-            return await self._create_and_answer(request, message, names)
-        return await self._look_and_answer(request, message)
+            return await self._create_and_respond(request, message, names)
+        return await self._ping_and_respond(request, message)
 
     def _refuse(self, message: MetadataRequest) -> Steps[MetadataResponse]:
         """Reject topic ids in a version that does not support them."""
@@ -80,7 +80,7 @@ class MetadataHandler:
         """Other brokers that lead requested partitions; for many topics, all other unfenced brokers."""
         image = self._context.metadata.image
         topics = image.topics
-        if len(topics if message.topics is None else message.topics) > MANY:
+        if len(topics if message.topics is None else message.topics) > MANY_TOPICS:
             return {broker_id for broker_id, each in image.brokers.items() if not each.fenced} - {
                 self._context.node_id
             }
@@ -88,10 +88,10 @@ class MetadataHandler:
         leaders = {partition.leader for topic in asked if topic is not None for partition in topic.partitions}
         return leaders - {self._context.node_id, NO_LEADER}
 
-    async def _look_and_answer(self, request: Request, message: MetadataRequest) -> MetadataResponse:
+    async def _ping_and_respond(self, request: Request, message: MetadataRequest) -> MetadataResponse:
         context = self._context
         await context.suspected_leaders.replaced(lambda: self._leaders_elsewhere(message), request.connection)
-        return await context.turns.finish(self._answer(request, message, {}), request.connection)
+        return await context.turns.finish(self._response(request, message, {}), request.connection)
 
     def _name_to_create(self, message: MetadataRequest, topic: _AskedTopic) -> str | None:
         """The topic's name if it is valid and unknown, and both client and broker allow auto-creation."""
@@ -105,14 +105,14 @@ class MetadataHandler:
         )
         return topic.name if creates else None
 
-    async def _create_and_answer(
+    async def _create_and_respond(
         self, request: Request, message: MetadataRequest, names: Sequence[str]
     ) -> MetadataResponse:
         internal = [name for name in names if name in INTERNAL_TOPICS]
         others = [name for name in names if name not in INTERNAL_TOPICS]
         errors = await self._create(others)
         errors |= await self._create_internal(internal)
-        steps = self._answer(request, message, errors)
+        steps = self._response(request, message, errors)
         return await self._context.turns.finish(steps, request.connection)
 
     async def _create_internal(self, names: Iterable[str]) -> dict[str, ErrorCode]:
@@ -130,11 +130,11 @@ class MetadataHandler:
         errors: dict[str, ErrorCode] = {}
         pending = ((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in names)
         await self._context.turns.finish(in_chunks(errors.update, pending))
-        once = list(islice(errors, CREATED_AT_MOST))
+        distinct = list(islice(errors, MAX_AUTO_CREATED))
         existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
         deadline = self._context.clock.monotonic() + CREATION_TIMEOUT
-        for first in range(0, len(once), CREATED_TOGETHER):
-            topics = tuple(self._new_topic(name) for name in once[first : first + CREATED_TOGETHER])
+        for first in range(0, len(distinct), TOPICS_PER_COMMAND):
+            topics = tuple(self._new_topic(name) for name in distinct[first : first + TOPICS_PER_COMMAND])
             left = deadline - self._context.clock.monotonic()
             if left <= 0:
                 break
@@ -148,7 +148,7 @@ class MetadataHandler:
                     del errors[topic.name]
                 else:
                     errors[topic.name] = topic.error_code
-        wanted = [name for name in once if name not in errors]
+        wanted = [name for name in distinct if name not in errors]
         await self._context.metadata.wait_until(
             lambda image: all(_is_led(image, name) for name in wanted), LEADERS_TIMEOUT
         )
@@ -161,7 +161,7 @@ class MetadataHandler:
             name, configuration.number("num.partitions"), configuration.number("default.replication.factor")
         )
 
-    def _answer(
+    def _response(
         self, request: Request, message: MetadataRequest, errors: dict[str, ErrorCode]
     ) -> Steps[MetadataResponse]:
         context = self._context
@@ -172,11 +172,11 @@ class MetadataHandler:
                 described = yield from self._topic(image, known)
                 topics.append(described)
         else:
-            once = set()
+            distinct = set()
             for asked in message.topics:
-                if (key := asked.topic_id or asked.name) not in once:
-                    once.add(key)
-                    topics.append((yield from self._asked(image, asked, errors)))
+                if (key := asked.topic_id or asked.name) not in distinct:
+                    distinct.add(key)
+                    topics.append((yield from self._requested_topic(image, asked, errors)))
                 yield
         if message.include_topic_authorized_operations:
             for topic in topics:
@@ -199,7 +199,9 @@ class MetadataHandler:
             authorized_operations=ON_CLUSTER if message.include_cluster_authorized_operations else None,
         )
 
-    def _asked(self, image: MetadataImage, asked: _AskedTopic, errors: dict[str, ErrorCode]) -> Steps[_Topic]:
+    def _requested_topic(
+        self, image: MetadataImage, asked: _AskedTopic, errors: dict[str, ErrorCode]
+    ) -> Steps[_Topic]:
         topic_id = asked.topic_id
         if asked.name is None or topic_id is not None:
             topic = find_topic(image.topics, "", topic_id, by_id=True)
@@ -219,7 +221,7 @@ class MetadataHandler:
         partitions = []
         for index, partition in enumerate(topic.partitions):
             partitions.append(self._partition(image, index, partition))
-            if index % PARTITIONS_A_STEP == 0:
+            if index % PARTITIONS_PER_STEP == 0:
                 yield
         return _Topic(
             error_code=0,

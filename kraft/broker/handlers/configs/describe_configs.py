@@ -1,5 +1,4 @@
-"""DescribeConfigs (key 32): the configs of any resource, and where each value comes from.
-Versions 1-4."""
+"""DescribeConfigs (key 32): the configs of any resource, and where each value comes from. Versions 1-4."""
 
 from __future__ import annotations
 
@@ -55,12 +54,12 @@ class DescribeConfigsHandler:
             # A resource of five bytes has a description of many kilobytes, so repetitions are dropped.
             key = (resource.resource_type, resource.resource_name, *(resource.configuration_keys or ()))
             if key not in results:
-                result = results[key] = self._answer(resource, message, plain, room)
+                result = results[key] = self._result(resource, message, plain, room)
                 room -= sum(map(_size, result.configs))
             yield
         return DescribeConfigsResponse(results=list(results.values()))
 
-    def _answer(
+    def _result(
         self, resource: _Resource, message: DescribeConfigsRequest, plain: dict[str, _Config], room: int
     ) -> _Result:
         """Describe a resource if `room` is left. `plain` caches the configs of topics without overrides."""

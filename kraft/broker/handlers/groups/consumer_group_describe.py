@@ -1,5 +1,7 @@
-"""ConsumerGroupDescribe (key 69): state and members of KIP-848 groups. Versions 0-1, from version 1 on with
-the protocol that each member speaks."""
+"""ConsumerGroupDescribe (key 69): state and members of KIP-848 groups.
+
+Versions 0-1. Version 1 also has each member's protocol.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from kafkawire.protocol.groups.consumer_group_describe import (
     ConsumerGroupDescribeResponse,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each_id
+from kraft.broker.handlers.long_lists import process_each_id
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
@@ -35,7 +37,7 @@ class ConsumerGroupDescribeHandler:
     async def __call__(
         self, request: Request, message: ConsumerGroupDescribeRequest
     ) -> ConsumerGroupDescribeResponse:
-        groups = await answer_each_id(
+        groups = await process_each_id(
             message.group_ids,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,

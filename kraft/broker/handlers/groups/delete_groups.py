@@ -1,11 +1,11 @@
-"""DeleteGroups (key 42): delete groups without members, and their offsets. Versions 0-3."""
+"""DeleteGroups (key 42): deletes groups without members, and their offsets. Versions 0-3."""
 
 from __future__ import annotations
 
 from kafkawire.errors import KafkaError
 from kafkawire.protocol.groups.delete_groups import DeleteGroupsRequest, DeleteGroupsResponse
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each_id
+from kraft.broker.handlers.long_lists import process_each_id
 from kraft.broker.network.dispatch import Request
 
 
@@ -16,7 +16,7 @@ class DeleteGroupsHandler:
         self._groups = context.groups
 
     async def __call__(self, request: Request, message: DeleteGroupsRequest) -> DeleteGroupsResponse:
-        results = await answer_each_id(message.groups_names, self._delete, request.connection)
+        results = await process_each_id(message.groups_names, self._delete, request.connection)
         return DeleteGroupsResponse(results=results)
 
     async def _delete(self, group_id: str) -> DeleteGroupsResponse.DeletableGroupResult:

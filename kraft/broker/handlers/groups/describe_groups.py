@@ -12,7 +12,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kafkawire.versions.groups import describes_missing_group
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each_id
+from kraft.broker.handlers.long_lists import process_each_id
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
@@ -28,7 +28,7 @@ class DescribeGroupsHandler:
         self._turns = context.turns
 
     async def __call__(self, request: Request, message: DescribeGroupsRequest) -> DescribeGroupsResponse:
-        groups = await answer_each_id(
+        groups = await process_each_id(
             message.groups,
             lambda group_id: self._describe(request, group_id, message.include_authorized_operations),
             request.connection,
@@ -42,17 +42,17 @@ class DescribeGroupsHandler:
             group = DescribedGroup(group_id, "", error=error.code)
         missing = group.error is ErrorCode.GROUP_ID_NOT_FOUND
         hidden = missing and not describes_missing_group(request.version)
-        told = ErrorCode.NONE if hidden else group.error
+        code = ErrorCode.NONE if hidden else group.error
         members = await self._turns.finish(self._members(group), request.connection)
         return _Group(
-            error_code=told,
+            error_code=code,
             error_message=f"Group {group_id} not found." if missing and not hidden else None,
             group_id=group_id,
             group_state=group.state,
             protocol_type=group.protocol_type,
             protocol_data=group.protocol,
             members=members,
-            authorized_operations=ON_GROUP if include_operations and not told else None,
+            authorized_operations=ON_GROUP if include_operations and not code else None,
         )
 
     def _members(self, group: DescribedGroup) -> Steps[list[_Member]]:

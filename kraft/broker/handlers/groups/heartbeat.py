@@ -19,8 +19,8 @@ from kraft.broker.network.dispatch import Request
 from kraft.broker.network.outgoing import ResponsePart
 from kraft.broker.network.response_slot import ResponseSlot
 
-_KEPT: Final = 16_384
-_LONGEST_KEPT: Final = 512
+_CACHE_SIZE: Final = 16_384
+_MAX_CACHED_BYTES: Final = 512
 """Bounds of the cache of decoded requests: its entries, and the bytes of a request."""
 
 
@@ -33,7 +33,7 @@ class HeartbeatHandler:
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         header, body = request.header, request.body
         request.connection.heartbeat()
-        read = _read_before if len(body) <= _LONGEST_KEPT else _read
+        read = _read_cached if len(body) <= _MAX_CACHED_BYTES else _read
         command = read(header.api_version, bytes(body))
         # Heartbeats are frequent and cheap, so a task or a future would be most of their cost.
         try:
@@ -42,8 +42,8 @@ class HeartbeatHandler:
             return [_encode(header, error.code)]
         if not isinstance(beat, asyncio.Future):
             return [_encode(header, beat)]
-        reply = request.connection.defer(hold=False)
-        beat.add_done_callback(partial(_send, header, reply))
+        slot = request.connection.defer(hold=False)
+        beat.add_done_callback(partial(_send, header, slot))
         return None
 
 
@@ -51,16 +51,16 @@ def _read(version: int, body: bytes) -> Heartbeat:
     return Heartbeat(*decode_heartbeat_request(version, memoryview(body)))
 
 
-_read_before = lru_cache(_KEPT)(_read)
+_read_cached = lru_cache(_CACHE_SIZE)(_read)
 """Caches decoded heartbeats: a member sends the same bytes throughout a generation."""
 
 
-def _send(header: RequestHeader, reply: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:
+def _send(header: RequestHeader, slot: ResponseSlot, beat: asyncio.Future[ErrorCode]) -> None:
     try:
         code = beat.result()
     except KafkaError as error:
         code = error.code
-    reply.send([_encode(header, code)])
+    slot.send([_encode(header, code)])
 
 
 def _encode(header: RequestHeader, code: ErrorCode) -> bytes:

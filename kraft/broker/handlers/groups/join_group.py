@@ -39,7 +39,7 @@ class JoinGroupHandler:
             skips_assignment(request.version),
         )
         if command.instance_id is not None and not command.member_id:
-            # Each restart of a static member rewrites its whole group. Take one in a pass of the event loop.
+            # Each restart of a static member rewrites its whole group. Admit one restart per loop pass.
             async with self._static_turn:
                 await asyncio.sleep(0)
         try:

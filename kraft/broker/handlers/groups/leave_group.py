@@ -1,4 +1,4 @@
-"""LeaveGroup (key 13): take members out of a group. Versions 0-5, from version 3 several at once."""
+"""LeaveGroup (key 13): removes members from a group. Versions 0-5, from version 3 several at once."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from coordinator.group.consumer.groups import REMOVALS_PER_DECISION
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.leave_group import LeaveGroupRequest, LeaveGroupResponse
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_in_parts
+from kraft.broker.handlers.long_lists import process_in_parts
 from kraft.broker.network.dispatch import Request
 
 
@@ -21,7 +21,7 @@ class LeaveGroupHandler:
 
     async def __call__(self, request: Request, message: LeaveGroupRequest) -> LeaveGroupResponse:
         try:
-            members = await answer_in_parts(
+            members = await process_in_parts(
                 message.members, REMOVALS_PER_DECISION, partial(self._leave, message.group_id)
             )
         except KafkaError as error:
@@ -31,7 +31,7 @@ class LeaveGroupHandler:
     async def _leave(
         self, group_id: str, members: tuple[LeaveGroupRequest.MemberIdentity, ...]
     ) -> list[LeaveGroupResponse.MemberResponse]:
-        """Raises KafkaError. For an unknown group, each member gets UNKNOWN_MEMBER_ID."""
+        """Remove members. For an unknown group, each member gets UNKNOWN_MEMBER_ID. Raises KafkaError."""
         command = LeaveGroup(
             group_id, tuple(MemberIdentity(each.member_id, each.group_instance_id) for each in members)
         )

@@ -1,5 +1,7 @@
-"""ListGroups (key 16): the groups that this broker coordinates. Versions 0-5, by state from version 4 and
-by type from version 5."""
+"""ListGroups (key 16): the groups that this broker coordinates.
+
+Versions 0-5. Filters by state from version 4, and by type from version 5.
+"""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ from kafkawire.messages import LONG_REQUEST, decode_request_in_steps, encode_res
 from kafkawire.protocol.groups.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from kafkawire.versions.groups import names_topics_by_id, tells_missing_group
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.committed_offsets import answered_topics, existing_offsets, partition_error
+from kraft.broker.handlers.committed_offsets import existing_offsets, partition_error, response_topics
 from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE
 from kraft.broker.handlers.topic_names import are_same, find_topic
 from kraft.broker.network.connection import ClientConnection
@@ -36,7 +36,7 @@ from kraft.broker.network.turns import Steps
 from kraft.events import Events
 from metadata.image import MetadataImage
 
-KNOWN_TIMEOUT: Final = 0.5
+METADATA_TIMEOUT: Final = 0.5
 """Seconds to wait for the metadata of partitions that are not known, before they are refused."""
 _EVENTS: Final = Events("listener")
 
@@ -46,16 +46,16 @@ class OffsetCommitHandler:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
-        self._later: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
 
     def __call__(self, request: Request) -> None:
         if len(request.body) < LONG_REQUEST and self._commit_at_once(request):
             return
         request.connection.keep_frame()
         # Later requests on this connection wait, so that commits stay in order.
-        reply = request.connection.defer(hold=True)
-        task = asyncio.ensure_future(self._commit_later(request, reply))
-        self._later.add(task)
+        slot = request.connection.defer(hold=True)
+        task = asyncio.ensure_future(self._commit_later(request, slot))
+        self._tasks.add(task)
         task.add_done_callback(partial(self._ended, request.connection))
 
     def _commit_at_once(self, request: Request) -> bool:
@@ -86,8 +86,8 @@ class OffsetCommitHandler:
         )
         # The commit is decided at once, so later requests need not wait for its replication.
         done = self._submit(command)
-        reply = request.connection.defer(hold=False)
-        done.add_done_callback(partial(_send, request.header, asked.topics, reply))
+        slot = request.connection.defer(hold=False)
+        done.add_done_callback(partial(_send, request.header, asked.topics, slot))
         return True
 
     def _submit(self, command: CommitOffsets) -> asyncio.Future[tuple[ErrorCode, ...]]:
@@ -95,7 +95,7 @@ class OffsetCommitHandler:
             command.group_id, lambda shard, now, now_ms: shard.commit(command, now, now_ms)
         )
 
-    async def _commit_later(self, request: Request, reply: ResponseSlot) -> None:
+    async def _commit_later(self, request: Request, slot: ResponseSlot) -> None:
         """Commit very many offsets, or offsets of partitions that this broker does not know yet.
 
         Each part fits into a batch, and other clients are served between the parts.
@@ -113,7 +113,7 @@ class OffsetCommitHandler:
             same = are_same((each.topic for each in part.offsets), known, replicas.topics)
             parts.append((len(part.offsets), self._submit(part) if same else None))
             await asyncio.sleep(0)
-        reply.release()
+        slot.release()
         codes: list[ErrorCode] = []
         for size, done in parts:
             try:
@@ -121,12 +121,12 @@ class OffsetCommitHandler:
             except KafkaError as error:
                 codes += [error.code] * size
         make = OffsetCommitResponse.OffsetCommitResponseTopic
-        topics = answered_topics(message, known, codes, make, make.OffsetCommitResponsePartition, by_id=by_id)
+        topics = response_topics(message, known, codes, make, make.OffsetCommitResponsePartition, by_id=by_id)
         response = OffsetCommitResponse(topics=await finish(topics))
         steps = encode_response_in_steps(
             ApiKey.OFFSET_COMMIT, version, request.header.correlation_id, response
         )
-        reply.send([await finish(steps)])
+        slot.send([await finish(steps)])
 
     async def _await_partitions(self, message: OffsetCommitRequest, *, by_id: bool) -> None:
         metadata, replicas = self._context.metadata, self._context.replicas
@@ -141,10 +141,10 @@ class OffsetCommitHandler:
         # The partition's leader may have newer metadata than this broker. Some clients treat an unknown
         # partition as fatal.
         if not knows_all(metadata.image):
-            await metadata.wait_until(knows_all, KNOWN_TIMEOUT)
+            await metadata.wait_until(knows_all, METADATA_TIMEOUT)
 
     def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
-        self._later.discard(task)
+        self._tasks.discard(task)
         error = None if task.cancelled() else task.exception()
         if isinstance(error, KafkaError):
             connection.refuse(error)
@@ -156,18 +156,18 @@ class OffsetCommitHandler:
 def _send(
     header: RequestHeader,
     topics: Sequence[CommittedTopic],
-    reply: ResponseSlot,
+    slot: ResponseSlot,
     done: asyncio.Future[tuple[ErrorCode, ...]],
 ) -> None:
     try:
         codes = iter(done.result())
     except KafkaError as error:
         codes = repeat(error.code)
-    answered = [
+    results = [
         (name, topic_id, [(each.partition, next(codes)) for each in partitions])
         for name, topic_id, partitions in topics
     ]
-    reply.send([encode_offset_commit_response(header.api_version, header.correlation_id, answered)])
+    slot.send([encode_offset_commit_response(header.api_version, header.correlation_id, results)])
 
 
 def _highest_partitions(message: OffsetCommitRequest) -> Steps[dict[tuple[str, UUID | None], int]]:

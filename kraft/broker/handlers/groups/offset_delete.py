@@ -1,4 +1,4 @@
-"""OffsetDelete (key 47): forget offsets of topics that a group does not use any more. Version 0."""
+"""OffsetDelete (key 47): deletes the offsets of topics that a group does not use any more. Version 0."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kafkawire.aliases import PartitionName
 from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
+from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, process_in_parts
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
 
@@ -26,7 +26,7 @@ class OffsetDeleteHandler:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
         asked = [(topic.name, part.partition_index) for topic in message.topics for part in topic.partitions]
         try:
-            codes = await answer_in_parts(asked, OFFSETS_AT_ONCE, partial(self._delete, message.group_id))
+            codes = await process_in_parts(asked, OFFSETS_AT_ONCE, partial(self._delete, message.group_id))
         except KafkaError as error:
             return OffsetDeleteResponse(error_code=error.code, topics=[])
         return await self._context.turns.finish(_response(message, iter(codes)), request.connection)

@@ -18,7 +18,7 @@ from kafkawire.errors import ErrorCode, KafkaError
 from kafkawire.protocol.groups.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kafkawire.versions.groups import has_group_error, names_topics_by_id
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each
+from kraft.broker.handlers.long_lists import process_each
 from kraft.broker.handlers.topic_names import find_topic, why_unknown
 from kraft.broker.network.dispatch import Request
 from kraft.broker.network.turns import Steps
@@ -28,7 +28,7 @@ _AskedTopic = _AskedGroup.OffsetFetchRequestTopics
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
 _Topic = _Group.OffsetFetchResponseTopics
 
-MOST_AT_ONCE: Final = 2000
+PARTITIONS_PER_STEP: Final = 2000
 """Partitions that the coordinator is asked for at once."""
 
 Asked = tuple[tuple[str, tuple[int, ...]], ...]
@@ -47,7 +47,7 @@ class OffsetFetchHandler:
         stable = bool(message.require_stable)
         asked = await self._turns.finish(_distinct(message.groups), request.connection)
         sent: dict[str, set[PartitionName]] = {}
-        groups = await answer_each(
+        groups = await process_each(
             asked,
             lambda group: self._fetch(request, group, stable, sent.setdefault(group.group_id, set())),
             request.connection,
@@ -77,10 +77,10 @@ class OffsetFetchHandler:
         except KafkaError as error:
             code = error.code
             found = [] if has_group_error(request.version) else _refused(command, code)
-        answered = await self._turns.finish(self._topics(found, sent, by_id=by_id), request.connection)
+        results = await self._turns.finish(self._topics(found, sent, by_id=by_id), request.connection)
         if code is ErrorCode.NONE:
-            answered += [self._unknown(topic) for topic in unknown]
-        return _Group(group_id=command.group_id, error_code=code, topics=answered)
+            results += [self._unknown(topic) for topic in unknown]
+        return _Group(group_id=command.group_id, error_code=code, topics=results)
 
     async def _found(self, command: FetchOffsets) -> list[tuple[str, tuple[FetchedOffset, ...]]]:
         """Fetch the offsets from the coordinator in parts. Raises KafkaError."""
@@ -108,7 +108,7 @@ class OffsetFetchHandler:
         `sent` collects the group's partitions that have metadata. Their repetitions are omitted,
         since each may take kilobytes.
         """
-        answered: list[_Topic] = []
+        results: list[_Topic] = []
         for name, offsets in found:
             topic = self._replicas.topics.get(name) if by_id else None
             if by_id and topic is None:
@@ -130,11 +130,11 @@ class OffsetFetchHandler:
                     )
                 )
             topic_id = None if topic is None else topic.topic_id
-            if answered and answered[-1].name == name:  # the topic was fetched in several parts
-                answered[-1].partitions += partitions
+            if results and results[-1].name == name:  # the topic was fetched in several parts
+                results[-1].partitions += partitions
             else:
-                answered.append(_Topic(name=name, topic_id=topic_id, partitions=partitions))
-        return answered
+                results.append(_Topic(name=name, topic_id=topic_id, partitions=partitions))
+        return results
 
     def _unknown(self, topic: _AskedTopic) -> _Topic:
         return _Topic(
@@ -162,15 +162,15 @@ def _distinct(groups: Sequence[_AskedGroup]) -> Steps[list[_AskedGroup]]:
 
 
 def _parts(asked: Asked) -> Iterator[Asked]:
-    """Split the topics into one or more parts of about MOST_AT_ONCE partitions."""
+    """Split the topics into one or more parts of about PARTITIONS_PER_STEP partitions."""
     part: list[tuple[str, tuple[int, ...]]] = []
     count = 0
     for name, partitions in asked:
-        for start in range(0, len(partitions) or 1, MOST_AT_ONCE):
-            indexes = partitions[start : start + MOST_AT_ONCE]
+        for start in range(0, len(partitions) or 1, PARTITIONS_PER_STEP):
+            indexes = partitions[start : start + PARTITIONS_PER_STEP]
             part.append((name, indexes))
             count += len(indexes) or 1
-            if count >= MOST_AT_ONCE:
+            if count >= PARTITIONS_PER_STEP:
                 yield tuple(part)
                 part, count = [], 0
     if part or not asked:

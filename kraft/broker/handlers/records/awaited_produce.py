@@ -15,8 +15,8 @@ from kraft.broker.network.turns import Steps, Turns, clear_in_steps
 from replication.leader import ReplicaRole
 from replication.partition import LocalReplica
 
-MOST_AT_ONCE: Final = 200
-"""Maximum partitions of a request to append to, or to respond to, in one turn of the event loop."""
+PARTITIONS_PER_TURN: Final = 200
+"""Maximum partitions of a request to append to, or to respond to, in one turn."""
 
 
 class ProduceResponses(Protocol):
@@ -46,9 +46,9 @@ class AwaitedProduce:
         "_deadline",
         "_errors",
         "_left",
-        "_reply",
         "_responses",
         "_results",
+        "_slot",
         "_version",
     )
 
@@ -61,7 +61,7 @@ class AwaitedProduce:
         self._correlation_id = request.header.correlation_id
         self._deadline = deadline
         self._left = 0
-        self._reply: ResponseSlot | None = None
+        self._slot: ResponseSlot | None = None
         self._results = results
         self._errors: dict[tuple[TopicRef, int], ErrorCode] = {}
         """Failures after the append, under the topic's name and under its id."""
@@ -77,29 +77,29 @@ class AwaitedProduce:
         elif not partition.await_commit(next_offset, self._deadline, self):
             self._left += 1
 
-    def begin(self, reply: ResponseSlot) -> None:
-        """Respond to `reply` as soon as no partition is awaited."""
-        self._reply = reply
+    def begin(self, slot: ResponseSlot) -> None:
+        """Send the response to `slot` as soon as no partition is awaited."""
+        self._slot = slot
         if not self._left:
-            self._respond(reply)
+            self._respond(slot)
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         self._left -= 1
         if error:
             self._refuse(partition, error)
-        if not self._left and self._reply is not None:
-            self._respond(self._reply)
+        if not self._left and self._slot is not None:
+            self._respond(self._slot)
 
     def _refuse(self, partition: LocalReplica, error: ErrorCode) -> None:
         for topic in (partition.topic, partition.key[0]):
             self._errors.setdefault((topic, partition.index), error)
 
-    def _respond(self, reply: ResponseSlot) -> None:
-        if self._errors or len(self._results) > MOST_AT_ONCE:
-            continue_in_turns(self._responses.turns, self._connection, self._encode_in_steps(), reply.send)
+    def _respond(self, slot: ResponseSlot) -> None:
+        if self._errors or len(self._results) > PARTITIONS_PER_TURN:
+            continue_in_turns(self._responses.turns, self._connection, self._encode_in_steps(), slot.send)
         else:
             listener = self._connection.listener
-            reply.send(self._responses.encode(listener, self._version, self._correlation_id, self._results))
+            slot.send(self._responses.encode(listener, self._version, self._correlation_id, self._results))
 
     def _encode_in_steps(self) -> Steps[Sequence[ResponsePart]]:
         results, listener = self._results, self._connection.listener

@@ -42,7 +42,7 @@ ENOUGH_RECORDS: Final = 200
 SAMPLE_INTERVAL: Final = 2000
 _NO_OFFSET: Final = -1
 _ZSTD: Final = Compression.ZSTD.value
-_COORDINATOR_AWAY: Final = frozenset(
+_RETRIABLE_VERIFICATION_ERRORS: Final = frozenset(
     {
         ErrorCode.CONCURRENT_TRANSACTIONS,
         ErrorCode.NETWORK_EXCEPTION,
@@ -51,8 +51,10 @@ _COORDINATOR_AWAY: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     }
 )
-"""Errors of a verification that may succeed later. Not every producer knows these codes: NOT_ENOUGH_REPLICAS
-makes each of them repeat the request."""
+"""Errors of a verification that may succeed later.
+
+Not every producer knows these codes, but every producer retries after NOT_ENOUGH_REPLICAS.
+"""
 
 Uncommitted = list[tuple[LocalReplica, int, ReplicaRole]]
 """Batches that await replication: the partition, the batch's end offset, and the role that appended it."""
@@ -155,7 +157,7 @@ class BatchAppender:
         """Refuse a batch whose transaction the coordinator did not confirm."""
         if code is ErrorCode.TRANSACTION_ABORTABLE:
             code = abortable_produce(request.version)
-        elif code in _COORDINATOR_AWAY:
+        elif code in _RETRIABLE_VERIFICATION_ERRORS:
             code = ErrorCode.NOT_ENOUGH_REPLICAS
         self._refused.note(part, code, self._context.clock.monotonic())
         return self.failed(part.topic, part.partition, code, "the transaction was not verified")
@@ -181,9 +183,11 @@ class BatchAppender:
 
 
 def is_wanted(request: Request, produce: ProduceRequest) -> bool:
-    """Whether to go on appending. A producer with acks=0 may leave once its request is sent."""
+    """Whether to continue appending. A producer with acks=0 may leave once its request is sent."""
     connection = request.connection
-    return not connection.closed or not (produce.acks or produce.transactional_id or connection.dismissed)
+    return not connection.closed or not (
+        produce.acks or produce.transactional_id or connection.closed_by_broker
+    )
 
 
 def _check_flags(request: Request, produce: ProduceRequest, flags: int) -> None:

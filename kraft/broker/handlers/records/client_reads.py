@@ -81,5 +81,5 @@ class ClientReads:
         return FetchResult(part.topic, part.partition, code, -1, -1, -1, None, -1, EMPTY_SLICE, hint)
 
     def partition(self, part: FetchPartition) -> LocalReplica | None:
-        """The local replica, if there is one, to watch."""
+        """The local replica to watch; None if this broker has no replica."""
         return self._context.replicas.get(part.topic, part.partition)

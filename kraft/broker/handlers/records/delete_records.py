@@ -23,7 +23,7 @@ from replication.partition import LocalReplica
 
 _Partition = DeleteRecordsResponse.DeleteRecordsTopicResult.DeleteRecordsPartitionResult
 
-LOOK_INTERVAL = 0.5
+POLL_INTERVAL = 0.5
 """Seconds between checks. Polling is needed because a dying replica triggers no notification."""
 _UNKNOWN = -1
 
@@ -38,7 +38,7 @@ class _Deletion(msgspec.Struct):
     wanted: int = _UNKNOWN
     partition: LocalReplica | None = None
 
-    def look(self) -> bool:
+    def poll(self) -> bool:
         """Update the low watermark; return True when the deletion is complete or has failed."""
         if self.partition is None:
             return True
@@ -50,16 +50,16 @@ class _Deletion(msgspec.Struct):
         return self.low_watermark >= self.wanted
 
 
-class _Waiting:
+class _DelayedDeleteRecords:
     """A request that waits for replicas; woken by the partitions (see `Watcher`)."""
 
     def __init__(self, deletions: list[_Deletion]) -> None:
         self._deletions = deletions
-        self._news = asyncio.Event()
+        self._notified = asyncio.Event()
 
     def notify(self, partition: LocalReplica) -> None:
         """See `Watcher`."""
-        self._news.set()
+        self._notified.set()
 
     async def wait(self, timeout: float) -> None:
         """Wait for all replicas. Partitions that lag after `timeout` seconds get REQUEST_TIMED_OUT."""
@@ -68,20 +68,20 @@ class _Waiting:
             partition.watchers[self] = None
         try:
             async with asyncio.timeout(timeout):
-                while self._behind():
-                    self._news.clear()
+                while self._lagging():
+                    self._notified.clear()
                     with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(LOOK_INTERVAL):
-                            await self._news.wait()
+                        async with asyncio.timeout(POLL_INTERVAL):
+                            await self._notified.wait()
         except TimeoutError:
-            for each in self._behind():
+            for each in self._lagging():
                 each.error = ErrorCode.REQUEST_TIMED_OUT
         finally:
             for partition in watched:
                 partition.watchers.pop(self, None)
 
-    def _behind(self) -> list[_Deletion]:
-        return [each for each in self._deletions if not each.look()]
+    def _lagging(self) -> list[_Deletion]:
+        return [each for each in self._deletions if not each.poll()]
 
 
 class DeleteRecordsHandler:
@@ -100,9 +100,9 @@ class DeleteRecordsHandler:
         # As in Kafka, the last entry of a repeated partition wins.
         offsets: dict[tuple[str, int], int] = {}
         await turns.finish(in_chunks(offsets.update, entries))
-        deletions = await turns.collect(self._delete(*place, offset) for place, offset in offsets.items())
+        deletions = await turns.collect(self._delete(*key, offset) for key, offset in offsets.items())
         begun = [each for each in deletions if each.partition is not None]
-        await _Waiting(begun).wait(request_timeout(message.timeout_ms))
+        await _DelayedDeleteRecords(begun).wait(request_timeout(message.timeout_ms))
         results = (
             (
                 each.topic,

@@ -54,7 +54,7 @@ class ClientSession:
         self.topic_ids = fetch.topic_ids
         """Whether the client uses topic ids, which must not change within a session."""
         self._wanted = wanted
-        self._told: dict[tuple[TopicRef, int], tuple[int, int]] = {}
+        self._reported: dict[tuple[TopicRef, int], tuple[int, int]] = {}
         self._opening = True
         self.names: dict[TopicRef, str] = {}
         """The names that topics had when the client first used their ids."""
@@ -75,7 +75,7 @@ class ClientSession:
         """Apply the changes of the next request."""
         for key in fetch.forgotten:
             self._wanted.pop(key, None)
-            self._told.pop(key, None)
+            self._reported.pop(key, None)
         if fetch.forgotten and self.names:
             kept = {topic for topic, _ in self._wanted}
             self.names = {topic: name for topic, name in self.names.items() if topic in kept}
@@ -91,22 +91,22 @@ class ClientSession:
         """All partitions of the session."""
         return list(self._wanted.values())
 
-    def answer(self, results: Sequence[FetchResult]) -> list[FetchResult]:
+    def select_results(self, results: Sequence[FetchResult]) -> list[FetchResult]:
         """Select the results to send: all in the first response, later only changed partitions."""
-        news = []
+        selected = []
         for result in results:
             key = (result.topic, result.partition)
             state = (result.high_watermark, result.log_start_offset)
-            if self._opening or result.records.size or result.error_code or self._told.get(key) != state:
-                news.append(result)
+            if self._opening or result.records.size or result.error_code or self._reported.get(key) != state:
+                selected.append(result)
             if self.session_id != SESSIONLESS:
-                self._told[key] = state
+                self._reported[key] = state
                 if result.records.size:
                     # A served partition moves to the end, so that busy partitions starve no others.
                     part = self._wanted.pop(key, None)
                     if part is not None:
                         self._wanted[key] = part
-        return news
+        return selected
 
 
 def _is_cacheable(fetch: FetchRequest) -> bool:
@@ -181,7 +181,7 @@ class ClientSessions:
         return True
 
     def _evict_for(self, size: int, now: float) -> bool:
-        """Evict an idle session, or an old one with fewer partitions. Returns False if there is neither."""
+        """Evict an idle session, or an old and smaller session. Returns False if there is neither."""
         idle = next(iter(self._sessions.values()), None)
         if idle is None:
             return False
@@ -194,7 +194,7 @@ class ClientSessions:
         return False
 
     def _drop(self, session_id: int) -> None:
-        """Forget a session, if there is one of that id."""
+        """Remove a session from the cache. An unknown id is ignored."""
         session = self._sessions.pop(session_id, None)
         if session is not None:
             self._room += session.size

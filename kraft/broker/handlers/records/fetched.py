@@ -16,24 +16,24 @@ from kraft.broker.network.turns import Steps
 from logstore.log import LogSlice
 
 READ_COMMITTED: Final = 1
-PARTITIONS_A_STEP: Final = 16
+PARTITIONS_PER_STEP: Final = 16
 
 
 class FetchResults:
     """The results of one fetch, in the order of `wanted`.
 
-    `most` is the broker's limit in bytes; `names` are the session's topic names.
+    `max_bytes` is the broker's limit in bytes; `names` are the session's topic names.
     """
 
     __slots__ = (
-        "_enough",
         "_found",
-        "_found_in_all",
-        "_most",
+        "_max_bytes",
+        "_min_bytes",
         "_names",
         "_read_committed",
         "_reads",
         "_size",
+        "_total_found",
         "failed",
         "results",
         "wanted",
@@ -45,28 +45,27 @@ class FetchResults:
         fetch: FetchRequest,
         wanted: Sequence[FetchPartition],
         names: Mapping[TopicRef, str],
-        most: int,
+        max_bytes: int,
     ) -> None:
         self._reads = reads
         self.wanted = wanted
         self._names = names
         self._read_committed = fetch.isolation_level == READ_COMMITTED
-        self._most = min(fetch.max_bytes, most)
-        self._enough = min(fetch.min_bytes, self._most)
+        self._max_bytes = min(fetch.max_bytes, max_bytes)
+        self._min_bytes = min(fetch.min_bytes, self._max_bytes)
         self.results: list[FetchResult] = []
         self.failed = False
         """Whether a partition has an error, which ends the wait."""
         self._found: list[int] = []
         """The bytes that each partition counts towards `min_bytes`."""
-        self._found_in_all = 0
+        self._total_found = 0
         self._size = 0
         """Bytes of all records in `results`."""
 
     @property
     def is_enough(self) -> bool:
-        """Whether to respond now: `min_bytes` or the limit is reached, or there is an error or no
-        partition."""
-        return self._found_in_all >= self._enough or self.failed or not self.wanted
+        """Whether to respond: `min_bytes` or the limit is reached, a read failed, or nothing is wanted."""
+        return self._total_found >= self._min_bytes or self.failed or not self.wanted
 
     def read(self, now: Callable[[], float], until: float) -> bool:
         """Read every partition that has no result yet, within the request's and the broker's bounds.
@@ -77,7 +76,7 @@ class FetchResults:
         for part in self.wanted[len(self.results) :]:
             if found and now() > until:  # only records make a read slow
                 return False
-            result, found = self._look(part)
+            result, found = self._read_partition(part)
             self.results.append(result)
             self._found.append(found)
         return True
@@ -85,20 +84,20 @@ class FetchResults:
     def read_in_steps(self) -> Steps[None]:
         """Read every partition, in steps."""
         for number, part in enumerate(self.wanted):
-            result, found = self._look(part)
+            result, found = self._read_partition(part)
             self.results.append(result)
             self._found.append(found)
-            if found or number % PARTITIONS_A_STEP == 0:
+            if found or number % PARTITIONS_PER_STEP == 0:
                 yield
 
     def read_again(self, index: int) -> None:
         """Read the changed partition with this index again."""
         self._size -= self.results[index].records.size
-        self._found_in_all -= self._found[index]
-        self.results[index], self._found[index] = self._look(self.wanted[index])
+        self._total_found -= self._found[index]
+        self.results[index], self._found[index] = self._read_partition(self.wanted[index])
 
-    def _look(self, part: FetchPartition) -> tuple[FetchResult, int]:
-        room = self._most - self._size
+    def _read_partition(self, part: FetchPartition) -> tuple[FetchResult, int]:
+        room = self._max_bytes - self._size
         result = self._reads.read(
             part,
             self._names.get(part.topic),
@@ -106,7 +105,7 @@ class FetchResults:
             read_committed=self._read_committed,
             at_least_one=self._size == 0,
         )
-        records: LogSlice = result.records  # type: ignore[assignment] # that is what `ClientReads` puts there
+        records: LogSlice = result.records  # type: ignore[assignment] # `ClientReads` returns slices
         size = found = records.size
         end = result.last_stable_offset if self._read_committed else result.high_watermark
         if (records.next_offset if size else part.fetch_offset) < end:
@@ -115,5 +114,5 @@ class FetchResults:
         if result.error_code:
             self.failed = True
         self._size += size
-        self._found_in_all += found
+        self._total_found += found
         return result, found

@@ -1,4 +1,4 @@
-"""Adds the current leader to errors of the wrong broker, which saves a Metadata request (KIP-951)."""
+"""Names the leader to a client that asked the wrong broker, which saves a Metadata request (KIP-951)."""
 
 from __future__ import annotations
 

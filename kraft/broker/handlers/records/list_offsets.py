@@ -83,7 +83,7 @@ class ListOffsetsHandler:
             found = await self._records.search(guarded(steps, check_wanted))
         except KafkaError as error:
             return self._partition(asked.partition_index, known_code(request.version, error.code), _NOTHING)
-        request.connection.position_told(partition.key)
+        request.connection.offset_listed(partition.key)
         return self._partition(asked.partition_index, ErrorCode.NONE, found or _NOTHING)
 
     def _replica(self, request: Request, topic: str, asked: _AskedPartition) -> LocalReplica:
@@ -108,18 +108,18 @@ class ListOffsetsHandler:
                     self._partition(index, ErrorCode.INVALID_REQUEST, _NOTHING)
                     if index in partitions
                     else searched.get((topic.name, index))
-                    or self._answer(request, topic.name, asked, read_committed)
+                    or self._look_up(request, topic.name, asked, read_committed)
                 )
                 yield
         return ListOffsetsResponse(
             topics=(
                 yield from collect(
-                    make(name=name, partitions=list(told.values())) for name, told in topics.items()
+                    make(name=name, partitions=list(results.values())) for name, results in topics.items()
                 )
             ),
         )
 
-    def _answer(
+    def _look_up(
         self, request: Request, topic: str, asked: _AskedPartition, read_committed: bool
     ) -> _Partition:
         code = ErrorCode.NONE
@@ -127,7 +127,7 @@ class ListOffsetsHandler:
         try:
             partition = self._replica(request, topic, asked)
             found = _position(partition, asked.timestamp, read_committed)
-            request.connection.position_told(partition.key)
+            request.connection.offset_listed(partition.key)
         except KafkaError as error:
             code = known_code(request.version, error.code)
         return self._partition(asked.partition_index, code, found)
@@ -156,7 +156,7 @@ def _searches(message: ListOffsetsRequest) -> Steps[dict[PartitionName, _AskedPa
 
 
 def _is_search(asked: _AskedPartition) -> bool:
-    """Whether the answer needs the log's records."""
+    """Whether the lookup needs the log's records."""
     return asked.timestamp not in (LATEST, EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD)
 
 

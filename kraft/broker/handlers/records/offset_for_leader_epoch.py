@@ -32,13 +32,13 @@ class OffsetForLeaderEpochHandler:
             make = OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult
             partitions = []
             for asked in topic.partitions:
-                partitions.append(self._answer(topic.topic, asked))
+                partitions.append(self._epoch_end(topic.topic, asked))
                 yield
             topics.append(make(topic=topic.topic, partitions=partitions))
             yield
         return OffsetForLeaderEpochResponse(topics=topics)
 
-    def _answer(self, topic: str, asked: _AskedPartition) -> _EpochEnd:
+    def _epoch_end(self, topic: str, asked: _AskedPartition) -> _EpochEnd:
         code = ErrorCode.NONE
         epoch, end_offset = -1, -1
         try:

@@ -34,8 +34,8 @@ from kafkawire.produce import (
 )
 from kafkawire.versions.transactions import produce_adds_partitions
 from kraft.broker.context import BrokerContext
-from kraft.broker.coordination.transaction_verification import Question
-from kraft.broker.handlers.records.awaited_produce import MOST_AT_ONCE, AwaitedProduce
+from kraft.broker.coordination.transaction_verification import PartitionCheck
+from kraft.broker.handlers.records.awaited_produce import PARTITIONS_PER_TURN, AwaitedProduce
 from kraft.broker.handlers.records.batch_appender import BatchAppender, Uncommitted, is_wanted
 from kraft.broker.handlers.records.leader_hints import LeaderHint, endpoints_of_hints, hints_in_steps
 from kraft.broker.network.connection import ClientConnection
@@ -66,7 +66,7 @@ class ProduceHandler:
         self.failed = self._appender.failed
         self.turns = context.turns
         self._one_at_a_time = asyncio.Lock()
-        self._under_way: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
 
     def __call__(self, request: Request) -> Sequence[ResponsePart] | None:
         header, body = request.header, request.body
@@ -77,34 +77,34 @@ class ProduceHandler:
         else:
             decoded = self.turns.begin(decode_produce_request_in_steps(header.api_version, body))
             if isinstance(decoded, asyncio.Future):
-                self._go_on_later(request, partial(self._produce_long, request, decoded))
+                self._continue_later(request, partial(self._produce_long, request, decoded))
                 return None
             produce = decoded
-        if produce.acks not in _VALID_ACKS or len(produce.partitions) > MOST_AT_ONCE:
-            self._go_on_later(request, partial(self._produce_long, request, produce))
+        if produce.acks not in _VALID_ACKS or len(produce.partitions) > PARTITIONS_PER_TURN:
+            self._continue_later(request, partial(self._produce_long, request, produce))
             return None
         if produce.transactional_id is not None:
             begins_at_zero = produce_adds_partitions(header.api_version)
-            questions = self._verification.questions(produce, begins_at_zero=begins_at_zero)
-            if questions:
-                self._verify_first(request, produce, questions)
+            checks = self._verification.begin_all(produce, begins_at_zero=begins_at_zero)
+            if checks:
+                self._verify_first(request, produce, checks)
                 return None
         try:
             return self._produce(request, produce)
         except _Unfinished as begun:
-            self._go_on_later(request, partial(self._produce_rest, request, produce, begun))
+            self._continue_later(request, partial(self._produce_rest, request, produce, begun))
             return None
 
     def _produce(
         self,
         request: Request,
         produce: ProduceRequest,
-        reply: ResponseSlot | None = None,
+        slot: ResponseSlot | None = None,
         refused: PartitionErrors = _NONE_REFUSED,
     ) -> Sequence[ResponsePart] | None:
         """Append the accepted batches.
 
-        Returns the response, or None if there is none or it is deferred (to `reply`, if given). Raises
+        Returns the response, or None if there is none or it is deferred (to `slot`, if given). Raises
         _Unfinished if the rest needs steps.
         """
         monotonic = self._context.clock.monotonic
@@ -128,47 +128,47 @@ class ProduceHandler:
             waiting = AwaitedProduce(self, request, now + produce.timeout_ms / 1000, results)
             for partition, next_offset, role in uncommitted:
                 waiting.on(partition, next_offset, role)
-            waiting.begin(reply or connection.defer(hold=False))
+            waiting.begin(slot or connection.defer(hold=False))
             return None
         if produce.acks:
             return self.encode(connection.listener, header.api_version, header.correlation_id, results)
         _close_if_failed(connection, results)
-        return None if reply is None else ()
+        return None if slot is None else ()
 
     # -- requests that take longer ----------------------------------------------------------------
 
-    def _go_on_later(self, request: Request, rest: Callable[[ResponseSlot], Awaitable[None]]) -> None:
+    def _continue_later(self, request: Request, rest: Callable[[ResponseSlot], Awaitable[None]]) -> None:
         """Continue in a task. Reading pauses meanwhile, since the batches lie in the connection's buffer."""
         connection = request.connection
-        reply = connection.defer(hold=True)
+        slot = connection.defer(hold=True)
         connection.stop_reading()
 
-        async def go_on() -> None:
+        async def resume() -> None:
             try:
-                await rest(reply)
+                await rest(slot)
             finally:
                 connection.read_again()
 
-        self._begin(connection, go_on())
+        self._begin(connection, resume())
 
     async def _produce_long(
-        self, request: Request, decoded: ProduceRequest | Awaitable[ProduceRequest], reply: ResponseSlot
+        self, request: Request, decoded: ProduceRequest | Awaitable[ProduceRequest], slot: ResponseSlot
     ) -> None:
         produce = decoded if isinstance(decoded, ProduceRequest) else await decoded
         if produce.transactional_id is not None and produce.acks in _VALID_ACKS:
-            await self._produce_verified(request, produce, [], reply)
+            await self._produce_verified(request, produce, [], slot)
         else:
-            await self._produce_rest(request, produce, _Unfinished([], []), reply)
+            await self._produce_rest(request, produce, _Unfinished([], []), slot)
 
     async def _produce_rest(
         self,
         request: Request,
         produce: ProduceRequest,
         begun: _Unfinished,
-        reply: ResponseSlot,
+        slot: ResponseSlot,
         refused: PartitionErrors = _NONE_REFUSED,
     ) -> None:
-        """Continue with the partitions that have no result yet, and respond to `reply`."""
+        """Continue with the partitions that have no result yet, and send the response to `slot`."""
         clock = self._context.clock
         results = begun.results
         while len(results) < len(produce.partitions) and is_wanted(request, produce):
@@ -190,12 +190,12 @@ class ProduceHandler:
         if produce.acks:
             waiting = AwaitedProduce(self, request, clock.monotonic() + produce.timeout_ms / 1000, results)
             await self.turns.finish(_await_last_batches(waiting, begun.uncommitted))
-            reply.release()
-            waiting.begin(reply)
+            slot.release()
+            waiting.begin(slot)
         else:
             await self.turns.finish(in_chunks(partial(_close_if_failed, request.connection), results))
             await self.turns.finish(clear_in_steps(results))
-            reply.send(())
+            slot.send(())
 
     def _append_or_refuse(
         self,
@@ -216,56 +216,59 @@ class ProduceHandler:
 
     # -- transactions that begin ------------------------------------------------------------------
 
-    def _verify_first(self, request: Request, produce: ProduceRequest, questions: list[Question]) -> None:
-        """Ask, and produce then. No request behind this one is begun before, so that sequences stay in
-        order; a short body is copied, since its buffer is used again."""
+    def _verify_first(self, request: Request, produce: ProduceRequest, checks: list[PartitionCheck]) -> None:
+        """Verify the partitions, then append.
+
+        Later requests wait, so that sequences stay in order. A short body is copied, since its buffer is
+        reused.
+        """
         connection, header, body = request.connection, request.header, request.body
-        reply = connection.defer(hold=True)
+        slot = connection.defer(hold=True)
         if len(body) >= LONG_REQUEST:
             connection.keep_frame()
         else:
             request = Request(connection, header, memoryview(bytearray(body)))
             produce = decode_produce_request(header.api_version, request.body)
-        self._begin(connection, self._produce_verified(request, produce, questions, reply))
+        self._begin(connection, self._produce_verified(request, produce, checks, slot))
 
-    async def _questions(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[Question]:
-        if len(produce.partitions) <= MOST_AT_ONCE:
-            return self._verification.questions(produce, begins_at_zero=begins_at_zero)
-        steps = self._verification.questions_in_steps(produce, begins_at_zero=begins_at_zero)
+    async def _begin_checks(self, produce: ProduceRequest, *, begins_at_zero: bool) -> list[PartitionCheck]:
+        if len(produce.partitions) <= PARTITIONS_PER_TURN:
+            return self._verification.begin_all(produce, begins_at_zero=begins_at_zero)
+        steps = self._verification.begin_all_in_steps(produce, begins_at_zero=begins_at_zero)
         return await self._context.turns.finish(steps)
 
     def _begin(self, connection: ClientConnection, work: Coroutine[object, None, None]) -> None:
         task = asyncio.ensure_future(work)
-        self._under_way.add(task)
+        self._tasks.add(task)
         task.add_done_callback(partial(self._ended, connection))
 
     async def _produce_verified(
-        self, request: Request, produce: ProduceRequest, questions: list[Question], reply: ResponseSlot
+        self, request: Request, produce: ProduceRequest, checks: list[PartitionCheck], slot: ResponseSlot
     ) -> None:
         assert produce.transactional_id is not None
         adds = produce_adds_partitions(request.version)
-        ask = self._verification.add if adds else self._verification.ask
-        questions = questions or await self._questions(produce, begins_at_zero=adds)
+        verify = self._verification.add if adds else self._verification.verify
+        checks = checks or await self._begin_checks(produce, begins_at_zero=adds)
         try:
-            refused = await ask(produce.transactional_id, questions) if questions else {}
+            refused = await verify(produce.transactional_id, checks) if checks else {}
             # Partitions of a new topic may have been opened meanwhile. The producer retries their batches.
-            asked = {each.place for each in questions}
-            current = await self._questions(produce, begins_at_zero=False)
-            late = [each for each in current if each.place not in asked]
-            refused.update(dict.fromkeys((each.place for each in late), ErrorCode.NOT_ENOUGH_REPLICAS))
-            questions += late
+            checked = {each.name for each in checks}
+            current = await self._begin_checks(produce, begins_at_zero=False)
+            late = [each for each in current if each.name not in checked]
+            refused.update(dict.fromkeys((each.name for each in late), ErrorCode.NOT_ENOUGH_REPLICAS))
+            checks += late
             # If the transaction ends during the steps, its marker revokes the verification.
-            if len(produce.partitions) > MOST_AT_ONCE:
-                await self._produce_rest(request, produce, _Unfinished([], []), reply, refused)
+            if len(produce.partitions) > PARTITIONS_PER_TURN:
+                await self._produce_rest(request, produce, _Unfinished([], []), slot, refused)
             else:
-                _send(self._produce(request, produce, reply, refused), reply)
+                _send(self._produce(request, produce, slot, refused), slot)
         except _Unfinished as begun:
-            await self._produce_rest(request, produce, begun, reply, refused)
+            await self._produce_rest(request, produce, begun, slot, refused)
         finally:
-            self._verification.settle(questions)
+            self._verification.release(checks)
 
     def _ended(self, connection: ClientConnection, task: asyncio.Task[None]) -> None:
-        self._under_way.discard(task)
+        self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             close_after(connection, error)
 
@@ -286,7 +289,7 @@ class ProduceHandler:
         hints: list[LeaderHint] = []
         for result in results:
             if result.leader is not None:
-                hints.append(result.leader)  # noqa: PERF401 - a comprehension would cost every answer a call
+                hints.append(result.leader)  # noqa: PERF401 - a comprehension costs a call per response
         endpoints = endpoints_of_hints(self._context.metadata.image, listener, hints) if hints else ()
         return [encode_produce_response(version, correlation_id, results, 0, endpoints)]
 
@@ -326,9 +329,9 @@ def _close_if_failed(connection: ClientConnection, results: list[ProduceResult])
         connection.close()
 
 
-def _send(answer: Sequence[ResponsePart] | None, reply: ResponseSlot) -> None:
+def _send(response: Sequence[ResponsePart] | None, slot: ResponseSlot) -> None:
     """Send the response, or release the connection if the response is deferred further."""
-    if answer is None:
-        reply.release()
+    if response is None:
+        slot.release()
     else:
-        reply.send(answer)
+        slot.send(response)

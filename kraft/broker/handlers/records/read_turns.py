@@ -1,8 +1,8 @@
 """Limits the time that all fetches together spend on reading in one pass of the event loop.
 
 Reads are slow on a cold disk, and after a restart while batches are verified. Fetches that arrive or wake in
-a pass share one slice. Fetches that did not finish take turns in a second slice. They have their own queue,
-because a consumer must not wait behind the long requests of `Turns`.
+a pass share READ_BUDGET seconds. Unfinished fetches take turns for another READ_BUDGET seconds. These fetches
+have their own queue, because a consumer must not wait behind the long requests of `Turns`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 
 from kraft.broker.network.turns import NEGLIGIBLE
 
-READ_SLICE: Final = 0.003
+READ_BUDGET: Final = 0.003
 
 TimedRead = Callable[[float], bool]
 """Reads at least one partition, and more until the given time. Returns whether the read is complete."""
@@ -25,12 +25,12 @@ class ReadTurns:
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._left = READ_SLICE
+        self._left = READ_BUDGET
         self._waiting: deque[TimedRead] = deque()
         self._is_scheduled = False
 
     def read_now(self, read: TimedRead) -> bool:
-        """Read for the rest of this pass's slice, if any. Returns whether the read is complete."""
+        """Read for the rest of this pass's budget, if any. Returns whether the read is complete."""
         if self._left <= 0:
             return False
         began = self._now()
@@ -52,8 +52,8 @@ class ReadTurns:
 
     def _pass(self) -> None:
         self._is_scheduled = False
-        self._left = READ_SLICE
-        until = self._now() + READ_SLICE
+        self._left = READ_BUDGET
+        until = self._now() + READ_BUDGET
         while self._waiting:
             read = self._waiting.popleft()
             if not read(until):

@@ -1,8 +1,9 @@
 """Prepares large produced batches and searches stored batches without blocking the event loop.
+
 Codecs release the GIL, so they run in their own threads. Work that needs the GIL runs in turns. Memory is
-bounded across connections: at most two batches of up to USUAL decompressed bytes, and one larger batch, are
-prepared at a time. Other batches wait in arrival order. Sampled batches have an extra lane, so that ordinary
-producers do not wait behind recompression.
+bounded across connections: at most two batches of up to USUAL_BYTES decompressed bytes, and one larger batch,
+are prepared at a time. Other batches wait in arrival order. Sampled batches have an extra lane, so that
+ordinary producers do not wait behind recompression.
 """
 
 from __future__ import annotations
@@ -20,20 +21,20 @@ from logstore.steps import Aside, LogSteps
 
 T = TypeVar("T")
 
-USUAL: Final = 8 * 1024 * 1024
+USUAL_BYTES: Final = 8 * 1024 * 1024
 """The decompressed size in bytes that most batches stay below."""
 USUAL_RECORDS: Final = 50_000
 """A batch with more records counts as large: checking it would block a lane for over 0.1 s."""
-_USUAL_AT_ONCE: Final = 2
+_USUAL_CONCURRENCY: Final = 2
 
-_THREADS: Final = ThreadPoolExecutor(_USUAL_AT_ONCE + 3, thread_name_prefix="records")
+_THREADS: Final = ThreadPoolExecutor(_USUAL_CONCURRENCY + 3, thread_name_prefix="records")
 
 
 class _Lane(NamedTuple):
     """The queue of batches that decompress to at most `limit` bytes."""
 
     limit: int
-    turn: asyncio.Semaphore
+    permits: asyncio.Semaphore
 
 
 class RecordWork:
@@ -41,8 +42,8 @@ class RecordWork:
 
     def __init__(self, turns: Turns) -> None:
         self._turns = turns
-        self._usual = _Lane(USUAL, asyncio.Semaphore(_USUAL_AT_ONCE))
-        self._sampled = _Lane(USUAL, asyncio.Semaphore(1))
+        self._usual = _Lane(USUAL_BYTES, asyncio.Semaphore(_USUAL_CONCURRENCY))
+        self._sampled = _Lane(USUAL_BYTES, asyncio.Semaphore(1))
         self._large = _Lane(MAX_DECOMPRESSED_BYTES, asyncio.Semaphore(1))
 
     async def prepare(self, batch: LongPreparation, *, is_trusted: bool) -> Buffer:
@@ -58,9 +59,9 @@ class RecordWork:
         return await self._prepare(batch, self._large, optional=optional)
 
     async def _prepare(self, batch: LongPreparation, lane: _Lane, *, optional: bool) -> Buffer:
-        if optional and lane.turn.locked():
+        if optional and lane.permits.locked():
             return batch.records
-        async with lane.turn:
+        async with lane.permits:
             steps = batch.steps(lane.limit)
             return await self._finish(steps, await self._turns.finish(_until_aside(steps)))
 
@@ -69,7 +70,7 @@ class RecordWork:
         step = await self._turns.finish(_until_aside(steps))
         if not isinstance(step, Aside):
             return step
-        async with self._large.turn:
+        async with self._large.permits:
             return await self._finish(steps, step)
 
     async def _finish(self, steps: LogSteps[T], step: Aside[object] | T) -> T:

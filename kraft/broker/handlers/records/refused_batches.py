@@ -17,13 +17,13 @@ from kafkawire.records import BatchHeader, read_header
 from logstore.producers.producers import ProducerStates
 from metadata.controller.topics.topic_names import MAX_NAME_LENGTH
 
-ON_THEIR_WAY: Final = 10.0
+BLOCK_TIMEOUT: Final = 10.0
 """Seconds for which a rejection blocks later batches, enough for batches in flight to arrive.
 
 This also bounds the wait of a client that has dropped the rejected batch.
 """
-MAX_DECOMPRESSED_BYTES: Final = 10_000
-"""Refused batches that are remembered."""
+MAX_REMEMBERED: Final = 10_000
+"""Number of refused batches at which all are forgotten."""
 
 _SEQUENCES: Final = 2**31
 
@@ -75,14 +75,14 @@ class RefusedBatches:
         header = _header_of(part) if code.retriable and len(part.topic) <= MAX_NAME_LENGTH else None
         if header is None:
             return
-        if self._count >= MAX_DECOMPRESSED_BYTES:
+        if self._count >= MAX_REMEMBERED:
             self._clear()
         producers = self.by_partition.setdefault((part.topic, part.partition), {})
         known = producers.get(header.producer_id)
         if known is not None and now < known.until and known.precedes(header):
             return
         self._count += known is None
-        self._until = now + ON_THEIR_WAY
+        self._until = now + BLOCK_TIMEOUT
         producers[header.producer_id] = _Refused(
             header.producer_epoch, header.base_sequence, code, self._until
         )

@@ -56,9 +56,9 @@ class AlterPartitionReassignmentsHandler:
             )
         offset = reply.offset
         await context.metadata.wait_until(lambda image: image.offset >= offset, timeout)
-        return await context.turns.finish(self._answer(command, reply))
+        return await context.turns.finish(self._response(command, reply))
 
-    def _answer(
+    def _response(
         self, command: AlterPartitionReassignments, reply: AlterPartitionReassignmentsReply
     ) -> Steps[AlterPartitionReassignmentsResponse]:
         make = AlterPartitionReassignmentsResponse.ReassignableTopicResponse

@@ -33,7 +33,7 @@ class AlterReplicaLogDirsHandler:
             for topic in directory.topics:
                 results = topics.setdefault(topic.name, [])
                 for index in topic.partitions:
-                    code = self._place(directory.path, topic.name, index)
+                    code = self._assign_directory(directory.path, topic.name, index)
                     results.append(_Partition(partition_index=index, error_code=code))
                     yield
                 yield
@@ -45,7 +45,7 @@ class AlterReplicaLogDirsHandler:
             ),
         )
 
-    def _place(self, path: str, topic: str, index: int) -> ErrorCode:
+    def _assign_directory(self, path: str, topic: str, index: int) -> ErrorCode:
         context = self._context
         if path not in context.log_directories.paths:
             return ErrorCode.LOG_DIR_NOT_FOUND

@@ -64,7 +64,7 @@ def _command(message: DeleteTopicsRequest) -> Steps[tuple[DeleteTopics, list[Del
     asked = yield from count_in_steps(_Named(state.name, state.topic_id) for state in message.topics or ())
     names, topic_ids, refused = [], [], []
     for each, count in asked.items():
-        if reason := _why_not(each, count):
+        if reason := _rejection_reason(each, count):
             refused.append(DeleteTopicResult(*each, ErrorCode.INVALID_REQUEST, reason))
         elif each.name is not None:
             names.append(each.name)
@@ -74,7 +74,7 @@ def _command(message: DeleteTopicsRequest) -> Steps[tuple[DeleteTopics, list[Del
     return DeleteTopics(tuple(names), tuple(topic_ids)), refused
 
 
-def _why_not(named: _Named, count: int) -> str | None:
+def _rejection_reason(named: _Named, count: int) -> str | None:
     """The reason to reject a topic that the request names `count` times, or None."""
     if named.name is None and named.topic_id is None:
         return "Neither topic name nor id were specified."

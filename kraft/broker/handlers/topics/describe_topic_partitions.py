@@ -57,10 +57,10 @@ class DescribeTopicPartitionsHandler:
             if room <= 0:
                 cursor = DescribeTopicPartitionsResponse.Cursor(topic_name=name, partition_index=0)
                 break
-            described, told, more = self._topic(image, name, first_index, room)
+            described, count, more = self._topic(image, name, first_index, room)
             yield
             topics.append(described)
-            room -= told
+            room -= count
             if more is not None:
                 cursor = DescribeTopicPartitionsResponse.Cursor(topic_name=name, partition_index=more)
                 break

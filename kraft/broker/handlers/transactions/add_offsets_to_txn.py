@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn (key 25): make a group's committed offsets part of a transaction. Versions 0-4."""
+"""AddOffsetsToTxn (key 25): makes a group's committed offsets part of a transaction. Versions 0-4."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from kafkawire.protocol.transactions.add_partitions_to_txn import (
 )
 from kafkawire.versions.transactions import known_code
 from kraft.broker.context import BrokerContext
-from kraft.broker.coordination.transaction_verification import KNOWN_TIMEOUT
+from kraft.broker.coordination.transaction_verification import METADATA_TIMEOUT
 from kraft.broker.network.dispatch import Request
 from metadata.image import INTERNAL_TOPICS, MetadataImage
 
@@ -35,7 +35,7 @@ class AddPartitionsToTxnHandler:
         partitions = [
             (topic.name, index) for topic in message.v3_and_below_topics for index in topic.partitions
         ]
-        return self._answer(message, await self._codes(request, message, partitions))
+        return self._response(message, await self._codes(request, message, partitions))
 
     async def _codes(
         self, request: Request, message: AddPartitionsToTxnRequest, partitions: list[PartitionName]
@@ -47,8 +47,8 @@ class AddPartitionsToTxnHandler:
         # The producer may have learned of a new topic from a broker with newer metadata. Some clients abandon
         # the transaction when a partition is reported unknown.
         if not knows_all(self._context.metadata.image):
-            await self._context.metadata.wait_until(knows_all, KNOWN_TIMEOUT)
-        reasons = {each: self._reason_against(each) for each in partitions}
+            await self._context.metadata.wait_until(knows_all, METADATA_TIMEOUT)
+        reasons = {each: self._partition_error(each) for each in partitions}
         if any(reasons.values()):
             return {each: reason or ErrorCode.OPERATION_NOT_ATTEMPTED for each, reason in reasons.items()}
         command = AddPartitions(
@@ -63,7 +63,7 @@ class AddPartitionsToTxnHandler:
             return dict.fromkeys(partitions, code)
         return dict.fromkeys(partitions, ErrorCode.NONE)
 
-    def _reason_against(self, partition: PartitionName) -> ErrorCode:
+    def _partition_error(self, partition: PartitionName) -> ErrorCode:
         """NONE if a client may write to the partition.
 
         Internal topics are forbidden, because a marker there would bypass the topic's coordinator.
@@ -75,7 +75,7 @@ class AddPartitionsToTxnHandler:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return ErrorCode.NONE
 
-    def _answer(
+    def _response(
         self, message: AddPartitionsToTxnRequest, codes: dict[PartitionName, ErrorCode]
     ) -> AddPartitionsToTxnResponse:
         make = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult

@@ -34,12 +34,12 @@ class DescribeProducersHandler:
             make = DescribeProducersResponse.TopicResponse
             partitions = []
             for index in topic.partition_indexes:
-                partitions.append((yield from self._answer(topic.name, index)))
+                partitions.append((yield from self._result(topic.name, index)))
                 yield
             topics.append(make(name=topic.name, partitions=partitions))
         return DescribeProducersResponse(topics=topics)
 
-    def _answer(self, topic: str, index: int) -> Steps[_Partition]:
+    def _result(self, topic: str, index: int) -> Steps[_Partition]:
         code, text = ErrorCode.NONE, None
         producers: list[_Producer] = []
         try:
@@ -53,10 +53,10 @@ class DescribeProducersHandler:
         )
 
     def _producers(self, partition: LocalReplica) -> Steps[list[_Producer]]:
-        told = []
+        producers = []
         for producer in tuple(partition.log.producers):
             start = producer.transaction_start
-            told.append(
+            producers.append(
                 _Producer(
                     producer_id=producer.producer_id,
                     producer_epoch=producer.epoch,
@@ -67,4 +67,4 @@ class DescribeProducersHandler:
                 )
             )
             yield
-        return told
+        return producers

@@ -10,7 +10,7 @@ from kafkawire.protocol.transactions.describe_transactions import (
     DescribeTransactionsResponse,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.long_lists import answer_each_id
+from kraft.broker.handlers.long_lists import process_each_id
 from kraft.broker.network.dispatch import Request
 
 _State = DescribeTransactionsResponse.TransactionState
@@ -25,7 +25,7 @@ class DescribeTransactionsHandler:
     async def __call__(
         self, request: Request, message: DescribeTransactionsRequest
     ) -> DescribeTransactionsResponse:
-        states = await answer_each_id(message.transactional_ids, self._describe, request.connection)
+        states = await process_each_id(message.transactional_ids, self._describe, request.connection)
         return DescribeTransactionsResponse(transaction_states=states)
 
     async def _describe(self, transactional_id: str) -> _State:

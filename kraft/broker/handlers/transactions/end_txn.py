@@ -18,7 +18,7 @@ from kafkawire.versions.transactions import end_bumps_epoch, known_code
 from kraft.broker.context import BrokerContext
 from kraft.broker.network.dispatch import Request
 
-_NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, -1)
+_NO_PRODUCER: Final = TransactionOwner(NO_PRODUCER_ID, -1)
 
 
 class EndTxnHandler:
@@ -29,7 +29,7 @@ class EndTxnHandler:
 
     async def __call__(self, request: Request, message: EndTxnRequest) -> EndTxnResponse:
         code = ErrorCode.NONE
-        producer = _NOBODY
+        producer = _NO_PRODUCER
         try:
             producer = await self._context.transactions.coordinator.end(
                 EndTransaction(

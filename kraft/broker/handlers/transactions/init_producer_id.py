@@ -19,7 +19,7 @@ from kraft.broker.context import BrokerContext
 from kraft.broker.coordination.producer_ids import ProducerIds
 from kraft.broker.network.dispatch import Eventually, Request
 
-_NOBODY: Final = TransactionOwner(NO_PRODUCER_ID, NO_EPOCH)
+_NO_PRODUCER: Final = TransactionOwner(NO_PRODUCER_ID, NO_EPOCH)
 
 
 class InitProducerIdHandler:
@@ -33,32 +33,32 @@ class InitProducerIdHandler:
         self, request: Request, message: InitProducerIdRequest
     ) -> Eventually[InitProducerIdResponse]:
         expected = TransactionOwner(message.producer_id, message.producer_epoch)
-        if expected != _NOBODY and NO_PRODUCER_ID in (expected.producer_id, expected.producer_epoch):
-            return self._answer(_NOBODY, ErrorCode.INVALID_REQUEST)
+        if expected != _NO_PRODUCER and NO_PRODUCER_ID in (expected.producer_id, expected.producer_epoch):
+            return self._response(_NO_PRODUCER, ErrorCode.INVALID_REQUEST)
         if message.transactional_id is not None:
-            previous = None if expected == _NOBODY else expected
+            previous = None if expected == _NO_PRODUCER else expected
             command = InitProducer(message.transactional_id, message.transaction_timeout_ms, previous)
             return self._transactional(request, command)
         producer_id = self._producer_ids.take()
         if producer_id is not None:
-            return self._answer(TransactionOwner(producer_id, 0), ErrorCode.NONE)
-        return self._answer_later()
+            return self._response(TransactionOwner(producer_id, 0), ErrorCode.NONE)
+        return self._allocate_and_respond()
 
-    async def _answer_later(self) -> InitProducerIdResponse:
+    async def _allocate_and_respond(self) -> InitProducerIdResponse:
         try:
-            return self._answer(TransactionOwner(await self._producer_ids.next(), 0), ErrorCode.NONE)
+            return self._response(TransactionOwner(await self._producer_ids.next(), 0), ErrorCode.NONE)
         except KafkaError as error:
-            return self._answer(_NOBODY, _retriable(error.code))
+            return self._response(_NO_PRODUCER, _retriable(error.code))
 
     async def _transactional(self, request: Request, command: InitProducer) -> InitProducerIdResponse:
         try:
             producer = await self._context.transactions.coordinator.init_producer(command)
         except KafkaError as error:
             code = known_code(ApiKey.INIT_PRODUCER_ID, request.version, error.code)
-            return self._answer(_NOBODY, code)
-        return self._answer(producer, ErrorCode.NONE)
+            return self._response(_NO_PRODUCER, code)
+        return self._response(producer, ErrorCode.NONE)
 
-    def _answer(self, producer: TransactionOwner, code: ErrorCode) -> InitProducerIdResponse:
+    def _response(self, producer: TransactionOwner, code: ErrorCode) -> InitProducerIdResponse:
         return InitProducerIdResponse(
             error_code=code,
             producer_id=producer.producer_id,

@@ -1,5 +1,8 @@
-"""ListTransactions (key 66): the transactional ids that this broker coordinates. Versions 0-2, by duration
-from version 1, by a pattern of the id from version 2 (KIP-664, KIP-994, KIP-1152)."""
+"""ListTransactions (key 66): the transactional ids that this broker coordinates.
+
+Versions 0-2. Filters by duration from version 1, by a pattern of the id from version 2 (KIP-664, KIP-994,
+KIP-1152).
+"""
 
 from __future__ import annotations
 

@@ -21,13 +21,13 @@ from kafkawire.versions.transactions import (
     offset_commit_has_topic_ids,
 )
 from kraft.broker.context import BrokerContext
-from kraft.broker.handlers.committed_offsets import answered_topics, existing_offsets
-from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, answer_in_parts
+from kraft.broker.handlers.committed_offsets import existing_offsets, response_topics
+from kraft.broker.handlers.long_lists import OFFSETS_AT_ONCE, process_in_parts
 from kraft.broker.handlers.topic_names import are_same
 from kraft.broker.network.dispatch import Request
 from metadata.image import CONSUMER_OFFSETS, TopicsImage
 
-_UNREACHED: Final = frozenset(
+_COORDINATOR_ERRORS: Final = frozenset(
     {ErrorCode.NETWORK_EXCEPTION, ErrorCode.NOT_COORDINATOR, ErrorCode.CONCURRENT_TRANSACTIONS}
 )
 """Errors of an unreachable or busy transaction coordinator.
@@ -48,12 +48,12 @@ class TxnOffsetCommitHandler:
         offsets = await self._context.turns.finish(existing_offsets(message, known, by_id=by_id))
         commit = partial(self._commit, request, message, known)
         try:
-            codes = await answer_in_parts(offsets, OFFSETS_AT_ONCE, commit) if offsets else []
+            codes = await process_in_parts(offsets, OFFSETS_AT_ONCE, commit) if offsets else []
         except KafkaError as error:
             # Earlier parts stay pending. The producer retries all offsets, or aborts.
             codes = [known_offset_commit_code(request.version, error.code)] * len(offsets)
         make = TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic
-        topics = answered_topics(
+        topics = response_topics(
             message, known, codes, make, make.TxnOffsetCommitResponsePartition, by_id=by_id
         )
         return TxnOffsetCommitResponse(topics=await self._context.turns.finish(topics))
@@ -96,17 +96,17 @@ class TxnOffsetCommitHandler:
         if partition is None:
             raise KafkaError(ErrorCode.NOT_COORDINATOR)
         verification = self._context.transactions.verification
-        question = verification.question(partition, producer)
-        if question is None:
+        check = verification.begin(partition, producer)
+        if check is None:
             return
         try:
             if offset_commit_adds_offsets(request.version):
-                refused = await verification.add(message.transactional_id, [question])
+                refused = await verification.add(message.transactional_id, [check])
             else:
-                refused = await verification.ask(message.transactional_id, [question])
+                refused = await verification.verify(message.transactional_id, [check])
         finally:
-            verification.settle([question])
+            verification.release([check])
         for code in refused.values():
             if code is ErrorCode.TRANSACTION_ABORTABLE:
                 raise KafkaError(abortable_offset_commit(request.version))
-            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if code in _UNREACHED else code)
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if code in _COORDINATOR_ERRORS else code)

@@ -17,7 +17,7 @@ from kraft.broker.network.dispatch import Request
 _AskedMarker = WriteTxnMarkersRequest.WritableTxnMarker
 _Result = WriteTxnMarkersResponse.WritableTxnMarkerResult
 
-_EPOCH_OF_ITS_OWN = 2
+_BUMPS_EPOCH_FROM = 2
 """The `transaction.version` from which each transaction has its own epoch."""
 
 
@@ -29,13 +29,13 @@ class WriteTxnMarkersHandler:
 
     async def __call__(self, request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
         markers = [_marker(each) for each in message.markers]
-        if any(_is_nobodys(marker) for marker in markers):
+        if any(_lacks_producer(marker) for marker in markers):
             # Kafka also fails the whole request for such a marker.
-            answers = [[ErrorCode.UNKNOWN_SERVER_ERROR] * len(marker.partitions) for marker in markers]
+            all_codes = [[ErrorCode.UNKNOWN_SERVER_ERROR] * len(marker.partitions) for marker in markers]
         else:
-            answers = await self._context.transactions.markers.write(markers)
+            all_codes = await self._context.transactions.markers.write(markers)
         results = []
-        for asked, marker, codes in zip(message.markers, markers, answers, strict=True):
+        for asked, marker, codes in zip(message.markers, markers, all_codes, strict=True):
             code_of = dict(zip(marker.partitions, codes, strict=True))
             results.append(self._result(asked, code_of))
         return WriteTxnMarkersResponse(markers=results)
@@ -56,7 +56,7 @@ class WriteTxnMarkersHandler:
         return _Result(producer_id=asked.producer_id, topics=topics)
 
 
-def _is_nobodys(marker: Marker) -> bool:
+def _lacks_producer(marker: Marker) -> bool:
     """Whether the marker has a negative producer id or epoch."""
     return marker.producer.producer_id < 0 or marker.producer.producer_epoch < 0
 
@@ -69,5 +69,5 @@ def _marker(asked: _AskedMarker) -> Marker:
         ControlType.COMMIT if asked.transaction_result else ControlType.ABORT,
         asked.coordinator_epoch,
         tuple(dict.fromkeys(named)),
-        bumped=asked.transaction_version >= _EPOCH_OF_ITS_OWN,
+        bumped=asked.transaction_version >= _BUMPS_EPOCH_FROM,
     )

@@ -14,7 +14,7 @@ from kafkawire.apis import ApiKey
 from kafkawire.errors import MAX_MESSAGE, ErrorCode
 from kafkawire.messages import MAX_REQUEST_ITEMS
 from kafkawire.protocol.cluster.metadata import MetadataRequest
-from kraft.broker.handlers.cluster.metadata import CREATED_AT_MOST
+from kraft.broker.handlers.cluster.metadata import MAX_AUTO_CREATED
 from kraft.local_cluster import plan_cluster
 from metadata.configs.keys import BROKER_KEYS
 from tests.node.test_internal_topics import ask
@@ -130,7 +130,7 @@ async def test_only_some_of_many_unknown_names_reach_the_controller(tmp_path: Pa
         await nodes.start(nodes.plan.nodes)
         codes = await auto_create(nodes, [f"t{number}" for number in range(10_000)])
     assert codes[0] == ErrorCode.INVALID_REPLICATION_FACTOR
-    assert set(codes[CREATED_AT_MOST:]) == {ErrorCode.LEADER_NOT_AVAILABLE}
+    assert set(codes[MAX_AUTO_CREATED:]) == {ErrorCode.LEADER_NOT_AVAILABLE}
 
 
 def test_an_error_does_not_repeat_a_long_name(connect: Callable[[], Any]) -> None:
