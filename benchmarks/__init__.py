@@ -1,1 +1,1 @@
-"""Measurements, each a script of its own; none of them runs in the test-suite."""
+"""Performance measurements. The test suite does not run them."""

@@ -1,8 +1,8 @@
-"""The least that a broker in Python can do for a produce request: frame, checksum, write, fixed answer.
+"""The minimal work for a produce request in Python: frame, checksum, write, fixed response.
 
-    python -m benchmarks.bare_server FILE ANSWER_SIZE
+    python -m benchmarks.bare_server FILE RESPONSE_SIZE
 
-Prints its port, then serves until its standard input ends. It runs on the event loop that a node runs on.
+Prints its port, then serves until its standard input ends. Uses the same event loop as a node.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from kafkawire.frames import FrameReader
 class BareServer(asyncio.BufferedProtocol):
     """One connection. Sends its responses once per received chunk."""
 
-    def __init__(self, descriptor: int, answer: bytes) -> None:
+    def __init__(self, descriptor: int, response: bytes) -> None:
         self._frames = FrameReader(max_frame=1 << 20)
         self._descriptor = descriptor
-        self._answer = answer
+        self._response = response
         self._position = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -34,21 +34,21 @@ class BareServer(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._frames.received(nbytes)
-        answers = []
+        responses = []
         while (frame := self._frames.next_frame()) is not None:
             crc32c(frame)
             os.pwrite(self._descriptor, frame, self._position)
             self._position += len(frame)
-            answers.append(self._answer)
-        self._transport.write(b"".join(answers))
+            responses.append(self._response)
+        self._transport.write(b"".join(responses))
 
 
-async def serve(path: str, answer_size: int) -> None:
+async def serve(path: str, response_size: int) -> None:
     """Serve until standard input ends."""
-    answer = (answer_size - 4).to_bytes(4, "big") + bytes(answer_size - 4)
+    response = (response_size - 4).to_bytes(4, "big") + bytes(response_size - 4)
     descriptor = os.open(path, os.O_CREAT | os.O_RDWR)
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: BareServer(descriptor, answer), "127.0.0.1", 0)
+    server = await loop.create_server(lambda: BareServer(descriptor, response), "127.0.0.1", 0)
     print(server.sockets[0].getsockname()[1], flush=True)
     await loop.run_in_executor(None, sys.stdin.read)
     server.close()

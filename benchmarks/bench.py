@@ -26,7 +26,7 @@ class Measured:
 
 @dataclass(frozen=True, slots=True)
 class Bench:
-    """`quick` selects fewer rounds. Data is stored under `parent`, which can be on any file system."""
+    """Options of a run. `quick` selects fewer rounds. Data goes under `parent`, on any file system."""
 
     quick: bool
     parent: Path | None

@@ -17,7 +17,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-PATIENCE = 120.0
+TIMEOUT = 120.0
 """Seconds after which a client gives up and the benchmark fails."""
 
 
@@ -49,7 +49,7 @@ def quiet(bootstrap: str) -> dict[str, Setting]:
 
 
 def member_settings(bootstrap: str) -> dict[str, Setting]:
-    """A member of a group that reads from the beginning and commits nothing."""
+    """Settings for a group member that reads from the beginning and commits nothing."""
     return {
         **quiet(bootstrap),
         "group.id": "members",
@@ -66,8 +66,8 @@ def create_topic(
     """Create a topic and wait until the metadata shows all its leaders."""
     admin = AdminClient(quiet(bootstrap))
     new = NewTopic(name, partitions, replicas, config=config or {})
-    admin.create_topics([new])[name].result(timeout=PATIENCE)
-    deadline = time.monotonic() + PATIENCE
+    admin.create_topics([new])[name].result(timeout=TIMEOUT)
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         found = admin.list_topics(name, timeout=5).topics[name].partitions
         if len(found) == partitions and all(partition.leader >= 0 for partition in found.values()):
@@ -96,7 +96,7 @@ def produce(bootstrap: str, topic: str, load: Load, **settings: Setting) -> floa
 
     value = bytes(range(256)) * (load.size // 256 + 1)
     value = value[: load.size]
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     started = time.perf_counter()
     for _ in range(load.records):
         while True:
@@ -129,7 +129,7 @@ def consume(bootstrap: str, topic: str, count: int) -> float:
     )
     try:
         consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         started = time.perf_counter()
         seen = 0
         while seen < count:

@@ -14,7 +14,7 @@ from benchmarks.clients import member_settings
 
 
 def main() -> None:
-    """Consume until told to leave."""
+    """Consume until standard input closes."""
     bootstrap, topic = sys.argv[1:]
     leaving = threading.Event()
 

@@ -55,7 +55,7 @@ class CpuMeter:
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Bytes. `pss` counts a page that n processes share as an n-th."""
+    """Memory usage in bytes. `pss` divides each shared page among the processes that share it."""
 
     rss: int
     pss: int

@@ -21,7 +21,7 @@ class Profiles:
     def __init__(self, directory: Path, clock: str) -> None:
         self._directory = directory.resolve()
         self._directory.mkdir(parents=True, exist_ok=True)
-        # Nodes that are started from now on inherit these.
+        # Nodes that are started from now on inherit these variables.
         os.environ["BENCHMARK_PROFILES"] = str(self._directory)
         os.environ["BENCHMARK_CLOCK"] = clock
         os.environ["PYTHONPATH"] = os.pathsep.join(
@@ -66,9 +66,9 @@ def summary(folded: Path) -> str:
     total = sum(own.values())
     if not total:
         return "  no samples"
-    lines = [f"  {total / 1e6:.2f} s; own share, by line:"]
+    lines = [f"  {total / 1e6:.2f} s; self time, by line:"]
     lines += [f"  {count / total:6.1%}  {name}" for name, count in own.most_common(_TOP)]
-    lines += ["  with all that it calls, by function:"]
+    lines += ["  cumulative time, by function:"]
     # Skip the frames common to all stacks, from `main` to the event loop.
     shares = [(name, count) for name, count in below.most_common() if count < 0.995 * total]
     lines += [f"  {count / total:6.1%}  {name}" for name, count in shares[: 2 * _TOP]]

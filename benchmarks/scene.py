@@ -23,7 +23,7 @@ from kraft.local_cluster import HOST, LocalCluster
 from kraft.processes import ManagedProcess
 
 TOPIC = "trials"
-PATIENCE = 30.0
+TIMEOUT = 30.0
 CLEAR_AFTER = 1.0
 """Seconds after a fault in which a wait may still begin, since its detection may affect clients late."""
 
@@ -38,7 +38,7 @@ class Scene:
 
     async def leader(self) -> ManagedProcess:
         """The leader's process, as soon as all three replicas are in sync."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while time.monotonic() < deadline:
             partition = await asyncio.to_thread(self._partition)
             if partition is not None and partition[0] >= 0 and len(partition[1]) == 3:
@@ -54,9 +54,9 @@ class Scene:
         return found.leader, found.isrs
 
     async def active_controller(self) -> ManagedProcess:
-        """The process of the controller that says that it is active."""
+        """The process of the controller that reports itself as active."""
         await self.leader()
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         timeout = aiohttp.ClientTimeout(total=1)
         async with aiohttp.ClientSession(timeout=timeout) as http:
             while time.monotonic() < deadline:
@@ -73,11 +73,11 @@ class Scene:
         blow()
         await asyncio.sleep(CLEAR_AFTER)
         await self.traffic.flows(time.perf_counter())
-        return self.traffic.longest_silence(struck)
+        return self.traffic.longest_gap(struck)
 
     async def create_topic(self, name: str) -> float:
         """Retry a topic creation until it is acknowledged; return the time of the acknowledgement."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         attempt = 0
         while time.monotonic() < deadline:
             attempt += 1
@@ -102,7 +102,7 @@ async def _is_active(http: aiohttp.ClientSession, port: int) -> bool:
 
 @contextlib.asynccontextmanager
 async def scene(bench: Bench, settings: dict[str, Setting]) -> AsyncIterator[Scene]:
-    """The cluster, running, with traffic by a producer with these settings."""
+    """Run the cluster, with traffic from a producer that has these settings."""
     async with bench.cluster(3, 3) as cluster:
         bootstrap = cluster.plan.bootstrap
         await asyncio.to_thread(clients.create_topic, bootstrap, TOPIC, 1, 3, {"min.insync.replicas": "2"})

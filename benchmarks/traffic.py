@@ -19,7 +19,7 @@ from benchmarks.clients import ClientFailedError, Setting, quiet
 PACE = 0.002
 STEADY = 0.1
 """Maximum age in seconds of the last acknowledgement while traffic counts as flowing."""
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class Traffic:
@@ -69,8 +69,8 @@ class Traffic:
             self._refused.append(error)
 
     async def flows(self, since: float) -> None:
-        """Wait until records that were sent after `since` are acknowledged, steadily."""
-        deadline = time.perf_counter() + PATIENCE
+        """Wait for steady acknowledgements of records sent after `since`."""
+        deadline = time.perf_counter() + TIMEOUT
         steady_from = since
         while time.perf_counter() < deadline:
             await asyncio.sleep(0.02)
@@ -79,10 +79,10 @@ class Traffic:
                 steady_from = now
             elif now - steady_from > 5 * STEADY:
                 return
-        raise ClientFailedError(f"nothing was acknowledged for {PATIENCE:.0f} s")
+        raise ClientFailedError(f"nothing was acknowledged for {TIMEOUT:.0f} s")
 
-    def longest_silence(self, since: float) -> float:
-        """The longest time without an acknowledgement that ended after `since`; it may have begun before."""
+    def longest_gap(self, since: float) -> float:
+        """The longest acknowledgement gap that ended after `since`. The gap may have begun earlier."""
         times = self._acknowledged.copy()
         last = len(times) - 1
         longest = 0.0

@@ -1,4 +1,4 @@
-"""`python -m chaos sim` and `python -m chaos mutants`: histories in virtual time, by the seed."""
+"""`python -m chaos sim` and `python -m chaos mutants`: seeded histories in virtual time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,14 @@ from chaos.cluster.plan import LENGTH, Plan
 from chaos.cluster.shrinking import shrink
 from chaos.cluster.simulation import run_plan
 from chaos.harness.options import OptionError, parse_seed
-from chaos.simulation.layers import LAYERS, LayerResult, find, leave_the_dead_alone, run_plan_aside, run_seeds
+from chaos.simulation.layers import (
+    LAYERS,
+    LayerResult,
+    find,
+    ignore_finalizer_errors,
+    run_plan_in_worker,
+    run_seeds,
+)
 from kraft.complaints import MISUSE, complain
 
 LayerName = Annotated[
@@ -77,7 +84,7 @@ def sim(
     if shrink_:
         raise typer.Exit(_shrink(console, plan))
     if special:
-        raise typer.Exit(_tell(console, layer, plan, run_plan_aside(plan)))
+        raise typer.Exit(_print_result(console, layer, plan, run_plan_in_worker(plan)))
     raise typer.Exit(_run_many(console, layer, first, histories, jobs))
 
 
@@ -100,7 +107,7 @@ def _run_many(console: Console, layer: str, seed: int, histories: int, jobs: int
         digest = (digest * 31 + outcome.trace) & 0xFFFFFFFF
         if outcome.problem is not None:
             failed += 1
-            _tell(console, layer, Plan(outcome.seed), outcome)
+            _print_result(console, layer, Plan(outcome.seed), outcome)
     seconds = time.monotonic() - began
     pace = f"{histories / seconds * 60 / jobs:,.0f} a minute for each job"
     console.print(f"{histories} histories, {failed} failed, trace {digest:08x}, {seconds:.1f} s, {pace}")
@@ -108,7 +115,7 @@ def _run_many(console: Console, layer: str, seed: int, histories: int, jobs: int
 
 
 def _trace(console: Console, plan: Plan) -> int:
-    leave_the_dead_alone()
+    ignore_finalizer_errors()
     handler = logging.StreamHandler(sys.stdout)
     handler.setFormatter(_WithProcess())
     logging.getLogger("kraft").addHandler(handler)
@@ -116,13 +123,13 @@ def _trace(console: Console, plan: Plan) -> int:
     # A closed pipe, as with `| head`, ends the program and is not a failure of the history.
     before = signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     try:
-        return _tell(console, "cluster", plan, run_plan(plan, printed=True))
+        return _print_result(console, "cluster", plan, run_plan(plan, printed=True))
     finally:
         sys.stdout.flush()
         signal.signal(signal.SIGPIPE, before)
 
 
-def _tell(console: Console, layer: str, plan: Plan, outcome: LayerResult) -> int:
+def _print_result(console: Console, layer: str, plan: Plan, outcome: LayerResult) -> int:
     if outcome.problem is None:
         console.print(f"seed {outcome.seed} held, trace {outcome.trace:08x}")
         return 0
@@ -133,15 +140,15 @@ def _tell(console: Console, layer: str, plan: Plan, outcome: LayerResult) -> int
 
 
 def _shrink(console: Console, plan: Plan) -> int:
-    def tell(smaller: Plan) -> None:
+    def print_plan(smaller: Plan) -> None:
         console.print(f"  still fails: {smaller.arguments()}")
 
     try:
-        smallest, result = shrink(plan, run_plan_aside, tell)
+        smallest, result = shrink(plan, run_plan_in_worker, print_plan)
     except ValueError as error:
         console.print(str(error))
         return 0
-    _tell(console, "cluster", replace(smallest), result)
+    _print_result(console, "cluster", replace(smallest), result)
     console.print(f"  faults: {', '.join(result.faults) or 'none'}; clients: {', '.join(result.clients)}")
     return 1
 
@@ -205,7 +212,7 @@ def mutants(
     if not chosen:
         raise typer.BadParameter(f"{only!r} is neither a planted bug nor a layer", param_hint="--only")
     seed, missed = _seed(first, "--first"), 0
-    tell = _table_row if markdown else _line
+    describe = _table_row if markdown else _line
     if markdown:
         console.print(TABLE_HEAD)
     for layer, name in chosen:
@@ -213,7 +220,7 @@ def mutants(
         found = find(layer, name, seed, within, jobs)
         seconds = time.monotonic() - began
         missed += found is None
-        console.print(tell(Search(layer, name, seed, within, found, seconds)))
+        console.print(describe(Search(layer, name, seed, within, found, seconds)))
     if markdown:
         console.print()
     console.print(f"{len(chosen) - missed} of {len(chosen)} planted bugs found")

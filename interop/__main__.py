@@ -46,7 +46,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--jobs", type=int, default=1, metavar="N", help="number of clients to run in parallel"
     )
-    parser.add_argument("--list", action="store_true", help="say which clients this machine can run")
+    parser.add_argument("--list", action="store_true", help="list the clients that this machine can run")
     chosen = parser.parse_args()
     if unknown := set(chosen.clients) - set(clients):
         parser.error(f"unknown: {', '.join(sorted(unknown))}; there are {', '.join(clients)}")
@@ -57,7 +57,7 @@ def arguments() -> argparse.Namespace:
     return chosen
 
 
-def able(names: Sequence[str]) -> list[Client]:
+def runnable_clients(names: Sequence[str]) -> list[Client]:
     """Install and return the clients that this machine can run. Prints a reason for each skipped client."""
     clients = every_client()
     found = []
@@ -79,7 +79,7 @@ def _started(against: str, folder: Path) -> contextlib.AbstractAsyncContextManag
 
 @contextlib.asynccontextmanager
 async def target(against: str) -> AsyncIterator[Target]:
-    """The cluster that was asked for. Raises Unavailable or StartError."""
+    """The cluster that the command line selects. Raises Unavailable or StartError."""
     if against not in ("ours", "kafka"):
         yield Target(against, against, 1)
         return
@@ -129,14 +129,14 @@ def show(title: str, reports: Sequence[Report], bad: Sequence[Difference]) -> No
         )
     for report in reports:
         if report.trouble:
-            _CONSOLE.print(f"{report.client}: {report.trouble}\n{report.complaints[-3000:]}", markup=False)
+            _CONSOLE.print(f"{report.client}: {report.trouble}\n{report.stderr[-3000:]}", markup=False)
 
 
 def main() -> int:
     """Returns the exit status."""
     chosen = arguments()
     try:
-        clients = able(chosen.clients)
+        clients = runnable_clients(chosen.clients)
         if chosen.list:
             _CONSOLE.print("\n".join(f"{each.name}: {each.title} ({each.language})" for each in clients))
             return 0

@@ -30,8 +30,7 @@ _HEAP = ("-Xms256m", "-Xmx1g")
 async def running(cache: Path, directory: Path, options: Sequence[str] = ()) -> AsyncIterator[Target]:
     """One KRaft node with its files in `directory`, stopped afterwards; jars are kept in `cache`.
 
-    Raises Unavailable without Java or Maven, or when the jars can not be had; StartError when it does not
-    begin to serve.
+    Raises Unavailable without Java or Maven, or if the download fails; StartError if the node does not start.
     """
     jars = await asyncio.to_thread(download, cache)
     port = reserve_port(_HOST)
@@ -110,9 +109,9 @@ async def _format(jars: Path, properties: Path, directory: Path) -> None:
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )
-    said, _ = await process.communicate()
+    output, _ = await process.communicate()
     if process.returncode != 0:
-        raise StartError(f"Apache Kafka could not format its storage: {tail(said)}")
+        raise StartError(f"Apache Kafka could not format its storage: {tail(output)}")
 
 
 async def _by_hand(directory: Path) -> None:
@@ -127,7 +126,9 @@ async def _by_hand(directory: Path) -> None:
 def main() -> None:
     """Run one node until Ctrl-C."""
     parser = argparse.ArgumentParser(prog="python -m interop.apache_kafka", description=main.__doc__)
-    parser.add_argument("--directory", type=Path, help="keep its files here instead of in a temporary one")
+    parser.add_argument(
+        "--directory", type=Path, help="keep the node's files here (default: a temporary directory)"
+    )
     directory = parser.parse_args().directory
     with contextlib.ExitStack() as stack, contextlib.suppress(KeyboardInterrupt):
         if directory is None:

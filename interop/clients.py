@@ -74,22 +74,22 @@ class Client:
 
 
 def load(folder: Path) -> Client:
-    """The client of a folder. Raises TypeError for a key that is not known, KeyError for a missing one."""
-    said = tomllib.loads((folder / "client.toml").read_text(encoding="utf-8"))
+    """Load the client of a folder. Raises TypeError for an unknown key, and KeyError for a missing key."""
+    keys = tomllib.loads((folder / "client.toml").read_text(encoding="utf-8"))
     client = Client(
         folder.name.replace("_", "-"),
         folder,
-        said.pop("title"),
-        said.pop("language"),
-        said.pop("needs", {}),
-        said.pop("shared", []),
-        said.pop("install", []),
-        said.pop("unfetched", []),
-        said.pop("run"),
-        said.pop("seconds", _DEFAULT_SECONDS),
+        keys.pop("title"),
+        keys.pop("language"),
+        keys.pop("needs", {}),
+        keys.pop("shared", []),
+        keys.pop("install", []),
+        keys.pop("unfetched", []),
+        keys.pop("run"),
+        keys.pop("seconds", _DEFAULT_SECONDS),
     )
-    if said:
-        raise TypeError(f"{folder.name}/client.toml: unknown {', '.join(said)}")
+    if keys:
+        raise TypeError(f"{folder.name}/client.toml: unknown {', '.join(keys)}")
     return client
 
 
@@ -100,7 +100,7 @@ def every_client() -> dict[str, Client]:
 
 
 def check_needs(client: Client) -> None:
-    """Raises Unavailable unless every program that the client needs is here, and new enough."""
+    """Raises Unavailable unless every program that the client needs is installed and new enough."""
     for program, least in client.needs.items():
         path = shutil.which(program)
         if path is None:
@@ -120,12 +120,12 @@ def prepare(client: Client) -> None:
     Raises Unavailable or InstallError; FetchError if a registry failed.
     """
     check_needs(client)
-    with _alone() if client.install else contextlib.nullcontext():
+    with _install_lock() if client.install else contextlib.nullcontext():
         _prepare(client)
 
 
 @contextlib.contextmanager
-def _alone() -> Iterator[None]:
+def _install_lock() -> Iterator[None]:
     """Allow one installation per user at a time.
 
     Processes share the homes, and all checkouts share the download caches. Maven 3 does not lock its cache.
@@ -146,9 +146,9 @@ def _prepare(client: Client) -> None:
         return
     home.mkdir(parents=True, exist_ok=True)
     (home / _STAMP).unlink(missing_ok=True)
-    for source, place in files:
-        (home / place).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(source, home / place)
+    for source, destination in files:
+        (home / destination).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, home / destination)
     for command in client.install:
         _install(client, _filled(command))
     (home / _STAMP).write_text(stamp)
@@ -159,14 +159,14 @@ def _install(client: Client, command: list[str]) -> None:
 
     Raises FetchError if the last output matches the client's `unfetched`, otherwise InstallError.
     """
-    said = ""
+    output = ""
     for _ in range(_INSTALL_ATTEMPTS):
-        status, said = _attempt(client, command)
+        status, output = _attempt(client, command)
         if status == 0:
             return
-        said = f"{said}\nstatus {status}"
-    kind = FetchError if any(mark in said for mark in client.unfetched) else InstallError
-    raise kind(_complaint(client, command, f"failed {_INSTALL_ATTEMPTS} times", said))
+        output = f"{output}\nstatus {status}"
+    kind = FetchError if any(mark in output for mark in client.unfetched) else InstallError
+    raise kind(_complaint(client, command, f"failed {_INSTALL_ATTEMPTS} times", output))
 
 
 def _attempt(client: Client, command: list[str]) -> tuple[int, str]:
@@ -183,13 +183,13 @@ def _attempt(client: Client, command: list[str]) -> tuple[int, str]:
             check=False,
         )
     except subprocess.TimeoutExpired as late:
-        said = _text(late.stdout or b"")
-        raise InstallError(_complaint(client, command, "took too long", said)) from late
+        output = _text(late.stdout or b"")
+        raise InstallError(_complaint(client, command, "took too long", output)) from late
     return done.returncode, _text(done.stdout)
 
 
-def _complaint(client: Client, command: list[str], what: str, said: str) -> str:
-    tail = "\n".join(said.splitlines()[-_TAIL:])
+def _complaint(client: Client, command: list[str], what: str, output: str) -> str:
+    tail = "\n".join(output.splitlines()[-_TAIL:])
     return f"{client.title}: {' '.join(command)} {what}\n{tail}"
 
 
@@ -198,7 +198,7 @@ def _text(output: bytes) -> str:
 
 
 def _files(client: Client) -> list[tuple[Path, Path]]:
-    """Each file and its place in the client's home."""
+    """Each file and its path in the client's home."""
     own = sorted(
         path for path in client.folder.rglob("*") if path.is_file() and "__pycache__" not in path.parts
     )
@@ -212,9 +212,9 @@ def _digest(client: Client, files: Sequence[tuple[Path, Path]]) -> str:
     digest = hashlib.sha256()
     for program in sorted(client.needs):
         digest.update(f"{shutil.which(program)}\n".encode())
-    for source, place in files:
+    for source, destination in files:
         content = source.read_bytes()
-        digest.update(f"{place} {len(content)}\n".encode() + content)
+        digest.update(f"{destination} {len(content)}\n".encode() + content)
     return digest.hexdigest()
 
 

@@ -40,14 +40,14 @@ class Report:
     version: str = ""
     outcomes: dict[str, Outcome] = field(default_factory=dict)
     trouble: str = ""
-    complaints: str = ""
+    stderr: str = ""
 
     def outcome(self, step: str) -> Outcome:
         """The outcome of any step in the table."""
         return self.outcomes.get(step, Outcome(MISSING, "the script did not report it"))
 
 
-class TellingError(Exception):
+class OutputFormatError(Exception):
     """A script's output does not follow the format in README.md."""
 
 
@@ -56,26 +56,26 @@ def read_line(report: Report, line: bytes) -> None:
     if not line.strip():
         return
     try:
-        said = json.loads(line)
+        content = json.loads(line)
     except ValueError as bad:
-        raise TellingError(f"not JSON: {line[:200]!r}") from bad
-    match said:
+        raise OutputFormatError(f"not JSON: {line[:200]!r}") from bad
+    match content:
         case {"library": str(library), "version": str(version)}:
             report.library, report.version = library, version
         case {"step": str(step), "outcome": str(outcome), **rest}:
             _check(report, step, outcome)
             report.outcomes[step] = Outcome(outcome, _one_line(rest.get("detail", "")))
         case _:
-            raise TellingError(f"neither a library nor a step: {line[:200]!r}")
+            raise OutputFormatError(f"neither a library nor a step: {line[:200]!r}")
 
 
 def _check(report: Report, step: str, outcome: str) -> None:
     if step not in EXPECTED:
-        raise TellingError(f"there is no step {step!r}")
+        raise OutputFormatError(f"there is no step {step!r}")
     if step in report.outcomes:
-        raise TellingError(f"{step} was reported twice")
+        raise OutputFormatError(f"{step} was reported twice")
     if outcome not in _WORDS and outcome not in ErrorCode.__members__:
-        raise TellingError(f"{step}: {outcome!r} is neither an outcome nor a Kafka error")
+        raise OutputFormatError(f"{step}: {outcome!r} is neither an outcome nor a Kafka error")
 
 
 def _one_line(detail: Any) -> str:
@@ -99,7 +99,7 @@ async def run(client: Client, target: Target) -> Report:
     )
     assert process.stdout is not None
     assert process.stderr is not None
-    complaints = asyncio.create_task(_tail(process.stderr))
+    stderr = asyncio.create_task(_tail(process.stderr))
     try:
         async with asyncio.timeout(client.seconds):
             await _listen(process.stdout, report)
@@ -113,7 +113,7 @@ async def run(client: Client, target: Target) -> Report:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
-        report.complaints = await complaints
+        report.stderr = await stderr
     return report
 
 
@@ -121,7 +121,7 @@ async def _listen(stream: asyncio.StreamReader, report: Report) -> None:
     async for line in stream:
         try:
             read_line(report, line)
-        except TellingError as bad:
+        except OutputFormatError as bad:
             report.trouble = str(bad)
 
 

@@ -44,8 +44,8 @@ class Difference:
 
 def known_differences(path: Path = KNOWN_FILE) -> list[Known]:
     """Load the known differences. Raises TypeError for an entry with wrong keys."""
-    said = tomllib.loads(path.read_text(encoding="utf-8"))
-    return [Known(**each) for each in said.get("difference", [])]
+    content = tomllib.loads(path.read_text(encoding="utf-8"))
+    return [Known(**each) for each in content.get("difference", [])]
 
 
 def expected(step: str, kafka: Outcomes | None) -> str:

@@ -129,6 +129,6 @@ def _tail_of(log: Path) -> str:
     return tail(log.read_bytes())
 
 
-def tail(said: bytes) -> str:
+def tail(output: bytes) -> str:
     """The end of a program's output, for an error message."""
-    return said[-_TAIL:].decode(errors="replace").strip() or "no output"
+    return output[-_TAIL:].decode(errors="replace").strip() or "no output"

@@ -22,7 +22,7 @@ _SIGNS = {OK: "✓", UNSUPPORTED: "-", FAILED: "✗", MISSING: "?"}
 
 
 def write_page(text: str, path: Path = PAGE) -> None:
-    """Put the text between the markers of the page. Raises ValueError if they are not there."""
+    """Put the text between the markers of the page. Raises ValueError if the markers are missing."""
     before, begin, rest = path.read_text(encoding="utf-8").partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:
@@ -81,9 +81,9 @@ def _notes(names: Sequence[str], ours: Recording) -> str:
         by_reason: dict[str, list[str]] = {}
         for step, reason in ours.clients[name].reasons.items():
             by_reason.setdefault(reason or "no such call", []).append(f"`{step}`")
-        said = [f"{', '.join(steps)} ({reason})" for reason, steps in by_reason.items()]
-        if said:
-            lines.append(f"- {name}: {'; '.join(said)}.")
+        notes = [f"{', '.join(steps)} ({reason})" for reason, steps in by_reason.items()]
+        if notes:
+            lines.append(f"- {name}: {'; '.join(notes)}.")
     return "\n".join(lines) + "\n"
 
 
@@ -118,7 +118,7 @@ def _markdown(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def run_table(title: str, reports: Sequence[Report], bad: set[tuple[str, str]]) -> Table:
-    """Clients by steps for the terminal; `bad` has the (client, step) that fail the run."""
+    """The terminal's table of clients and steps. `bad` holds the (client, step) pairs that fail the run."""
     table = Table(title=title)
     table.add_column("step", no_wrap=True)
     table.add_column("comes to", no_wrap=True)

@@ -23,7 +23,7 @@ KAFKA = _FOLDER / "apache-kafka.json"
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """One client's run: which library in which version, and outcome and detail of each step."""
+    """One client's run: the library, its version, and each step's outcome and detail."""
 
     library: str
     version: str
@@ -44,15 +44,15 @@ class Recording:
         """Load a recording; empty if the file does not exist."""
         if not path.exists():
             return cls()
-        said = json.loads(path.read_text(encoding="utf-8"))
-        return cls(said["title"], {name: Recorded(**each) for name, each in said["clients"].items()})
+        content = json.loads(path.read_text(encoding="utf-8"))
+        return cls(content["title"], {name: Recorded(**each) for name, each in content["clients"].items()})
 
     def write(self, path: Path) -> None:
         """Write the recording sorted, so that diffs show only changed outcomes."""
         path.parent.mkdir(exist_ok=True)
         clients = {name: asdict(self.clients[name]) for name in sorted(self.clients)}
-        said = {"title": self.title, "clients": clients}
-        path.write_text(json.dumps(said, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
+        content = {"title": self.title, "clients": clients}
+        path.write_text(json.dumps(content, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
 
     def renew(self, title: str, reports: Iterable[Report]) -> None:
         """Update the recording with these runs."""

@@ -12,7 +12,7 @@ from kraft.local_cluster import LocalCluster, plan_cluster
 
 
 class Unavailable(Exception):  # noqa: N818 - a fact about this machine, not an error
-    """Something can not be run on this machine; the text says why, in one line."""
+    """A client or broker cannot run on this machine. The message says why, in one line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Target:
 
 
 SETTINGS: Mapping[str, str] = {"group.initial.rebalance.delay.ms": "0"}
-"""Broker settings that ours and Apache Kafka are both started with, so that they can be compared."""
+"""Settings for both our brokers and Apache Kafka, so that the outcomes are comparable."""
 
 
 @contextlib.asynccontextmanager

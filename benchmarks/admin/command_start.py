@@ -38,7 +38,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 def _timed(name: str, arguments: str, bound: float | None, rounds: int, cache: Path) -> Figure:
-    """The first run compiles the modules into `cache`, as an installation does, and is discarded."""
+    """Time a command. A first, discarded run compiles the modules into `cache`, like an installation."""
     environment = os.environ | {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(cache)}
     elapsed, used = [], []
     for _ in range(rounds + 1):

@@ -18,7 +18,7 @@ from kraft.local_cluster import HOST, LocalCluster
 
 CHROMIUM = shutil.which("chromium")
 FLAGS = ("--disable-gpu", f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {HOST}")
-PATIENCE = 120
+TIMEOUT = 120
 SETTLING_SECONDS = 10
 IDLE_PER_CENT = 5
 _UNTIL_SHOWN = """async text => {
@@ -43,7 +43,7 @@ class ConsoleBrowser:
         await self._page.goto("about:blank")
         began = time.perf_counter()
         await self._page.goto(f"http://{HOST}:{self._node.node_port}/#/{view}", wait_until="commit")
-        await asyncio.wait_for(self._page.evaluate(_UNTIL_SHOWN, text), PATIENCE)
+        await asyncio.wait_for(self._page.evaluate(_UNTIL_SHOWN, text), TIMEOUT)
         return time.perf_counter() - began
 
     def console_pid(self) -> int:
@@ -63,7 +63,7 @@ class ConsoleBrowser:
         return Figure(name, console + added + browser, "% of a core", 2, note)
 
     async def wait_until_started(self) -> None:
-        """Wait for the end of Chromium's own start, which goes on for a CPU-second after the first tab."""
+        """Wait until Chromium has started, which takes another CPU-second after the first tab opens."""
         for _ in range(SETTLING_SECONDS):
             before = await self._browser_cpu()
             await asyncio.sleep(1)

@@ -23,7 +23,7 @@ PARTITIONS = 10
 RECORDS = 200
 """Records in every twentieth topic."""
 TOPICS_AT_ONCE = 200
-PATIENCE = 120.0
+TIMEOUT = 120.0
 LAST_VERSION_WITH_NAMES = 9
 
 
@@ -52,8 +52,8 @@ async def fill(bench: Bench, cluster: LocalCluster) -> None:
 async def _create(connections: ClusterClient, names: list[str]) -> None:
     topic = CreateTopicsRequest.CreatableTopic
     topics = [topic(name=name, num_partitions=PARTITIONS, replication_factor=1) for name in names]
-    request = CreateTopicsRequest(topics=topics, timeout_ms=int(PATIENCE * 1000))
-    for result in (await connections.call_any(ApiKey.CREATE_TOPICS, request, PATIENCE)).topics:
+    request = CreateTopicsRequest(topics=topics, timeout_ms=int(TIMEOUT * 1000))
+    for result in (await connections.call_any(ApiKey.CREATE_TOPICS, request, TIMEOUT)).topics:
         if result.error_code:
             raise KafkaError(ErrorCode(result.error_code), result.name)
 
@@ -65,7 +65,7 @@ async def _commit_zero(connections: ClusterClient, group: str, topics: list[str]
     )
     with contextlib.closing(Coordinator(connections, CoordinatorType.GROUP, group)) as coordinator:
         await coordinator.ask(
-            ApiKey.OFFSET_COMMIT, request, _any_error, PATIENCE, newest=LAST_VERSION_WITH_NAMES
+            ApiKey.OFFSET_COMMIT, request, _any_error, TIMEOUT, newest=LAST_VERSION_WITH_NAMES
         )
 
 

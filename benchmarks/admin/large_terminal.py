@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from benchmarks.admin.large_scene import GROUPS, PATIENCE, TOPICS
+from benchmarks.admin.large_scene import GROUPS, TIMEOUT, TOPICS
 from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure
@@ -53,7 +53,7 @@ VIEWS = (
     ("elections", "5", "No election"),
     ("doctor", "6", "SEVERITY"),
 )
-"""Each view with the keys that open it after the previous view, and a text that only its data bring."""
+"""Each view, the keys that open it from the previous view, and a text that appears with its data."""
 
 
 async def command_tables(bench: Bench, cluster: LocalCluster) -> Sequence[Figure]:
@@ -89,7 +89,7 @@ def _time_command(bench: Bench, command: str, bootstrap: str) -> Figure:
     before = os.times()
     for _ in range(bench.rounds(3, 1)):
         began = time.perf_counter()
-        result = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE, check=False)
+        result = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT, check=False)
         seconds.append(time.perf_counter() - began)
         if result.returncode not in (0, DEGRADED):
             raise ClientFailedError(f"kraft {command}: {result.stderr}")
@@ -104,7 +104,7 @@ def _walk(bench: Bench, screen: int, pid: int) -> list[Figure]:
     for name, keys, text in VIEWS:
         with bench.metered(f"top {name}", {"top": pid}) as opening:
             os.write(screen, keys.encode())
-            if not _read_screen(screen, PATIENCE, text):
+            if not _read_screen(screen, TIMEOUT, text):
                 raise ClientFailedError(f"kraft top did not show {name}")
         note = f"own CPU {opening.cpu['top'].total:.2f} s"
         figures.append(Figure(f"kraft top: {name}", opening.seconds, "s", BOUND, note))

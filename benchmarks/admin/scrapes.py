@@ -13,7 +13,7 @@ import kraft
 from benchmarks.admin.large_scene import TOPICS, fill
 from benchmarks.bench import Bench
 from benchmarks.figures import Figure
-from benchmarks.holds.metered_node import REPORTED_FROM, TurnReports
+from benchmarks.holds.metered_node import REPORTED_FROM, PassReports
 from benchmarks.measured.loop_holds import PROGRAM
 from kraft.local_cluster import HOST, LocalCluster, plan_cluster
 from kraft.metrics.scopes import LONGEST_CACHE
@@ -22,7 +22,7 @@ ROUNDS = 5
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Time the scrapes, and find the longest turn of the event loop during the scrapes."""
+    """Time the scrapes, and find the longest pass of the event loop during the scrapes."""
     with bench.directory() as directory:
         plan = plan_cluster(1, 1, directory)
         async with LocalCluster(plan, {}, lambda _: PROGRAM) as cluster:
@@ -31,19 +31,19 @@ async def measure(bench: Bench) -> Sequence[Figure]:
             async with kraft.connect(plan.bootstrap) as client:  # only topics with traffic have counters
                 await asyncio.gather(*(client.topic(name).send(b"record") for name in TOPICS))
             url = f"http://{HOST}:{plan.nodes[0].node_port}/metrics"
-            return await _figures(url, TurnReports(cluster.processes[1].log_path))
+            return await _figures(url, PassReports(cluster.processes[1].log_path))
 
 
-async def _figures(url: str, turns: TurnReports) -> list[Figure]:
+async def _figures(url: str, passes: PassReports) -> list[Figure]:
     first, _ = await _scrape(url)
     own, fresh, cached, holds = [], [], [], []
     for _ in range(ROUNDS):
         await asyncio.sleep(LONGEST_CACHE + 0.3)
-        turns.longest()
+        passes.longest()
         own.append(await _scrape(f"{url}?scope=node"))
         fresh.append(await _scrape(url))
         cached.append(await _scrape(url))
-        holds.append(turns.longest())
+        holds.append(passes.longest())
     figures = [Figure("first scrape, with the imports", first, "ms")]
     for name, scrapes, bound in (
         ("the node's own metrics", own, 50),

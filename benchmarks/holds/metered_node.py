@@ -1,7 +1,7 @@
-"""Runs a node that reports the long turns of its event loop: `python -m benchmarks.holds.metered_node run …`.
+"""Runs a node that reports long passes of its event loop: `python -m benchmarks.holds.metered_node run …`.
 
-Turns are measured in CPU time of the loop's thread, so other processes do not count, and garbage collection
-does. Each long turn is a line in the node's output.
+Passes are measured in CPU time of the loop's thread, so other processes do not count, and garbage collection
+does. Each long pass is a line in the node's output.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from unittest.mock import patch
 from kraft.node import run_node
 
 TICK = 0.001
-"""Seconds between readings. A turn is overestimated by up to this much."""
+"""Seconds between readings. A pass is overestimated by up to this much."""
 REPORTED_FROM = 0.002
-_STARTED = "loop turns are metered"
+_STARTED = "loop passes are metered"
 
 
 async def _run_metered(*arguments: Any, **keywords: Any) -> None:
@@ -31,11 +31,11 @@ async def _run_metered(*arguments: Any, **keywords: Any) -> None:
 def _tick(before: float) -> None:
     now = time.thread_time()
     if now - before >= REPORTED_FROM:
-        print(f"loop turn of {(now - before) * 1000:.1f} ms", flush=True)
+        print(f"loop pass of {(now - before) * 1000:.1f} ms", flush=True)
     asyncio.get_running_loop().call_later(TICK, _tick, now)
 
 
-class TurnReports:
+class PassReports:
     """Follows the output of a metered node."""
 
     def __init__(self, path: Path) -> None:
@@ -44,10 +44,10 @@ class TurnReports:
         self._read = 0
 
     def longest(self) -> float:
-        """The longest turn since the last call, in CPU milliseconds."""
+        """The longest pass since the last call, in CPU milliseconds."""
         output = self._path.read_bytes()[self._read :]
         self._read += len(output)
-        return max(map(float, re.findall(rb"loop turn of ([\d.]+) ms", output)), default=0.0)
+        return max(map(float, re.findall(rb"loop pass of ([\d.]+) ms", output)), default=0.0)
 
 
 if __name__ == "__main__":

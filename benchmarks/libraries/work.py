@@ -15,7 +15,7 @@ class Cost(NamedTuple):
 
 
 class Stopwatch:
-    """Runs from its creation."""
+    """Measures wall and CPU time since its creation."""
 
     def __init__(self) -> None:
         self._wall, self._cpu = time.perf_counter(), time.process_time()

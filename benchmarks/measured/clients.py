@@ -1,8 +1,8 @@
 """The SDK beside aiokafka, kafka-python and confluent-kafka: records per second, latency and import time.
 
 Each library runs with its default settings in a fresh process, against one broker and one partition. The
-libraries take turns, and each library's best round counts. All consumers read the same records, which
-confluent-kafka wrote, and look at each value. Latency is the median time until a lone record is acknowledged
+libraries alternate, and each library's best round counts. All consumers read the same records, which
+confluent-kafka wrote, and access each value. Latency is the median time until a lone record is acknowledged
 and read. The notes give the client's CPU time too, which depends less on the machine's load.
 
 Three comparisons have no bound, and show the SDK's weaker sides: reading one by one, values of varying size,
@@ -24,7 +24,7 @@ from benchmarks.libraries.work import Cost
 
 RATE_BOUNDS = {"aiokafka": 3.0, "kafka-python": 5.0, "confluent-kafka": 0.5}
 IMPORT_BOUND = 0.05
-PATIENCE = 120.0
+TIMEOUT = 120.0
 
 DIVISORS = {"kraft": 1, "aiokafka": 3, "kafka-python": 10, "confluent-kafka": 1}
 """Slower libraries get a fraction of the records, so that all runs take a similar time."""
@@ -84,7 +84,7 @@ async def _best(
 async def _python(*arguments: str) -> bytes:
     process = await asyncio.create_subprocess_exec(sys.executable, *arguments, stdout=asyncio.subprocess.PIPE)
     try:
-        output, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
+        output, _ = await asyncio.wait_for(process.communicate(), TIMEOUT)
     finally:
         if process.returncode is None:
             process.kill()

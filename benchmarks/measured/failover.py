@@ -18,15 +18,15 @@ from benchmarks.scene import Scene, figures, scene, trials
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Leaders, then controllers."""
+    """Kill leaders, then active controllers."""
     count = bench.rounds(30, 6)
     creations: list[float] = []
-    async with scene(bench, {}) as hurt:
-        killed = await trials("kill a leader", count, lambda: _kill_leader(hurt), bench)
+    async with scene(bench, {}) as setup:
+        killed = await trials("kill a leader", count, lambda: _kill_leader(setup), bench)
         unseated = await trials(
-            "kill the active controller", count, lambda: _kill_controller(hurt, creations), bench
+            "kill the active controller", count, lambda: _kill_controller(setup, creations), bench
         )
-    note = f"{hurt.traffic.acknowledged:,} records acknowledged, none refused"
+    note = f"{setup.traffic.acknowledged:,} records acknowledged, none refused"
     return [
         *figures("producer waits, leader killed", killed, (0.5, 1.0), note),
         *figures("creating a topic waits, active controller killed", creations, (1.5, 1.5)),
@@ -34,22 +34,22 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     ]
 
 
-async def _kill_leader(hurt: Scene) -> float:
-    leader = await hurt.leader()
-    wait = await hurt.wait_after(lambda: leader.send_signal(signal.SIGKILL))
+async def _kill_leader(setup: Scene) -> float:
+    leader = await setup.leader()
+    wait = await setup.wait_after(lambda: leader.send_signal(signal.SIGKILL))
     await leader.wait()
     await leader.start()
     return wait
 
 
-async def _kill_controller(hurt: Scene, creations: list[float]) -> float:
-    controller = await hurt.active_controller()
-    await hurt.traffic.flows(time.perf_counter())
+async def _kill_controller(setup: Scene, creations: list[float]) -> float:
+    controller = await setup.active_controller()
+    await setup.traffic.flows(time.perf_counter())
     struck = time.perf_counter()
     controller.send_signal(signal.SIGKILL)
-    creations.append(await hurt.create_topic(f"created-{len(creations)}") - struck)
-    await hurt.traffic.flows(time.perf_counter())
-    wait = hurt.traffic.longest_silence(struck)
+    creations.append(await setup.create_topic(f"created-{len(creations)}") - struck)
+    await setup.traffic.flows(time.perf_counter())
+    wait = setup.traffic.longest_gap(struck)
     await controller.wait()
     await controller.start()
     return wait

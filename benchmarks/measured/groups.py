@@ -40,16 +40,16 @@ TOPIC = "grouped"
 PARTITIONS = 4
 NO_DELAY = {"group.initial.rebalance.delay.ms": "0"}
 CONNECTIONS = 8
-UNDER_WAY = 20
+IN_FLIGHT = 20
 GROUPS = 1000
-BEAT_EVERY = 3.0
+HEARTBEAT_INTERVAL = 3.0
 WARM_UP = 3
 """Unmeasured heartbeats per member, so that the broker classifies the connections as quiet."""
-PATIENCE = 30.0
+TIMEOUT = 30.0
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Commits, idle groups, members."""
+    """Measure commits, idle groups and members."""
     return [*await _commits(bench), *await _idle(bench), *await _members(bench)]
 
 
@@ -73,36 +73,36 @@ def _commit() -> bytes:
 
 
 async def _commits(bench: Bench) -> list[Figure]:
-    each = bench.rounds(12_500, 2_500) // UNDER_WAY * UNDER_WAY
+    each = bench.rounds(12_500, 2_500) // IN_FLIGHT * IN_FLIGHT
     count = each * CONNECTIONS
     bench.say(f"{count:,} commits, three replicas")
     async with bench.cluster(1, 3) as cluster:
         bootstrap = cluster.plan.bootstrap
         await asyncio.to_thread(clients.create_topic, bootstrap, TOPIC)
         host, port, node_id = await asyncio.to_thread(_coordinator, bootstrap)
-        links = [await asyncio.open_connection(host, port) for _ in range(CONNECTIONS)]
-        burst = _commit() * UNDER_WAY
-        size = await _answer_size(*links[0])
-        await asyncio.gather(*(_bursts(link, burst, size, UNDER_WAY) for link in links))
+        connections = [await asyncio.open_connection(host, port) for _ in range(CONNECTIONS)]
+        burst = _commit() * IN_FLIGHT
+        size = await _response_size(*connections[0])
+        await asyncio.gather(*(_bursts(link, burst, size, IN_FLIGHT) for link in connections))
         with bench.metered("commits", node_pids(cluster)) as measured:
-            await asyncio.gather(*(_bursts(link, burst, size, each) for link in links))
-        for _, writer in links:
+            await asyncio.gather(*(_bursts(link, burst, size, each) for link in connections))
+        for _, writer in connections:
             writer.close()
     cpu = measured.cpu[cluster.processes[node_id].name]
-    name = f"offset commits, {CONNECTIONS * UNDER_WAY} under way, three replicas"
+    name = f"offset commits, {CONNECTIONS * IN_FLIGHT} under way, three replicas"
     note = f"{cpu.total / count * 1e6:.0f} CPU-µs each at the coordinator; the client shares the cores"
     return [Figure(name, count / measured.seconds, "1/s", 10_000, note, at_least=True)]
 
 
 def _coordinator(bootstrap: str) -> tuple[str, int, int]:
     request = FindCoordinatorRequest
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         with _wire(bootstrap) as wire:
-            answer = wire.call(
+            response = wire.call(
                 ApiKey.FIND_COORDINATOR, 4, request(key_type=0, coordinator_keys=["committing"])
             )
-        (found,) = answer.coordinators
+        (found,) = response.coordinators
         if not found.error_code:
             return found.host, found.port, found.node_id
         time.sleep(0.05)
@@ -114,12 +114,12 @@ def _wire(bootstrap: str) -> Wire:
     return Wire(host, int(port))
 
 
-async def _answer_size(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
+async def _response_size(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
     writer.write(_commit())
     size = int.from_bytes(await reader.readexactly(4))
-    answer = decode_response(ApiKey.OFFSET_COMMIT, 8, await reader.readexactly(size))
-    if code := answer.topics[0].partitions[0].error_code:
-        raise ClientFailedError(f"a commit is answered with error {code}")
+    response = decode_response(ApiKey.OFFSET_COMMIT, 8, await reader.readexactly(size))
+    if code := response.topics[0].partitions[0].error_code:
+        raise ClientFailedError(f"a commit failed with error {code}")
     return size + 4
 
 
@@ -127,9 +127,9 @@ async def _bursts(
     link: tuple[asyncio.StreamReader, asyncio.StreamWriter], burst: bytes, size: int, count: int
 ) -> None:
     reader, writer = link
-    for _ in range(count // UNDER_WAY):
+    for _ in range(count // IN_FLIGHT):
         writer.write(burst)
-        await reader.readexactly(size * UNDER_WAY)
+        await reader.readexactly(size * IN_FLIGHT)
 
 
 # -- idle groups ----------------------------------------------------------------------------------
@@ -144,14 +144,14 @@ async def _idle(bench: Bench) -> list[Figure]:
             with bench.metered("idle groups", node_pids(cluster)) as silent:
                 await asyncio.sleep(seconds)
             for _ in range(WARM_UP):
-                await asyncio.to_thread(_beat, members, 1, GROUPS)
+                await asyncio.to_thread(_send_heartbeats, members, 1, GROUPS)
             with bench.metered("heartbeats", node_pids(cluster)) as beating:
-                await asyncio.to_thread(_beat, members, seconds, GROUPS / BEAT_EVERY)
+                await asyncio.to_thread(_send_heartbeats, members, seconds, GROUPS / HEARTBEAT_INTERVAL)
     return [
         Figure(f"{GROUPS} groups, {name}", 100 * cpu.total / measured.seconds, "% of a core", bound, note)
         for name, measured, bound, note in (
             ("idle", silent, 5, ""),
-            ("a heartbeat each every 3 s", beating, 5, f"{GROUPS / BEAT_EVERY:.0f}/s, each alone"),
+            ("a heartbeat each every 3 s", beating, 5, f"{GROUPS / HEARTBEAT_INTERVAL:.0f}/s, each alone"),
         )
         for cpu in measured.cpu.values()
     ]
@@ -186,7 +186,7 @@ def _join(wire: Wire, group_id: str) -> tuple[Wire, bytes]:
     return wire, encode_request(ApiKey.HEARTBEAT, 3, 1, beat(**who, group_instance_id=None), "benchmark")
 
 
-def _beat(members: list[tuple[Wire, bytes]], seconds: float, rate: float) -> None:
+def _send_heartbeats(members: list[tuple[Wire, bytes]], seconds: float, rate: float) -> None:
     """Send heartbeats round-robin at the given rate. Each member waits only for its own previous response."""
     started = time.monotonic()
     beats = round(seconds * rate)
@@ -194,16 +194,16 @@ def _beat(members: list[tuple[Wire, bytes]], seconds: float, rate: float) -> Non
         wire, beat = members[number % GROUPS]
         time.sleep(max(0.0, started + number / rate - time.monotonic()))
         if number >= GROUPS:
-            _expect_answer(wire)
+            _expect_response(wire)
         wire.socket.sendall(beat)
     for number in range(max(0, beats - GROUPS), beats):
-        _expect_answer(members[number % GROUPS][0])
+        _expect_response(members[number % GROUPS][0])
 
 
-def _expect_answer(wire: Wire) -> None:
-    answer = decode_response(ApiKey.HEARTBEAT, 3, wire.receive())
-    if answer.error_code:
-        raise ClientFailedError(f"a heartbeat is answered with error {answer.error_code}")
+def _expect_response(wire: Wire) -> None:
+    response = decode_response(ApiKey.HEARTBEAT, 3, wire.receive())
+    if response.error_code:
+        raise ClientFailedError(f"a heartbeat failed with error {response.error_code}")
 
 
 # -- members --------------------------------------------------------------------------------------
@@ -236,10 +236,10 @@ def _first_record(bootstrap: str, number: int) -> float:
     consumer = Consumer(settings)
     try:
         # Connect beforehand, like an application that is already running.
-        consumer.list_topics(TOPIC, timeout=PATIENCE)
+        consumer.list_topics(TOPIC, timeout=TIMEOUT)
         started = time.perf_counter()
         consumer.subscribe([TOPIC])
-        message = consumer.poll(PATIENCE)
+        message = consumer.poll(TIMEOUT)
         taken = time.perf_counter() - started
         if message is None or message.error() is not None:
             raise ClientFailedError("no record arrived")
@@ -285,7 +285,7 @@ def _rebalanced(bootstrap: str, kill: bool) -> float:
 
 
 def _until_assigned(consumer: Consumer, count: int) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while len(consumer.assignment()) != count:
         consumer.poll(0.01)
         if time.monotonic() > deadline:

@@ -1,7 +1,7 @@
-"""The longest turn of a node's event loop under odd loads, and under requests at their limits.
+"""The longest pass of a node's event loop under unusual loads, and under requests at their limits.
 
 Broker 1 gets all requests. Broker 2 is killed but stays unfenced, so its partitions need no files.
-Each figure is the longest turn of broker 1 or of the controller, in CPU time.
+Each figure is the longest pass of broker 1 or of the controller, in CPU time.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure
 from benchmarks.holds.long_requests import long_request
-from benchmarks.holds.metered_node import TurnReports
+from benchmarks.holds.metered_node import PassReports
 from kafkawire import fetch, produce
 from kafkawire.apis import APIS, ApiKey
 from kafkawire.messages import MAX_REQUEST_ITEMS, decode_response, encode_request, request_class
@@ -32,7 +32,7 @@ BOUND_MS = 20
 TOPICS = 3000
 MEMBERS = 1000
 CLIENTS = 20
-PATIENCE = 120
+TIMEOUT = 120
 AFTERMATH = 0.1
 """Seconds after a response in which a node's work still counts for the request."""
 PROGRAM = (sys.executable, "-m", "benchmarks.holds.metered_node")
@@ -53,15 +53,15 @@ class MeteredBroker:
         self, cluster: LocalCluster, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         self._reader, self._writer = reader, writer
-        self._reports = [TurnReports(cluster.processes[each].log_path) for each in (1, FIRST_CONTROLLER_ID)]
+        self._reports = [PassReports(cluster.processes[each].log_path) for each in (1, FIRST_CONTROLLER_ID)]
         self.figures: list[Figure] = []
 
     @contextlib.asynccontextmanager
     async def load(self, name: str) -> AsyncIterator[None]:
-        """Add a figure for the longest turn during the block."""
+        """Add a figure for the longest pass during the block."""
         for each in self._reports:
             each.longest()
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             yield
         await asyncio.sleep(AFTERMATH)
         broker, controller = (each.longest() for each in self._reports)
@@ -81,9 +81,9 @@ class MeteredBroker:
 
     async def create(self, names: list[str], partitions: int, broker_id: int) -> None:
         """Create topics whose partitions all lie on one broker."""
-        places = [_Topic.CreatableReplicaAssignment(index, [broker_id]) for index in range(partitions)]
-        topics = [_Topic(name, -1, -1, places) for name in names]
-        response = await self.ask(ApiKey.CREATE_TOPICS, topics=topics, timeout_ms=PATIENCE * 1000)
+        assignments = [_Topic.CreatableReplicaAssignment(index, [broker_id]) for index in range(partitions)]
+        topics = [_Topic(name, -1, -1, assignments) for name in names]
+        response = await self.ask(ApiKey.CREATE_TOPICS, topics=topics, timeout_ms=TIMEOUT * 1000)
         for topic in response.topics:
             if topic.error_code:
                 raise ClientFailedError(f"{topic.name} was not created: {topic.error_message}")
@@ -158,7 +158,7 @@ def _requests_at_limits() -> Iterator[tuple[str, bytes]]:
 
 async def _send_loads(broker: MeteredBroker, cluster: LocalCluster) -> None:
     other = cluster.processes[2]
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         await other.terminate()  # so that broker 1 becomes the coordinator
         await broker.join("first")
         await other.start()
@@ -206,7 +206,7 @@ async def _fetch_after_restart(cluster: LocalCluster) -> list[Figure]:
     partitions = 10
     batch = build_batch([(int(time.time() * 1000), None, bytes(1000))])
     append = long_request(ApiKey.PRODUCE, "topic_data.partition_data", partitions, 12, acks=1, records=batch)
-    async with _connected(cluster) as broker, asyncio.timeout(PATIENCE):
+    async with _connected(cluster) as broker, asyncio.timeout(TIMEOUT):
         await broker.create(["t0"], partitions, 1)
         for _ in range(1000):
             await broker.exchange(append)
@@ -214,7 +214,7 @@ async def _fetch_after_restart(cluster: LocalCluster) -> list[Figure]:
     await cluster.processes[1].start()
     limits = {"min_bytes": 1, "max_bytes": 50 << 20, "partition_max_bytes": 1 << 20}
     read = long_request(ApiKey.FETCH, "topics.partitions", partitions, 12, fetch_offset=0, **limits)
-    async with _connected(cluster) as broker, asyncio.timeout(PATIENCE):
+    async with _connected(cluster) as broker, asyncio.timeout(TIMEOUT):
         while len(await broker.exchange(read)) < partitions * len(batch):  # noqa: ASYNC110 - polls a process
             await asyncio.sleep(0.05)
     return await _send_together(cluster, "fetches of unverified logs", read)

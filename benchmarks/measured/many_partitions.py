@@ -27,7 +27,7 @@ REPLICAS = 3
 CREATE_BOUND = 5.0
 IDLE_BOUND = 10.0
 SETTLE = 10.0
-PATIENCE = 120.0
+TIMEOUT = 120.0
 CREATE_VERSION = 5
 METADATA_VERSION = 9
 
@@ -90,7 +90,7 @@ def create(cluster: LocalCluster) -> tuple[float, float]:
     for port in ports:
         with Wire(HOST, port) as wire:
             while not shown_complete(wire):
-                if time.perf_counter() - started > PATIENCE:
+                if time.perf_counter() - started > TIMEOUT:
                     raise ClientFailedError(f"the broker at port {port} does not show all partitions in sync")
                 time.sleep(0.1)
     return acknowledged, time.perf_counter() - started

@@ -1,7 +1,7 @@
 """Commit latency of one metadata record with three controllers.
 
 A peer calls the active controller directly and changes a topic config (one ConfigRecord), one change at a
-time. The response comes once a majority has the record on disk. The latency includes the round trip and two
+time. The reply comes once a majority has the record on disk. The latency includes the round trip and two
 overlapping syncs. A call that commits nothing measures the round trip; a bare write with fdatasync measures
 one sync. Creating a single-partition topic (two records, more controller work) is shown for information.
 """
@@ -37,7 +37,7 @@ from metadata.serde import to_wire
 SECRET = "0123456789abcdef0123456789abcdef"
 BOUND = 3.0
 SELF_ID = 9000
-PATIENCE = 20.0
+TIMEOUT = 20.0
 
 Call = tuple[str, Any]
 """Method and argument."""
@@ -47,7 +47,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     """Measure sequential commits, calls without a commit, and bare syncs."""
     with bench.directory() as directory:
         sync = floor.synced_write(directory)
-    # A broker has to be there to take the partitions.
+    # The partitions need a broker.
     async with bench.cluster(3, 1, {"cluster.secret": SECRET}) as cluster:
         peer = await _active(cluster)
         try:
@@ -107,7 +107,7 @@ async def _times(peer: Peer, count: int, call: Callable[[int], Call]) -> list[fl
 
 async def _active(cluster: LocalCluster) -> Peer:
     """A peer with a link to the active controller."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     async with aiohttp.ClientSession() as http:
         while time.monotonic() < deadline:
             for node in (node for node in cluster.plan.nodes if node.votes):
@@ -123,6 +123,6 @@ async def _linked(cluster_id: str, node_id: int, address: tuple[str, int]) -> Pe
     up = asyncio.Event()
     peer = Peer(SELF_ID, cluster_id, SECRET.encode(), node_id, address, on_up=up.set)
     peer.start()
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         await up.wait()
     return peer

@@ -16,7 +16,7 @@ from benchmarks.bench import Bench
 from benchmarks.clients import ClientFailedError
 from benchmarks.figures import Figure
 from benchmarks.parts.wire import Wire
-from benchmarks.scene import PATIENCE, TOPIC, Scene, figures, scene, trials
+from benchmarks.scene import TIMEOUT, TOPIC, Scene, figures, scene, trials
 from kafkawire.apis import ApiKey
 from kafkawire.frequent.produce_client import decode_produce_response, encode_produce_request
 from kafkawire.produce import ProducePartition, ProduceRequest
@@ -31,10 +31,10 @@ PRODUCE_VERSION = 9
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Both waits, in the same trials."""
+    """Measure the cluster's outage and the producer's wait in the same trials."""
     accepted: list[float] = []
-    async with scene(bench, {"socket.timeout.ms": SOCKET_TIMEOUT_MS}) as hurt:
-        waits = await trials("pause a leader", bench.rounds(5, 2), lambda: _pause(hurt, accepted), bench)
+    async with scene(bench, {"socket.timeout.ms": SOCKET_TIMEOUT_MS}) as setup:
+        waits = await trials("pause a leader", bench.rounds(5, 2), lambda: _pause(setup, accepted), bench)
     client = f"socket.timeout.ms={SOCKET_TIMEOUT_MS}"
     return [
         *figures("leader paused, writes accepted again", accepted, (BOUND, BOUND)),
@@ -42,24 +42,26 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     ]
 
 
-async def _pause(hurt: Scene, accepted: list[float]) -> float:
-    leader = await hurt.leader()
-    ports = {node.node_id: node.kafka_port for node in hurt.cluster.plan.nodes if node.kafka_port is not None}
-    paused = next(node_id for node_id in ports if hurt.cluster.processes[node_id] is leader)
-    await hurt.traffic.flows(time.perf_counter())
+async def _pause(setup: Scene, accepted: list[float]) -> float:
+    leader = await setup.leader()
+    ports = {
+        node.node_id: node.kafka_port for node in setup.cluster.plan.nodes if node.kafka_port is not None
+    }
+    paused = next(node_id for node_id in ports if setup.cluster.processes[node_id] is leader)
+    await setup.traffic.flows(time.perf_counter())
     struck = time.perf_counter()
     leader.send_signal(signal.SIGSTOP)
     try:
         accepted.append(await asyncio.to_thread(accepted_again, ports, paused) - struck)
-        await hurt.traffic.flows(time.perf_counter())
-        return hurt.traffic.longest_silence(struck)
+        await setup.traffic.flows(time.perf_counter())
+        return setup.traffic.longest_gap(struck)
     finally:
         leader.send_signal(signal.SIGCONT)
 
 
 def accepted_again(ports: dict[int, int], paused: int) -> float:
     """The time at which a leader other than `paused` accepts a record with acks=all."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     witness = next(port for node_id, port in ports.items() if node_id != paused)
     with Wire(HOST, witness) as wire:
         while (leader := _leader(wire)) in (paused, -1):
@@ -75,7 +77,7 @@ def accepted_again(ports: dict[int, int], paused: int) -> float:
             if not result.error_code:
                 return time.perf_counter()
             time.sleep(0.02)
-    raise ClientFailedError(f"the new leader answers {result.error_code}")
+    raise ClientFailedError(f"the new leader returned error {result.error_code}")
 
 
 def _leader(wire: Wire) -> int:

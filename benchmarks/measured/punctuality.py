@@ -30,12 +30,12 @@ WAIT_BOUND = 1.0
 HOLD_BOUND = 0.1
 REPLICAS = 3
 SETTLE = 2.0
-PATIENCE = 240.0
+TIMEOUT = 240.0
 CREATE_VERSION = 5
 METADATA_VERSION = 9
 
 
-class Crowd(NamedTuple):
+class TopicLoad(NamedTuple):
     """The number of topics to create, and of partitions per topic."""
 
     topics: int
@@ -47,56 +47,56 @@ class Crowd(NamedTuple):
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """One large topic, then many small ones."""
+    """Measure one large topic, then many small topics."""
     tenth = bench.rounds(1, 10)
     found: list[Figure] = []
-    for crowd in (Crowd(1, 10_000 // tenth), Crowd(1_000 // tenth, 10)):
-        async with scene(bench, {}) as hurt:
-            found += await _measure(bench, hurt, crowd)
+    for load in (TopicLoad(1, 10_000 // tenth), TopicLoad(1_000 // tenth, 10)):
+        async with scene(bench, {}) as setup:
+            found += await _measure(bench, setup, load)
     return found
 
 
-async def _measure(bench: Bench, hurt: Scene, crowd: Crowd) -> list[Figure]:
-    leader = await hurt.leader()
-    await hurt.traffic.flows(time.perf_counter())
-    term, _ = await _controllers(hurt.cluster)
+async def _measure(bench: Bench, setup: Scene, load: TopicLoad) -> list[Figure]:
+    leader = await setup.leader()
+    await setup.traffic.flows(time.perf_counter())
+    term, _ = await _controllers(setup.cluster)
     started = time.perf_counter()
-    acknowledged = await asyncio.to_thread(create, hurt.cluster, crowd)
-    await _until(lambda: shown(hurt.cluster, crowd, REPLICAS))
+    acknowledged = await asyncio.to_thread(create, setup.cluster, load)
+    await _until(lambda: shown(setup.cluster, load, REPLICAS))
     complete = time.perf_counter() - started
-    await hurt.traffic.flows(time.perf_counter())
-    creation = hurt.traffic.longest_silence(started)
-    bench.say(f"{crowd} created in {complete:.1f} s; the producer waited {creation:.2f} s")
+    await setup.traffic.flows(time.perf_counter())
+    creation = setup.traffic.longest_gap(started)
+    bench.say(f"{load} created in {complete:.1f} s; the producer waited {creation:.2f} s")
     await asyncio.sleep(SETTLE)
     struck = time.perf_counter()
     leader.send_signal(signal.SIGKILL)
     await leader.wait()
-    await _until(lambda: shown(hurt.cluster, crowd, REPLICAS - 1))
+    await _until(lambda: shown(setup.cluster, load, REPLICAS - 1))
     elected = time.perf_counter() - struck
-    await hurt.traffic.flows(time.perf_counter())
-    death = hurt.traffic.longest_silence(struck)
-    latest, held = await _controllers(hurt.cluster)
+    await setup.traffic.flows(time.perf_counter())
+    death = setup.traffic.longest_gap(struck)
+    latest, held = await _controllers(setup.cluster)
     bench.say(f"{elected:.1f} s until all had leaders; the producer waited {death:.2f} s")
     created = f"acknowledged after {acknowledged:.1f} s, complete after {complete:.1f} s"
     return [
-        Figure(f"producer waits, {crowd} created", creation, "s", WAIT_BOUND, created),
+        Figure(f"producer waits, {load} created", creation, "s", WAIT_BOUND, created),
         Figure(
-            f"producer waits, {crowd}, a broker killed",
+            f"producer waits, {load}, a broker killed",
             death,
             "s",
             WAIT_BOUND,
             f"all have leaders after {elected:.1f} s",
         ),
-        Figure(f"elections of controllers, {crowd}", latest - term, "", 0),
-        Figure(f"a controller's event loop was held, {crowd}", held, "s", HOLD_BOUND),
+        Figure(f"elections of controllers, {load}", latest - term, "", 0),
+        Figure(f"a controller's event loop was held, {load}", held, "s", HOLD_BOUND),
     ]
 
 
 async def _until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not await asyncio.to_thread(holds):
         if time.monotonic() > deadline:
-            raise ClientFailedError(f"not all partitions had their replicas in sync after {PATIENCE:.0f} s")
+            raise ClientFailedError(f"not all partitions had their replicas in sync after {TIMEOUT:.0f} s")
         await asyncio.sleep(0.2)
 
 
@@ -113,18 +113,18 @@ async def _controllers(cluster: LocalCluster) -> tuple[int, float]:
     return max(terms), max(holds)
 
 
-def create(cluster: LocalCluster, crowd: Crowd) -> float:
+def create(cluster: LocalCluster, load: TopicLoad) -> float:
     """Create the partitions in one request; return the seconds until its acknowledgement."""
     create_topics = CreateTopicsRequest
     topics = [
         create_topics.CreatableTopic(
             name=f"crowd-{number}",
-            num_partitions=crowd.partitions,
+            num_partitions=load.partitions,
             replication_factor=REPLICAS,
             assignments=[],
             configs=[],
         )
-        for number in range(crowd.topics)
+        for number in range(load.topics)
     ]
     started = time.perf_counter()
     with Wire(HOST, next(_ports(cluster))) as wire:
@@ -136,19 +136,19 @@ def create(cluster: LocalCluster, crowd: Crowd) -> float:
     return time.perf_counter() - started
 
 
-def shown(cluster: LocalCluster, crowd: Crowd, in_sync: int) -> bool:
+def shown(cluster: LocalCluster, load: TopicLoad, in_sync: int) -> bool:
     """Whether the running brokers show a leader and the given ISR size for every partition."""
     for port in _ports(cluster):
         with Wire(HOST, port) as wire:
-            if sum(_complete(wire, crowd, in_sync)) < crowd.topics * crowd.partitions:
+            if sum(_complete(wire, load, in_sync)) < load.topics * load.partitions:
                 return False
     return True
 
 
-def _complete(wire: Wire, crowd: Crowd, in_sync: int) -> Iterator[bool]:
+def _complete(wire: Wire, load: TopicLoad, in_sync: int) -> Iterator[bool]:
     metadata = MetadataRequest
     names: list[Any] = [
-        metadata.MetadataRequestTopic(name=f"crowd-{number}") for number in range(crowd.topics)
+        metadata.MetadataRequestTopic(name=f"crowd-{number}") for number in range(load.topics)
     ]
     request = metadata(topics=names, allow_auto_topic_creation=False)
     for topic in wire.call(ApiKey.METADATA, METADATA_VERSION, request).topics:

@@ -25,7 +25,7 @@ VALUE = b"v" * 100
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Latency first, while the machine is calm, then throughput."""
+    """Measure latency while the machine is still idle, then throughput."""
     async with bench.cluster(3, 3) as cluster:
         latencies = [await _latency(bench, cluster, replicas) for replicas in (1, 3)]
         return [*(figure for pair in latencies for figure in pair), *await _throughput(bench, cluster)]

@@ -39,9 +39,11 @@ def request(correlation_id: int) -> bytes:
     return encode_produce_request(VERSION, correlation_id, wanted, "benchmark")
 
 
-def pipeline(wire: Wire, count: int, answer_size: int) -> float:
-    """Send `count` requests, a multiple of BURST, up to IN_FLIGHT ahead of the answers; returns the seconds
-    until the last answer."""
+def pipeline(wire: Wire, count: int, response_size: int) -> float:
+    """Send `count` requests, and return the seconds until the last response.
+
+    `count` is a multiple of BURST. At most IN_FLIGHT requests are in flight.
+    """
     burst = b"".join(request(index) for index in range(BURST))
     room = threading.Semaphore(IN_FLIGHT // BURST)
 
@@ -56,12 +58,12 @@ def pipeline(wire: Wire, count: int, answer_size: int) -> float:
     sender.start()
     buffer = bytearray(1 << 16)
     received = released = 0
-    while received < count * answer_size:
+    while received < count * response_size:
         size = wire.socket.recv_into(buffer)
         if not size:
             raise ClientFailedError("the broker closed the connection")
         received += size
-        answered = received // (answer_size * BURST)
+        answered = received // (response_size * BURST)
         for _ in range(answered - released):
             room.release()
         released = answered
@@ -69,18 +71,18 @@ def pipeline(wire: Wire, count: int, answer_size: int) -> float:
     return time.perf_counter() - started
 
 
-def size_of_answer(wire: Wire) -> int:
+def size_of_response(wire: Wire) -> int:
     """Send one request, check that it is accepted, and return the size of the whole response frame."""
     wire.socket.sendall(request(0))
     payload = wire.receive()
     (result,) = decode_produce_response(VERSION, memoryview(payload)).results
     if result.error_code:
-        raise ClientFailedError(f"produce is answered with error {result.error_code}")
+        raise ClientFailedError(f"a produce request failed with error {result.error_code}")
     return len(payload) + 4
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """The broker, then the bare server."""
+    """Measure the broker, then the bare server."""
     count = bench.rounds(300_000, 60_000) // BURST * BURST
     bench.say(f"{count:,} pipelined requests")
     async with bench.cluster(1, 1) as cluster:
@@ -88,17 +90,17 @@ async def measure(bench: Bench) -> Sequence[Figure]:
         await asyncio.to_thread(clients.create_topic, bootstrap, TOPIC)
         host, _, port = bootstrap.partition(":")
         with Wire(host, int(port)) as wire:
-            answer_size = await asyncio.to_thread(size_of_answer, wire)
-            await asyncio.to_thread(pipeline, wire, 10 * BURST, answer_size)
+            response_size = await asyncio.to_thread(size_of_response, wire)
+            await asyncio.to_thread(pipeline, wire, 10 * BURST, response_size)
             with bench.metered("small requests", node_pids(cluster)) as node:
-                await asyncio.to_thread(pipeline, wire, count, answer_size)
+                await asyncio.to_thread(pipeline, wire, count, response_size)
         end = await asyncio.to_thread(clients.end_offset, bootstrap, TOPIC)
         if end != 1 + 10 * BURST + count:
             raise ClientFailedError(f"{end} records are in the log, not {1 + 10 * BURST + count}")
-    with bench.directory() as directory, bare_server(directory, answer_size) as (pid, wire):
-        await asyncio.to_thread(pipeline, wire, 10 * BURST, answer_size)
+    with bench.directory() as directory, bare_server(directory, response_size) as (pid, wire):
+        await asyncio.to_thread(pipeline, wire, 10 * BURST, response_size)
         with bench.metered("bare server", {} if bench.profiles else {"bare": pid}) as bare:
-            await asyncio.to_thread(pipeline, wire, count, answer_size)
+            await asyncio.to_thread(pipeline, wire, count, response_size)
     figures = [_figure("small produce request, pipelined, broker", node, count, BOUND)]
     if bare.cpu:
         figures.append(_figure("the same, bare server", bare, count, None))
@@ -106,9 +108,9 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 
 @contextlib.contextmanager
-def bare_server(directory: Path, answer_size: int) -> Iterator[tuple[int, Wire]]:
+def bare_server(directory: Path, response_size: int) -> Iterator[tuple[int, Wire]]:
     """A bare server's process id and a connection to it."""
-    command = (sys.executable, "-m", "benchmarks.bare_server", str(directory / "bare"), str(answer_size))
+    command = (sys.executable, "-m", "benchmarks.bare_server", str(directory / "bare"), str(response_size))
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
         try:
             assert server.stdout is not None

@@ -27,7 +27,7 @@ ONE_NODE_BOUND = 0.8
 SIX_NODES_BOUND = 4.0
 MEMORY_BOUND = 70.0
 IDLE = 10.0
-PATIENCE = 30.0
+TIMEOUT = 30.0
 IMPORT = "from cli.node_import import import_node; import_node()"
 
 
@@ -37,7 +37,7 @@ async def measure(bench: Bench) -> Sequence[Figure]:
     one = await _starts(bench, 1, "start to first acknowledgement, one node", ONE_NODE_BOUND)
     six = await _starts(bench, 3, "start to first acknowledgement, 3+3 processes", SIX_NODES_BOUND)
     floor = Figure(
-        "a bare interpreter that imports what a node does", imports, "s", note="the floor of a start"
+        "a bare interpreter that imports what a node does", imports, "s", note="the lower bound for a start"
     )
     return [one[0], floor, *one[1:], *six]
 
@@ -97,10 +97,10 @@ async def _idle_memory(cluster: LocalCluster) -> dict[str, tuple[float, float]]:
 def _first_record(bootstrap: str, replicas: int) -> None:
     """Create a topic and produce one record to it."""
     admin = AdminClient(quiet(bootstrap))
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
-            admin.create_topics([NewTopic("first", 1, replicas)])["first"].result(timeout=PATIENCE)
+            admin.create_topics([NewTopic("first", 1, replicas)])["first"].result(timeout=TIMEOUT)
             break
         except KafkaException:
             # One broker may be ready before the other brokers that it lists.
@@ -114,6 +114,6 @@ def _first_record(bootstrap: str, replicas: int) -> None:
 
     producer = Producer({**quiet(bootstrap), "acks": "all", "linger.ms": 0})
     producer.produce("first", b"value", on_delivery=reported)
-    producer.flush(PATIENCE)
+    producer.flush(TIMEOUT)
     if acknowledged != [None]:
         raise ClientFailedError(f"the first record: {acknowledged}")

@@ -24,7 +24,7 @@ CONSUME_BOUND = 0.7
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
-    """Both directions, with values of 1 KiB and of 100 bytes."""
+    """Measure produce and consume, with values of 1 KiB and of 100 bytes."""
     big = Load(bench.rounds(1_000_000, 300_000), 1024)
     small = Load(bench.rounds(5_000_000, 2_000_000), 100)
     async with bench.cluster(1, 1) as cluster:

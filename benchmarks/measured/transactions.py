@@ -21,7 +21,7 @@ from benchmarks.figures import Figure, percentile
 TOPIC = "transactional"
 PARTITIONS = 3
 RECORDS = 100
-PATIENCE = 30.0
+TIMEOUT = 30.0
 
 
 async def measure(bench: Bench) -> Sequence[Figure]:
@@ -41,14 +41,14 @@ async def measure(bench: Bench) -> Sequence[Figure]:
 
 def _commit_each(bootstrap: str, count: int) -> list[float]:
     producer = Producer({**quiet(bootstrap), "transactional.id": "measured", "linger.ms": 0})
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(TIMEOUT)
     taken = []
     for number in range(count + 5):
         started = time.perf_counter()
         producer.begin_transaction()
         for record in range(RECORDS):
             producer.produce(TOPIC, b"%d" % record, partition=record % PARTITIONS)
-        producer.commit_transaction(PATIENCE)
+        producer.commit_transaction(TIMEOUT)
         if number >= 5:
             taken.append(time.perf_counter() - started)
     return taken

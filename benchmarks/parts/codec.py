@@ -49,7 +49,7 @@ def cost(operation: Callable[[], Any]) -> float:
 
 
 def produce(partitions: int) -> dict[str, Callable[[], Any]]:
-    """Request decoded and response encoded, version 9."""
+    """Decode a request and encode its response, in version 9."""
     batch = memoryview(BATCH)
     wanted = [ProducePartition(TOPIC, index, batch) for index in range(partitions)]
     frame = memoryview(encode_produce_request(9, 1, ProduceRequest(None, -1, 30_000, wanted), "bench"))[4:]
@@ -62,7 +62,7 @@ def produce(partitions: int) -> dict[str, Callable[[], Any]]:
 
 
 def fetch(partitions: int) -> dict[str, Callable[[], Any]]:
-    """Request decoded and response encoded around its records, version 12."""
+    """Decode a request and encode its response around the records, in version 12."""
     wanted = [FetchPartition(TOPIC, index, 3, 1 << 40, -1, 0, 1 << 20) for index in range(partitions)]
     request = FetchRequest(-1, 500, 1, 52_428_800, 0, 0, -1, wanted, [], "")
     frame = memoryview(encode_fetch_request(12, 1, request, "bench"))[4:]
@@ -79,7 +79,7 @@ def fetch(partitions: int) -> dict[str, Callable[[], Any]]:
 
 
 def framing() -> dict[str, Callable[[], Any]]:
-    """A frame received and cut out, and its header parsed."""
+    """Receive a frame and parse its header."""
     frame = encode_produce_request(
         9, 1, ProduceRequest(None, -1, 30_000, [ProducePartition(TOPIC, 0, memoryview(BATCH))]), "bench"
     )
@@ -121,7 +121,7 @@ def _new_records() -> list[tuple[int, bytes, bytes]]:
 
 
 def cold() -> dict[str, Callable[[], Any]]:
-    """An API that goes through the message classes, checked and decoded."""
+    """Check and decode a request of an API that uses the message classes."""
     request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name=TOPIC)])
     frame = memoryview(messages.encode_request(ApiKey.METADATA, 12, 1, request))[4:]
     body = frame[parse_request_header(frame).body :]

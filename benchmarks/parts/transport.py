@@ -2,7 +2,7 @@
 
     python -m benchmarks.parts.transport [--seconds 2]
 
-Each loop first runs WebSocket calls with an immediate 1 KiB response, 1 and 16 at a time. It then sends 1 MB
+Each loop first runs WebSocket calls with an immediate 1 KiB reply, 1 and 16 at a time. It then sends 1 MB
 from a cached file, over the WebSocket and as bulk calls. CPU is each process's user and system time.
 """
 
@@ -56,7 +56,7 @@ class Measured:
     server_cpu: float
 
     def line(self, loop: str) -> str:
-        """Calls per second and CPU per call, and per GB where there is a payload to speak of."""
+        """Calls per second and CPU per call, plus CPU per GB for large payloads."""
         per_call = f"{self.client_cpu / self.calls * 1e6:7.0f} {self.server_cpu / self.calls * 1e6:7.0f}"
         text = f"{loop:8} {self.name:22} {self.calls / self.seconds:9.0f} {per_call}"
         if "bulk" in self.name or "1 MB" in self.name:

@@ -1,4 +1,4 @@
-"""Gives an application virtual clocks, seeded chance and recorded output, without changes to its code."""
+"""Gives an application virtual clocks, seeded randomness and recorded output, without changes to its code."""
 
 from __future__ import annotations
 

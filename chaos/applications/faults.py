@@ -36,7 +36,7 @@ KINDS: Mapping[FaultKind, Mapping[str, float]] = {
 MEAN_INTERVAL = (0.7, 3.0)
 """Bounds of the mean seconds between two timed faults of any kind."""
 AIM_CHANCES = (0.03, 0.1, 0.3)
-"""Probabilities that a write draws a fault."""
+"""Probabilities that a fault follows a write."""
 MAX_AIMED = 4
 LINE_RATES = (20_000, 200_000)
 """Bytes per second."""
@@ -84,16 +84,16 @@ class ApplicationFaults(Hardships):
     @property
     def are_over(self) -> bool:
         """Whether all faults are healed."""
-        return self._mended
+        return self._healed
 
     def begin(self) -> None:
         """Inject faults for the plan's length. Later calls do nothing."""
         if not self._has_begun:
             self._has_begun = True
             super().begin()
-            self._world.call_at(self._world.now + self._plan.length, self.mend)
+            self._world.call_at(self._world.now + self._plan.length, self.heal)
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """See `Faults`. Silent connections stay silent, and a service's pause runs to its end."""
         self.timeline.event("the network and the nodes are healed")
         self._streams.rates.clear()
@@ -101,10 +101,10 @@ class ApplicationFaults(Hardships):
             service.loop.skew = 0.0
         for machine in self._machines.values():
             machine.clock.skew_ms = 0
-        super().mend()
+        super().heal()
 
     def aim(self, end: StreamEnd, key: ApiKey) -> None:
-        """Perhaps let a fault follow a write."""
+        """Decide at random whether a fault follows this write."""
         self.begin()
         chance = self._aim_chance if end.machine in self.services or not self.services else AIM_CHANCES[0]
         if self._climate.every and self._aims_left and self._aims.random() < chance:

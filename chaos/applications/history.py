@@ -20,7 +20,7 @@ from chaos.cluster.machines.pace import longer_pauses
 from chaos.cluster.machines.shared_images import shared_images
 from chaos.cluster.metadata_truth import MetadataTruth
 from chaos.cluster.plan import Plan
-from chaos.cluster.simulation import LOOK_EVERY, ClusterHistory
+from chaos.cluster.simulation import POLL_INTERVAL, ClusterHistory
 from chaos.simulation.scenario import Scenario
 from kraft.broker.configuration import BrokerConfiguration
 from kraft.broker.peers.isolation import isolation_timeout
@@ -79,7 +79,7 @@ class ApplicationHistory(ClusterHistory):
             **super()._settings(),
             **CONSUMER_PROTOCOL_SETTINGS,
             "default.replication.factor": str(min(3, self._options.brokers)),
-            "log.message.timestamp.after.max.ms": str(2**63 - 1),  # wrong clocks must not refuse records
+            "log.message.timestamp.after.max.ms": str(2**63 - 1),  # clock skew must not get records rejected
             **self._options.config,
         }
 
@@ -188,7 +188,7 @@ class ApplicationHistory(ClusterHistory):
         healed = idle = self.world.now
         grace = isolation_timeout(BrokerConfiguration(0, self._settings()))
         while self.world.now < max(healed + grace + traffic.longest_session, idle, traffic.last_work) + quiet:
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_INTERVAL)
             if any(self._unsettled()):
                 healed = self.world.now
             elif any(self._pending()):

@@ -17,7 +17,7 @@ from kafkawire.errors import KafkaError
 from kraft.client.connections import Connection
 
 RESTART_DELAY = (0.3, 1.0)
-"""Bounds in seconds. `Simulation.settle` looks more often, and so notices each restart."""
+"""Bounds in seconds. `Simulation.settle` polls more often, and so notices each restart."""
 STOP_GRACE = 30.0
 """Seconds between the cancellation of a service and SIGKILL, as in Kubernetes."""
 

@@ -29,7 +29,7 @@ from metadata.configs.types import parse_value
 
 MAX_JOBS = 16
 WORTH_WARMING = 4
-"""Histories that repay the warm-up."""
+"""Number of histories from which the warm-up saves time."""
 STANDSTILL = 20.0
 """Real seconds for which virtual time may stand still."""
 

@@ -1,4 +1,4 @@
-"""Watches an application's requests, to aim faults at writes and to tell when the application is idle."""
+"""Watches an application's requests, to aim faults at writes and to detect when the application is idle."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kafkawire.headers import parse_request_header
 from kafkawire.messages import decode_request
 
 WRITES = frozenset({ApiKey.PRODUCE, ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.END_TXN})
-CLIENT_PATIENCE = 35.0
+CLIENT_TIMEOUT = 35.0
 """Seconds within which a client with the default request timeout closes a silent connection."""
 
 
@@ -48,5 +48,5 @@ class Traffic:
     @property
     def is_stalled(self) -> bool:
         """Whether a client may still wait for a response on a silent connection."""
-        earliest = self._world.now - CLIENT_PATIENCE
+        earliest = self._world.now - CLIENT_TIMEOUT
         return any(end.silent and not end.closed and at > earliest for end, at in self._last_requests.items())

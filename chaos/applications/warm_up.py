@@ -27,6 +27,6 @@ async def _send_and_read(_: Simulation) -> None:
         async with client.transaction() as transaction:
             await transaction.send(topic, 1)
         async for step in topic.process(group="warm-up"):
-            if step.record.value == 2:  # the first step has committed
+            if step.record.value == 2:  # the first transaction has committed
                 break
             await step.send(topic, 2)

@@ -55,7 +55,9 @@ RARE_CLIENTS: Mapping[str, float] = {
 }
 """Rarer kinds of clients, and the share of histories that have them.
 
-Settlers act only beside renewers, and zombies only beside copiers.
+- Renewers delete and recreate a topic, and pioneers write transactions to new topics.
+- Settlers need renewers: the group coordinators are killed just before the topic is deleted.
+- Zombies need copiers: they freeze until their session has expired.
 """
 
 
@@ -148,7 +150,7 @@ def draw_shape(rng: random.Random) -> ClusterShape:
 
 
 def with_rare_clients(shape: ClusterShape, chance: Callable[[str], random.Random]) -> ClusterShape:
-    """The shape with its rarer clients. Renewers bring their own writer and reader, which replace others."""
+    """The shape with its rarer clients. Renewers bring their own writer and reader, in place of others."""
     kinds = tuple(kind for kind, share in RARE_CLIENTS.items() if chance(kind).random() < share)
     if "renewers" in kinds:
         shape = replace(shape, producers=1, readers=0, copiers=0)

@@ -8,12 +8,12 @@ from uuid import UUID
 
 from chaos.cluster.climate import ClusterClimate, ClusterShape
 from chaos.cluster.machines.loops import ProcessLoop
-from chaos.cluster.machines.nodes import Machine, NodeProcess, is_the_worlds
+from chaos.cluster.machines.nodes import Machine, NodeProcess, justifies_exit
 from chaos.cluster.machines.streams import Streams
 from chaos.cluster.plan import Plan
 from chaos.replication.invariants import ViolationError
 from chaos.simulation.batches import corrupt
-from chaos.simulation.mourning import Mourning
+from chaos.simulation.loss_budget import LossBudget
 from chaos.simulation.trace import Trace
 from metadata.image import MetadataImage
 
@@ -22,7 +22,7 @@ CLIENT_PAUSES = (0.5, 3.0, 4.0, 8.0)
 
 
 class Faults:
-    """Injects machine and link faults at random times until `mend`. `image` is the committed metadata."""
+    """Injects machine and link faults at random times until `heal`. `image` is the committed metadata."""
 
     def __init__(
         self,
@@ -44,9 +44,9 @@ class Faults:
         self._shape = shape
         self._climate = climate
         self._trace = trace
-        self._mended = False
+        self._healed = False
         self._image = image
-        self._mourning = Mourning(shape.min_isr, image, self._running, self._is_whole)
+        self._loss_budget = LossBudget(shape.min_isr, image, self._running, self._logs_are_intact)
         self.clients: Sequence[ProcessLoop] = ()
         """The processes of clients that may be paused."""
         self.lossy: set[object] = set()
@@ -72,7 +72,7 @@ class Faults:
             "pause-client": self._pause_client,
         }
 
-    # -- when -------------------------------------------------------------------------------------
+    # -- schedule ---------------------------------------------------------------------------------
 
     def begin(self) -> None:
         """Start injecting faults."""
@@ -88,14 +88,14 @@ class Faults:
         self._streams.world.call_at(self._streams.world.now + delay, self._happen, kind, name, chance)
 
     def _happen(self, kind: str, name: str, chance: random.Random) -> None:
-        if self._mended:
+        if self._healed:
             return
         self._schedule(kind)
         self._act(kind, name, chance)
 
     def happen_now(self, kind: str) -> None:
         """Inject a fault now, unless this history is fault-free."""
-        if not self._mended and self._climate.every and self._plan.has(kind):
+        if not self._healed and self._climate.every and self._plan.has(kind):
             number = self._counts.get(kind, 0)
             self._counts[kind] = number + 1
             name = f"{kind}#{number}"
@@ -119,11 +119,11 @@ class Faults:
     def _lasting(self, undo: Callable[[], None]) -> None:
         self._in(self._climate.lasting, undo)
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Heal all faults and stop injecting."""
         self._trace.note("mend")
-        self._mended = True
-        self._streams.mend_all()
+        self._healed = True
+        self._streams.heal_all()
         self._streams.conditions.latency = (0.0002, self._shape.latency)
         for client in self.clients:
             client.resume()
@@ -140,7 +140,7 @@ class Faults:
 
     def failed(self, process: NodeProcess, error: BaseException) -> None:
         """Handle a fatal process error. Raises ViolationError unless an injected fault explains it."""
-        if not is_the_worlds(error):
+        if not justifies_exit(error):
             raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
         self._trace.note("failed", process.node_id, error)
         self._end(process.machine, power_lost=False)
@@ -165,7 +165,7 @@ class Faults:
 
     def _kill(self) -> str | None:
         up = self._brokers()
-        if not up or self._mourning.goes_on():
+        if not up or self._loss_budget.is_spent():
             return None
         victims = up if self._rng.random() < 0.1 else [self._rng.choice(up)]
         return self._end_all(victims, power_lost=False)
@@ -179,19 +179,22 @@ class Faults:
 
     def _power_cut(self) -> str | None:
         up = self._brokers()
-        if not up or self._mourning.goes_on():
+        if not up or self._loss_budget.is_spent():
             return None
         victim = self._rng.choice(up)
         if not self._shape.flush:
-            if not self._mourning.may_lose_power(victim.node_id):
+            if not self._loss_budget.may_lose_power(victim.node_id):
                 return None
-            self._mourn()
+            self._spend_loss_budget()
         return self._end_all([victim], power_lost=True)
 
     def _power_cut_all(self) -> str | None:
-        """Cut all power. Records survive only if they are synced before the acknowledgement and the last
-        leader has no bit rot. Its recovery would truncate the log at the damage."""
-        if not self._shape.flush or self._mourning.goes_on():
+        """Cut all power.
+
+        Records survive only if they are synced before the acknowledgement and the last leader has no bit rot.
+        That leader's recovery would truncate the log at the damage.
+        """
+        if not self._shape.flush or self._loss_budget.is_spent():
             return None
         return self._end_all([*self._brokers(), *self._controllers()], power_lost=True)
 
@@ -200,14 +203,14 @@ class Faults:
             self._end(machine, power_lost=power_lost)
         return f"{[machine.node_id for machine in victims]}{' power' if power_lost else ''}"
 
-    def _mourn(self) -> None:
-        self._mourning.begin()
+    def _spend_loss_budget(self) -> None:
+        self._loss_budget.spend()
         for machine in self._machines.values():
             if not machine.is_controller:
                 machine.storage.capacity = None
                 machine.storage.fail_syncs(0)
 
-    def _is_whole(self) -> bool:
+    def _logs_are_intact(self) -> bool:
         """Whether no broker has corrupt or unverified log data."""
         logs = [
             partition.log
@@ -244,9 +247,9 @@ class Faults:
         return f"{client.name} {seconds}"
 
     def _leave(self) -> str | None:
-        """A rolling restart's step: SIGTERM, and a new process."""
+        """Restart one node with SIGTERM, as in a rolling restart."""
         machine = self._rng.choice(list(self._machines.values()))
-        if machine.process is None or self._mourning.goes_on():
+        if machine.process is None or self._loss_budget.is_spent():
             return None
         self._end_cleanly(machine, lambda: None)
         return str(machine.node_id)
@@ -273,11 +276,11 @@ class Faults:
         for sender, receiver in directions:
             self._streams.cut(sender, receiver)
 
-        def mend() -> None:
+        def heal() -> None:
             for sender, receiver in directions:
-                self._streams.mend(sender, receiver)
+                self._streams.heal(sender, receiver)
 
-        self._lasting(mend)
+        self._lasting(heal)
         return str(list(directions))
 
     def _cut(self) -> str:
@@ -311,10 +314,10 @@ class Faults:
         usual = (0.0002, self._shape.latency)
         self._streams.conditions.latency = (0.0002, slow)
 
-        def mend() -> None:
+        def heal() -> None:
             self._streams.conditions.latency = usual
 
-        self._lasting(mend)
+        self._lasting(heal)
         return str(slow)
 
     def _reconnect(self) -> str:
@@ -329,28 +332,28 @@ class Faults:
         stall = self._rng.choice((0.02, 0.1, 1.0, 4.0))
         machine.disk.conditions.stall = stall
 
-        def mend() -> None:
+        def heal() -> None:
             machine.disk.conditions.stall = 0.0
 
-        self._lasting(mend)
+        self._lasting(heal)
         return f"{machine.node_id} {stall}"
 
     def _full_disk(self) -> str | None:
         machine = self._rng.choice(list(self._machines.values()))
-        if not machine.is_controller and self._mourning.goes_on():
+        if not machine.is_controller and self._loss_budget.is_spent():
             return None
         machine.storage.capacity = machine.storage.used + self._rng.randrange(1, 4000)
 
-        def mend() -> None:
+        def heal() -> None:
             machine.storage.capacity = None
 
-        self._lasting(mend)
+        self._lasting(heal)
         return str(machine.node_id)
 
     def _failed_sync(self) -> str | None:
         """Fail a sync. If every batch is synced, a power cut may follow to expose unsynced data."""
         machine = self._rng.choice(list(self._machines.values()))
-        if not machine.is_controller and self._mourning.goes_on():
+        if not machine.is_controller and self._loss_budget.is_spent():
             return None
         machine.storage.fail_syncs(1)
         if self._rng.random() < 0.5:
@@ -358,7 +361,7 @@ class Faults:
         return str(machine.node_id)
 
     def _lose_all_power(self) -> None:
-        if not self._mended:
+        if not self._healed:
             self._power_cut_all()
 
     def _bit_flip(self) -> str | None:
@@ -367,12 +370,12 @@ class Faults:
         Until it is repaired, the broker counts against the same limit as brokers that lost power.
         """
         up = self._brokers()
-        if not up or self._mourning.goes_on():
+        if not up or self._loss_budget.is_spent():
             return None
         victim = self._rng.choice(up)
-        if not self._mourning.may_lose_power(victim.node_id):
+        if not self._loss_budget.may_lose_power(victim.node_id):
             return None
-        self._mourn()
+        self._spend_loss_budget()
         if self._rng.random() < 0.5:
             self._end_cleanly(victim, lambda: self._trace.note("rot", self._rot(victim, was_killed=False)))
             return str(victim.node_id)
@@ -383,8 +386,8 @@ class Faults:
         batches = victim.stored_batches()
         if not batches:
             return None
-        place = corrupt(victim.storage, self._rng.choice(batches), self._rng, was_killed=was_killed)
-        return f"{victim.node_id} {place}"
+        damage = corrupt(victim.storage, self._rng.choice(batches), self._rng, was_killed=was_killed)
+        return f"{victim.node_id} {damage}"
 
     def _clock_step(self) -> str:
         machine = self._rng.choice(list(self._machines.values()))

@@ -14,7 +14,7 @@ from metadata.image import CONSUMER_OFFSETS, TRANSACTION_STATE
 METADATA_DELAYS = (0.5, 2.0, 6.0)
 SHORT_DELAY = 0.4
 """Seconds."""
-HUNGER = (4.0, 7.0)
+UNDER_MIN_ISR_SECONDS = (4.0, 7.0)
 """Seconds for which too few replicas are in sync; longer than the group session timeout."""
 
 
@@ -31,12 +31,12 @@ class Hardships(Faults):
             "starve": self._starve,
         }
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """See `Faults`."""
         for machine in self._brokers():
             if machine.process is not None and machine.process.broker is not None:
                 machine.process.loop.call_soon(machine.process.broker.catch_up)
-        super().mend()
+        super().heal()
 
     def _late_metadata(self) -> str | None:
         """Withhold metadata updates from one broker for a while."""
@@ -63,12 +63,12 @@ class Hardships(Faults):
     def _replace_disk(self) -> str | None:
         """Restart a broker with an empty directory. The other brokers must have all records."""
         up = self._brokers()
-        if not up or self._mourning.goes_on():
+        if not up or self._loss_budget.is_spent():
             return None
         victim = self._rng.choice(up)
-        if not self._mourning.may_lose_power(victim.node_id):
+        if not self._loss_budget.may_lose_power(victim.node_id):
             return None
-        self._mourn()
+        self._spend_loss_budget()
         self._end(victim, power_lost=True)
         victim.replace_disk()
         return str(victim.node_id)
@@ -87,15 +87,15 @@ class Hardships(Faults):
 
     def _kill_coordinators(self) -> str | None:
         """Kill all group coordinators at once."""
-        victims = [] if self._mourning.goes_on() else self._leaders_of(CONSUMER_OFFSETS)
+        victims = [] if self._loss_budget.is_spent() else self._leaders_of(CONSUMER_OFFSETS)
         return self._end_all(victims, power_lost=False) if victims else None
 
     def _starve(self) -> str | None:
         """Leave a group coordinator running alone, below min.insync.replicas."""
         up, survivor = self._brokers(), self._coordinator(CONSUMER_OFFSETS, MODERN_GROUP)
-        if len(up) < 2 or survivor is None or self._mourning.goes_on():
+        if len(up) < 2 or survivor is None or self._loss_budget.is_spent():
             return None
-        until = self._streams.world.now + self._rng.uniform(*HUNGER)
+        until = self._streams.world.now + self._rng.uniform(*UNDER_MIN_ISR_SECONDS)
         for machine in up:
             if machine is not survivor:
                 machine.crash(power_lost=False)

@@ -46,9 +46,9 @@ class MetadataTruth:
         """Check all records that a controller process delivers, from its start."""
         assert process.member is not None
         self._positions[process] = 0
-        process.member.service.observe(partial(self._checks.append, partial(self._look, process)))
+        process.member.service.observe(partial(self._checks.append, partial(self._check_controller, process)))
 
-    def _look(self, process: NodeProcess) -> None:
+    def _check_controller(self, process: NodeProcess) -> None:
         assert process.member is not None
         service = process.member.service
         leadership = service.leadership
@@ -87,9 +87,9 @@ class MetadataTruth:
         assert process.member is not None
         image = process.member.service.image
         if image.next_offset > self.image.next_offset:
-            raise ViolationError(f"controller {process.node_id} restored a snapshot of the future")
+            raise ViolationError(f"controller {process.node_id} restored an uncommitted snapshot")
         if image.next_offset == self.image.next_offset and encode_snapshot(image) != encode_snapshot(
             self.image
         ):
-            raise ViolationError(f"controller {process.node_id} restored another image")
+            raise ViolationError(f"controller {process.node_id} restored a different image")
         self._positions[process] = image.next_offset

@@ -59,7 +59,7 @@ _propose_share = Pipeline._propose_share
 _replication_settings = BrokerConfiguration.replication_settings
 
 
-def _restore_nobody(*_: object) -> ProducerStates:
+def _restore_no_producers(*_: object) -> ProducerStates:
     return ProducerStates()
 
 
@@ -91,7 +91,9 @@ def _commit_in_any_generation(
     return self.members.get(who.member_id)
 
 
-def _whoever_it_was(self: TransactionShard, transactional_id: str, producer: object) -> TransactionMetadata:
+def _accept_any_producer(
+    self: TransactionShard, transactional_id: str, producer: object
+) -> TransactionMetadata:
     del producer
     return self._transactions[transactional_id]
 
@@ -111,7 +113,7 @@ def _trust_everything(self: LogLoader, recovery_point: int, clean: bool) -> int:
     return _trusted_segments(self, recovery_point, True)
 
 
-def _believe(_: Integrity, found: LogSlice, _offset: int) -> LogSlice:
+def _skip_verification(_: Integrity, found: LogSlice, _offset: int) -> LogSlice:
     return found
 
 
@@ -135,7 +137,7 @@ def _read_to_the_end(self: LocalReplica, *args: Any, **options: Any) -> ClientRe
         self.high_watermark = high_watermark
 
 
-def _sync_what_can_be(files: Iterable[Syncable], _: object) -> None:
+def _ignore_sync_errors(files: Iterable[Syncable], _: object) -> None:
     for file in files:
         try:
             file.sync()
@@ -147,7 +149,7 @@ def _anybody_is_eligible(*_: object) -> bool:
     return True
 
 
-def _add_whoever_has_caught_up(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
+def _add_any_caught_up_replica(self: LeaderRole, broker: int, high_watermark: int, now: float) -> bool:
     isr, end = self.isr, self.followers[broker].end_offset
     if not isinstance(isr, CommittedIsr) or broker in isr.members or now < self.retry_isr_at:
         return False
@@ -163,12 +165,12 @@ def _begin_with_nothing(self: CoordinatorRuntime[Any], index: int, partition: Lo
     self._activate(loading, self._make_shard(index, loading.epoch))
 
 
-def _go_by_the_own_file(self: BrokerConfiguration, image: MetadataImage, topic: str) -> ReplicationSettings:
+def _use_local_min_isr(self: BrokerConfiguration, image: MetadataImage, topic: str) -> ReplicationSettings:
     """Use min.insync.replicas=1, as if read from the broker's own file."""
     return replace(_replication_settings(self, image, topic), min_insync_replicas=1)
 
 
-def _answer_before_commit(self: Pipeline, share: list[EncodedStep], size: int) -> None:
+def _reply_before_commit(self: Pipeline, share: list[EncodedStep], size: int) -> None:
     for decided in share:
         if decided.reply is not None:
             resolve(decided.command.future, decided.reply)
@@ -206,12 +208,15 @@ def _expire_without_time(self: ProducerStates, now_ms: int, expiration_ms: int) 
 
 MUTANTS: Mapping[str, Mutant] = {
     "producers-forgotten": Mutant(
-        "a restart forgets who wrote what: a batch that is sent again is stored again",
-        ((recovery, "restore_producers", _restore_nobody), (recovery, "note_stored_batch", _note_nothing)),
+        "a restart loses the producer state, so a retried batch is stored twice",
+        (
+            (recovery, "restore_producers", _restore_no_producers),
+            (recovery, "note_stored_batch", _note_nothing),
+        ),
         scenarios.RESTARTS,
     ),
     "sequence-gap-accepted": Mutant(
-        "a batch is taken although the one before it is missing",
+        "a batch is accepted despite a gap in its producer's sequence",
         ((ProducerStates, "check", _accept_gaps), (RefusedBatches, "note", _note_nothing)),
         scenarios.SHORT_ISR,
     ),
@@ -221,17 +226,17 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.ISOLATED_COORDINATORS,
     ),
     "stale-generation-commits": Mutant(
-        "a member that lost its partitions goes on committing",
+        "a member that lost its partitions can still commit",
         ((ClassicGroup, "check_commit", _commit_in_any_generation),),
         scenarios.ZOMBIES,
     ),
     "late-end-of-transaction": Mutant(
-        "an EndTxn of an earlier epoch ends the present transaction",
-        ((TransactionShard, "_of", _whoever_it_was),),
+        "an EndTxn of an earlier epoch ends the current transaction",
+        ((TransactionShard, "_of", _accept_any_producer),),
         scenarios.PAUSED_CLIENTS,
     ),
     "last-stable-offset-ignored": Mutant(
-        "read_committed shows what is undecided or aborted",
+        "read_committed returns records of open and aborted transactions",
         (
             (Log, "last_stable_offset", _up_to_the_high_watermark),
             (Log, "aborted_transactions", _none_aborted),
@@ -239,43 +244,43 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.PAUSED_CLIENTS,
     ),
     "index-trusted-after-crash": Mutant(
-        "after an unclean stop the files are believed",
+        "segments are not recovered after an unclean stop",
         ((LogLoader, "_trusted_segments", _trust_everything),),
         scenarios.TORN_SEGMENTS,
     ),
     "rot-accepted": Mutant(
-        "recovery does not look at checksums", ((recovery, "scan_valid", _scan_unchecked),), scenarios.ROT
+        "recovery does not verify checksums", ((recovery, "scan_valid", _scan_unchecked),), scenarios.ROT
     ),
     "rot-served": Mutant(
-        "what a disk has changed is read as if it was right",
-        ((Integrity, "confirm", _believe),),
+        "corrupt batches are served without verification",
+        ((Integrity, "confirm", _skip_verification),),
         scenarios.ROT,
     ),
     "unclean-stop-keeps-isr": Mutant(
-        "a broker that came back without its tail stays eligible",
+        "a broker that restarts without its log tail stays eligible",
         ((brokers, "remove_brokers", _remove_as_if_clean),),
         scenarios.POWER_CUTS,
     ),
     "read-past-high-watermark": Mutant(
-        "consumers see what is not committed",
+        "consumers read beyond the high watermark",
         ((LocalReplica, "read", _read_to_the_end),),
         scenarios.ISOLATED_LEADERS,
     ),
     "failed-sync-ignored": Mutant(
-        "a sync that failed is taken for one that did not",
-        ((log_syncs, "_sync_all", _sync_what_can_be),),
+        "a failed sync counts as successful",
+        ((log_syncs, "_sync_all", _ignore_sync_errors),),
         scenarios.FAILED_SYNCS,
     ),
     "fenced-replica-in-isr": Mutant(
-        "a fenced broker, or an earlier process of it, is taken into the ISR",
+        "a fenced broker, or an earlier incarnation of a broker, joins the ISR",
         (
             (isr, "_eligible", _anybody_is_eligible),
-            (LeaderRole, "proposes_to_add", _add_whoever_has_caught_up),
+            (LeaderRole, "proposes_to_add", _add_any_caught_up_replica),
         ),
         scenarios.ISOLATED_LEADERS,
     ),
     "coordinator-never-loads": Mutant(
-        "a new coordinator answers without having read what the one before it wrote",
+        "a new coordinator serves requests without loading its partition",
         ((CoordinatorRuntime, "_begin", _begin_with_nothing),),
         scenarios.ISOLATED_COORDINATORS,
     ),
@@ -288,7 +293,7 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.PAUSED_CLIENTS,
     ),
     "unknown-partition-is-deleted": Mutant(
-        "a coordinator whose metadata lag sends no marker to a new partition",
+        "a coordinator with stale metadata sends no marker to a new partition",
         (
             (MarkerQueue, "_by_leader", _take_unknown_for_deleted),
             (TransactionVerification, "_knows", _know_every_partition),
@@ -296,17 +301,17 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.NEW_TOPICS,
     ),
     "starved-members-expire": Mutant(
-        "heartbeats do not count while the coordinator can write nothing",
+        "heartbeats do not count while the coordinator cannot write",
         ((GroupCoordinator, "consumer_heartbeat", _forget_unwritten),),
         scenarios.STARVED_GROUPS,
     ),
     "offsets-of-a-namesake": Mutant(
-        "committed offsets name their topic without its id, and count for the next one of that name",
+        "committed offsets lack the topic id, so they apply to a recreated topic",
         ((offsets, "encode_offset", _encode_without_topic_id),),
         scenarios.RECREATED_TOPICS,
     ),
     "batches-without-time-expire": Mutant(
-        "a producer whose batches name no time is forgotten at once: a retry is stored again",
+        "a producer whose batches have no timestamp expires at once, so a retry is stored twice",
         (
             (preparation, "stamp_max_timestamp", _note_nothing),
             (BatchHeader, "largest_timestamp", property(lambda header: header.max_timestamp)),
@@ -315,8 +320,8 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.OLD_PRODUCERS,
     ),
     "controller-answers-early": Mutant(
-        "a controller answers before what it decided is committed",
-        ((Pipeline, "_propose_share", _answer_before_commit),),
+        "a controller replies before its decision is committed",
+        ((Pipeline, "_propose_share", _reply_before_commit),),
         scenarios.SLOW_COMMITS,
     ),
     "diverging-follower-goes-on": Mutant(
@@ -325,12 +330,12 @@ MUTANTS: Mapping[str, Mutant] = {
         scenarios.ISOLATED_LEADERS,
     ),
     "min-isr-of-the-own-file": Mutant(
-        "brokers commit by a smaller min.insync.replicas than the controllers judge by (KIP-966)",
-        ((BrokerConfiguration, "replication_settings", _go_by_the_own_file),),
+        "brokers use a smaller min.insync.replicas than the controllers (KIP-966)",
+        ((BrokerConfiguration, "replication_settings", _use_local_min_isr),),
         scenarios.ISOLATED_LEADERS,
     ),
     "namesake-checkpoints": Mutant(
-        "after an unclean stop what was checkpointed of a deleted topic counts for one of its name",
+        "after an unclean stop, a deleted topic's checkpoints apply to the recreated topic",
         ((LogDirectories, "_forget_checkpoints", _note_nothing),),
         scenarios.RECREATED_TOPICS,
     ),

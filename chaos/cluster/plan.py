@@ -13,8 +13,11 @@ LENGTH = 25.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`without` lists omitted parts: a fault kind (`pause`), one occurrence (`pause#3`), or a client
-    (`writer-1`). `length` is the duration of workload and faults in virtual seconds."""
+    """The inputs of one history.
+
+    `without` lists omitted parts: a fault kind (`pause`), one occurrence (`pause#3`), or a client
+    (`writer-1`). `length` is the duration of workload and faults in virtual seconds.
+    """
 
     seed: int
     without: frozenset[str] = frozenset()

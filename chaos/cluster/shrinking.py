@@ -11,8 +11,8 @@ from chaos.cluster.simulation import ClusterResult
 PlanRunner = Callable[[Plan], ClusterResult]
 
 
-def shrink(plan: Plan, run: PlanRunner, tell: Callable[[Plan], None]) -> tuple[Plan, ClusterResult]:
-    """Return the smallest failing plan found and its result. Calls `tell` at every step.
+def shrink(plan: Plan, run: PlanRunner, on_shrunk: Callable[[Plan], None]) -> tuple[Plan, ClusterResult]:
+    """Return the smallest failing plan found and its result. Calls `on_shrunk` with each smaller plan.
 
     Raises ValueError if the plan does not fail.
     """
@@ -26,7 +26,7 @@ def shrink(plan: Plan, run: PlanRunner, tell: Callable[[Plan], None]) -> tuple[P
             attempt = run(smaller)
             if attempt.problem is not None and _kind(attempt) == kind:
                 plan, result = smaller, attempt
-                tell(plan)
+                on_shrunk(plan)
     return plan, result
 
 

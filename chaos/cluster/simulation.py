@@ -60,15 +60,15 @@ from metadata.image import MetadataImage
 from replication.partition import LocalReplica
 
 FIRST_CONTROLLER = 101
-CALM_BOUND = 30.0
+CONVERGENCE_TIMEOUT = 30.0
 """Virtual seconds within which a healed cluster must converge."""
-LOOK_EVERY = 0.25
+POLL_INTERVAL = 0.25
 OPERATIONS = (Sent, Polled, Committed, OffsetFetched, Ending)
-MAX_TURNS = 2_000_000
+MAX_CALLBACKS = 2_000_000
 TOPIC = "orders"
 COPIES = "copies"
 RENEWER = 90
-"""The first number of the clients that delete topics and groups. It collides with no other client."""
+"""First client number for the clients that delete topics and groups. No other client uses the number."""
 PIONEER = 80
 OLD_WRITER = 82
 MODERN_MEMBER = 84
@@ -85,9 +85,9 @@ class ClusterResult(NamedTuple):
     """Checksum of everything that happened."""
     operations: int
     """Number of client operations: records sent, non-empty polls, commits and transaction ends."""
-    turns: int
+    callbacks_run: int
     length: float
-    """Seconds, virtual."""
+    """The virtual time in seconds."""
     faults: tuple[str, ...]
     """Every fault that took place, as `kind#number`."""
     clients: tuple[str, ...]
@@ -161,19 +161,19 @@ class ClusterHistory:
             self._settings(),
             shape.quorum(),
             lambda process, error: self.world.checks.append(partial(self._failed, process, error)),
-            self._born,
+            self._on_process_start,
         )
         nodes = (*controllers, *range(1, shape.brokers + 1))
         return {node_id: Machine(site, node_id, DiskConditions()) for node_id in nodes}
 
-    def _born(self, process: NodeProcess) -> None:
+    def _on_process_start(self, process: NodeProcess) -> None:
         if process.member is not None:
             self.metadata.follow(process)
 
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
         self._faults.failed(process, error)
 
-    # -- ClusterView ------------------------------------------------------------------------------
+    # -- CheckedCluster ---------------------------------------------------------------------------
 
     @property
     def image(self) -> MetadataImage:
@@ -193,27 +193,27 @@ class ClusterHistory:
         del broker_id  # no two processes share an incarnation
         return incarnation in self._faults.lossy
 
-    def _came_from_power_cut(self, partition: LocalReplica) -> bool | None:
+    def _started_after_power_cut(self, partition: LocalReplica) -> bool | None:
         """Whether the partition's process started after a power cut; None if the process is gone."""
         machine = self._machines[partition.local_id]
         if self.replica(partition.local_id, partition.key) is not partition:
             return None
         return machine.power_was_lost
 
-    # -- the course of things ---------------------------------------------------------------------
+    # -- phases -----------------------------------------------------------------------------------
 
     def run(self) -> Judgement:
         """Run the history. Raises ViolationError or any unhandled exception."""
-        watch = Watch(self.world.checks, self.invariants, self._came_from_power_cut)
+        watch = Watch(self.world.checks, self.invariants, self._started_after_power_cut)
         with watch.watching(), longer_pauses(), shared_images():
             for machine in self._machines.values():
                 machine.start()
             self._await("the cluster does not come up", 30.0, self._serves)
-            self._found()
+            self._create_topics()
             self._start_clients()
             self._faults.begin()
-            self._pass(self.plan.length)
-            self._faults.mend()
+            self._run_for(self.plan.length)
+            self._faults.heal()
             for client in self._clients:
                 client.stop()
             self._await("a client does not finish", 60.0, lambda: all(each.done for each in self._clients))
@@ -221,11 +221,11 @@ class ClusterHistory:
             self._converge()
             writer = LastWriter(self._surroundings, 97)
             writer.start()
-            self._await("a mended cluster does not take a record", 30.0, lambda: writer.done)
+            self._await("a healed cluster does not accept a record", 30.0, lambda: writer.done)
             last = self._last()
             for client in last:
                 client.start()
-            self._await("not everything can be read", 30.0, lambda: all(each.done for each in last))
+            self._await("the final read does not finish", 30.0, lambda: all(each.done for each in last))
         return check(self.notebook.events)
 
     def _serves(self) -> bool:
@@ -234,19 +234,19 @@ class ClusterHistory:
             for machine in self._machines.values()
         )
 
-    def _pass(self, seconds: float) -> None:
+    def _run_for(self, seconds: float) -> None:
         self.world.run(self.world.now + seconds)
-        if self.world.turns > MAX_TURNS:
-            raise ViolationError(f"more than {MAX_TURNS} events: somebody spins")
+        if self.world.callbacks_run > MAX_CALLBACKS:
+            raise ViolationError(f"more than {MAX_CALLBACKS} callbacks: a process is in a busy loop")
 
-    def _await(self, complaint: str, patience: float, done: Callable[[], bool]) -> None:
-        deadline = self.world.now + patience
+    def _await(self, complaint: str, timeout: float, done: Callable[[], bool]) -> None:
+        deadline = self.world.now + timeout
         while not done():
             if self.world.now >= deadline:
-                raise ViolationError(f"{complaint} in {patience} s")
-            self._pass(LOOK_EVERY)
+                raise ViolationError(f"{complaint} in {timeout} s")
+            self._run_for(POLL_INTERVAL)
 
-    def _found(self) -> None:
+    def _create_topics(self) -> None:
         founder = Founder(self._surroundings, 98)
         founder.start()
         self._await("the topic is not created", 30.0, lambda: founder.done)
@@ -322,7 +322,7 @@ class ClusterHistory:
             problem,
             self.trace.checksum,
             sum(isinstance(event, OPERATIONS) for event in self.notebook.events),
-            self.world.turns,
+            self.world.callbacks_run,
             self.world.now - self.world.began,
             tuple(self._faults.happened),
             tuple(each.name for each in self._clients),
@@ -349,14 +349,16 @@ class ClusterHistory:
             and event.outcome is not Outcome.ACKNOWLEDGED
         ]
         if given_up:
-            raise ViolationError(f"nothing failed, and {len(given_up)} records were not acknowledged")
+            raise ViolationError(f"there was no fault, but {len(given_up)} records were not acknowledged")
 
     def _converge(self) -> None:
-        deadline = self.world.now + CALM_BOUND
+        deadline = self.world.now + CONVERGENCE_TIMEOUT
         while found := [*self._missing(), *problems(self, self.invariants)]:
             if self.world.now >= deadline:
-                raise ViolationError(f"{CALM_BOUND} s after everything was mended: {'; '.join(found)}")
-            self._pass(LOOK_EVERY)
+                raise ViolationError(
+                    f"{CONVERGENCE_TIMEOUT} s after all faults were healed: {'; '.join(found)}"
+                )
+            self._run_for(POLL_INTERVAL)
 
 
 def run_history(seed: int, scenario: Scenario = RANDOM) -> ClusterResult:
@@ -376,6 +378,6 @@ def outcome_of(history: ClusterHistory) -> ClusterResult:
         judgement = history.run()
         if not judgement.held:
             problem = f"anomalies: {'; '.join(judgement.lines())}"
-    except Exception as error:  # noqa: BLE001 - whatever went wrong is what the history came to
+    except Exception as error:  # noqa: BLE001 - any error is the history's result
         problem = f"{type(error).__name__}: {error}"
     return history.result(problem)

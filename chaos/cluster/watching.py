@@ -38,11 +38,11 @@ class Watch:
         self,
         checks: list[Callable[[], None]],
         invariants: ReplicationInvariants,
-        came_from_power_cut: Callable[[LocalReplica], bool | None],
+        started_after_power_cut: Callable[[LocalReplica], bool | None],
     ) -> None:
         self._checks = checks
         self._invariants = invariants
-        self._came_from_power_cut = came_from_power_cut
+        self._started_after_power_cut = started_after_power_cut
         self._changed: dict[LocalReplica, None] = {}
 
     @contextmanager
@@ -53,7 +53,7 @@ class Watch:
             setattr(LocalReplica, name, self._noting(originals[name]))
         others = (
             ("append", self._appending),
-            ("latest_offset", self._telling),
+            ("latest_offset", self._returning_end),
             ("_advance_high_watermark", self._advancing),
         )
         for name, watch in others:
@@ -64,21 +64,21 @@ class Watch:
             for name, method in originals.items():
                 setattr(LocalReplica, name, method)
 
-    def _look(self) -> None:
+    def _check_changed(self) -> None:
         changed, self._changed = self._changed, {}
         for partition in changed:
-            after_power_cut = self._came_from_power_cut(partition)
+            after_power_cut = self._started_after_power_cut(partition)
             if after_power_cut is not None:
                 self._invariants.observe((partition,), after_power_cut=after_power_cut)
 
     def _note(self, partition: LocalReplica) -> None:
         if not self._changed:
-            self._checks.append(self._look)
+            self._checks.append(self._check_changed)
         self._changed[partition] = None
 
-    def _look_in_between(self) -> None:
+    def _check_within_callback(self) -> None:
         try:
-            self._look()
+            self._check_changed()
         except ViolationError as error:
             violation = error
 
@@ -91,7 +91,7 @@ class Watch:
         def noting(partition: LocalReplica, *args: Any, **options: Any) -> Any:
             if partition in self._changed and isinstance(partition.role, LeaderRole):
                 # The replica may lose leadership here; records that it committed stay committed.
-                self._look_in_between()
+                self._check_within_callback()
             self._note(partition)
             return method(partition, *args, **options)
 
@@ -114,11 +114,11 @@ class Watch:
 
         return appending
 
-    def _telling(self, method: Callable[..., int]) -> Callable[..., int]:
-        def telling(partition: LocalReplica, *, read_committed: bool, claimed_epoch: int = -1) -> int:
+    def _returning_end(self, method: Callable[..., int]) -> Callable[..., int]:
+        def returning_end(partition: LocalReplica, *, read_committed: bool, claimed_epoch: int = -1) -> int:
             end = method(partition, read_committed=read_committed, claimed_epoch=claimed_epoch)
             if not read_committed:
-                self._checks.append(partial(self._invariants.told_end, partition, end))
+                self._checks.append(partial(self._invariants.returned_end, partition, end))
             return end
 
-        return telling
+        return returning_end

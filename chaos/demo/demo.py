@@ -43,8 +43,10 @@ LEADER_DIES_AT = 0.5
 CONTROLLER_DIES_AT = 0.75
 LEADER_DEAD_AT = 0.6
 CONTROLLER_DEAD_AT = 0.85
-"""Input beyond these fractions waits until the leader, then the controller, is dead, and must still
-succeed."""
+"""Input beyond these fractions is held back until the leader, then the controller, is dead.
+
+That input must still be acknowledged.
+"""
 READ_TIMEOUT = 60.0
 
 
@@ -67,7 +69,7 @@ class DemoRun:
     progress: DemoProgress
     started: float
     meter: WaitMeter = field(default_factory=WaitMeter)
-    suffered: list[tuple[str, Fault, Sequence[int]]] = field(default_factory=list)
+    faults: list[tuple[str, Fault, Sequence[int]]] = field(default_factory=list)
     half: asyncio.Event = field(default_factory=asyncio.Event)
     late: asyncio.Event = field(default_factory=asyncio.Event)
     leader_dead: asyncio.Event = field(default_factory=asyncio.Event)
@@ -84,16 +86,16 @@ class DemoRun:
         if share >= CONTROLLER_DIES_AT:
             self.late.set()
 
-    def tell(self, event: str) -> None:
+    def show_event(self, event: str) -> None:
         """Add a line to the display."""
         self.progress.events.append(f"{time.monotonic() - self.started:6.1f} s  {event}")
 
     def waits(self) -> list[ProducerWait]:
         """The producer's wait after each fault, in the affected partitions and up to the next fault."""
-        ends = [fault.at for _, fault, _ in self.suffered[1:]] + [math.inf]
+        ends = [fault.at for _, fault, _ in self.faults[1:]] + [math.inf]
         return [
             ProducerWait(what, 1000 * self.meter.longest(hit, fault.at, end))
-            for (what, fault, hit), end in zip(self.suffered, ends, strict=True)
+            for (what, fault, hit), end in zip(self.faults, ends, strict=True)
         ]
 
 
@@ -112,7 +114,7 @@ async def run_demo(
         _watched(run, watcher, console),
     ):
         await nodes.start()
-        run.tell(f"{len(plan.nodes)} processes are ready; bootstrap {plan.bootstrap}")
+        run.show_event(f"{len(plan.nodes)} processes are ready; bootstrap {plan.bootstrap}")
         await Admin(watcher, timeout=30).create_topic(
             TOPIC,
             partitions=options.partitions,
@@ -120,14 +122,14 @@ async def run_demo(
             configs={"min.insync.replicas": str(options.min_insync_replicas)},
         )
         await watcher.partition_count(TOPIC)
-        faults = DemoFaults(nodes, lambda fault: run.tell(f"node {fault.node_id} {fault.what}"))
+        faults = DemoFaults(nodes, lambda fault: run.show_event(f"node {fault.node_id} {fault.what}"))
         try:
             async with ClusterClient(plan.bootstrap) as client, asyncio.TaskGroup() as group:
-                group.create_task(_hurt(run, faults, watcher))
+                group.create_task(_inject_faults(run, faults, watcher))
                 group.create_task(_stream(run, client, lines, options.partitions))
         except BaseExceptionGroup as failures:
             raise failures.exceptions[0] from None
-        run.tell("everything is acknowledged; reading it back")
+        run.show_event("everything is acknowledged; reading it back")
         async with ClusterClient(plan.bootstrap) as client:
             await _read_back(run, client, options.partitions)
         await nodes.stop()
@@ -145,7 +147,7 @@ def exit_status(judgement: Judgement) -> int:
 
 async def _stream(run: DemoRun, client: ClusterClient, lines: list[Line], partitions: int) -> None:
     options = ProducerOptions(buffer_size=4 * 1024 * 1024)
-    places: dict[bytes, int] = {}
+    partition_of: dict[bytes, int] = {}
     gates = {
         int(len(lines) * LEADER_DEAD_AT): run.leader_dead,
         int(len(lines) * CONTROLLER_DEAD_AT): run.controller_dead,
@@ -154,36 +156,36 @@ async def _stream(run: DemoRun, client: ClusterClient, lines: list[Line], partit
         for number, line in enumerate(lines):
             if number in gates:
                 await gates[number].wait()
-            partition = places.get(line.key)
+            partition = partition_of.get(line.key)
             if partition is None:
-                partition = places[line.key] = partition_for_key(line.key, partitions)
+                partition = partition_of[line.key] = partition_for_key(line.key, partitions)
             value = encode_value(run.history.sent(partition), PRODUCER, line.key, line.text)
             run.meter.sent(partition, time.monotonic())
             await producer.send(TOPIC, value, key=line.key, partition=partition)
             run.progress.sent += 1
 
 
-async def _hurt(run: DemoRun, faults: DemoFaults, watcher: ClusterClient) -> None:
+async def _inject_faults(run: DemoRun, faults: DemoFaults, watcher: ClusterClient) -> None:
     """Kill the leader of partition 0 halfway through, later the active controller; restart both."""
     await run.half.wait()
     await watcher.refresh([TOPIC])
     leader = await watcher.leader(TOPIC, 0)
     led = [each.index for each in watcher.topics[TOPIC].partitions if each.leader == leader.node_id]
     fault = await faults.kill(leader.node_id)
-    run.suffered.append((f"leader {leader.node_id} killed", fault, led))
+    run.faults.append((f"leader {leader.node_id} killed", fault, led))
     run.leader_dead.set()
     successor = await _until_led_by_another(watcher, leader.node_id)
-    run.tell(f"node {successor} leads partition 0 after {1000 * (time.monotonic() - fault.at):.0f} ms")
+    run.show_event(f"node {successor} leads partition 0 after {1000 * (time.monotonic() - fault.at):.0f} ms")
     await faults.restart(leader.node_id)
     await run.late.wait()
     admin = Admin(watcher)
     controller = (await admin.quorum()).leader_id
     fault = await faults.kill(controller)
     everything = [each.index for each in watcher.topics[TOPIC].partitions]
-    run.suffered.append((f"active controller {controller} killed", fault, everything))
+    run.faults.append((f"active controller {controller} killed", fault, everything))
     run.controller_dead.set()
     successor = await _until_another_is_active(admin, controller)
-    run.tell(f"controller {successor} is active after {1000 * (time.monotonic() - fault.at):.0f} ms")
+    run.show_event(f"controller {successor} is active after {1000 * (time.monotonic() - fault.at):.0f} ms")
     await faults.restart(controller)
 
 
@@ -206,7 +208,7 @@ async def _until_another_is_active(admin: Admin, node_id: int) -> int:
 
 
 async def _read_back(run: DemoRun, client: ClusterClient, partitions: int) -> None:
-    """Read every partition from its start to the end that it has now."""
+    """Read every partition from its start to its current end."""
     names = [TopicPartition(TOPIC, index) for index in range(partitions)]
     async with Consumer(client) as consumer, asyncio.timeout(READ_TIMEOUT):
         consumer.assign(await consumer.offsets(names, EARLIEST))

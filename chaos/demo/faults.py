@@ -26,16 +26,16 @@ class Fault:
 
 
 class DemoFaults:
-    """Injects faults into a local cluster, records them and reports each to `tell` at once.
+    """Injects faults into a local cluster, records them and reports each to `on_fault` at once.
 
     A restarted node has `start_timeout` seconds to become ready.
     """
 
     def __init__(
-        self, cluster: LocalCluster, tell: Callable[[Fault], None], start_timeout: float = 30.0
+        self, cluster: LocalCluster, on_fault: Callable[[Fault], None], start_timeout: float = 30.0
     ) -> None:
         self._cluster = cluster
-        self._tell = tell
+        self._on_fault = on_fault
         self._start_timeout = start_timeout
         self.history: list[Fault] = []
 
@@ -96,5 +96,5 @@ class DemoFaults:
     def _note(self, what: str, node_id: int) -> Fault:
         fault = Fault(what, node_id, time.monotonic())
         self.history.append(fault)
-        self._tell(fault)
+        self._on_fault(fault)
         return fault

@@ -78,7 +78,7 @@ def _partition_table(progress: DemoProgress) -> Table:
 
 
 def report_lines(judgement: Judgement, waits: Sequence[ProducerWait], seconds: float) -> list[str]:
-    """The result of a run, a figure a line."""
+    """The result of a run, one figure per line."""
     figures = (
         ("sent", judgement.totals.sent),
         ("acknowledged", judgement.totals.acknowledged),

@@ -22,7 +22,7 @@ SEVERAL = "several"
 def run_record(run: Run, judgement: Judgement) -> RunRecord:
     """Build the record of a complete or interrupted run."""
     options, scene = run.options, run.scene
-    told = RunRecord(
+    record = RunRecord(
         title=f"{options.controllers}+{options.brokers} nodes under {', '.join(options.nemeses)}",
         seed=options.seed,
         command=options.command,
@@ -34,11 +34,11 @@ def run_record(run: Run, judgement: Judgement) -> RunRecord:
         complaints=complaints(run),
     )
     if scene is None:
-        return told
+        return record
     nodes = scene.schedule.stage.nodes.plan.nodes
     names = {node.node_id: node.name for node in nodes}
     return replace(
-        told,
+        record,
         duration=max(0.0, run.ended - scene.began),
         nodes=tuple(names.values()),
         faults=tuple(_faults(scene, names)),
@@ -71,10 +71,10 @@ def version() -> str:
 
 def _faults(scene: Scene, names: dict[int, str]) -> Iterator[FaultSpan]:
     """Yield one span per fault, in its node's lane. Faults on several nodes share one lane."""
-    for injury in scene.schedule.injuries:
-        end = None if injury.healed is None else injury.healed - scene.began
-        target = names[injury.hit[0]] if len(injury.hit) == 1 else SEVERAL
-        yield FaultSpan(injury.name, target, injury.began - scene.began, end, injury.target)
+    for fault in scene.schedule.faults:
+        end = None if fault.healed is None else fault.healed - scene.began
+        target = names[fault.hit[0]] if len(fault.hit) == 1 else SEVERAL
+        yield FaultSpan(fault.name, target, fault.began - scene.began, end, fault.target)
 
 
 def _rates(scene: Scene) -> Iterator[Rates]:
@@ -96,8 +96,8 @@ def _latencies(scene: Scene) -> Iterator[Latency]:
 
 
 def _outages(scene: Scene) -> Iterator[Unavailability]:
-    for place, pause in scene.observations.waits.longer_than(OUTAGE):
-        yield Unavailability(pause.start - scene.began, pause.end - scene.began, str(place))
+    for partition, pause in scene.observations.waits.longer_than(OUTAGE):
+        yield Unavailability(pause.start - scene.began, pause.end - scene.began, str(partition))
 
 
 def _elections(scene: Scene) -> Iterator[ReportedElection]:

@@ -11,7 +11,7 @@ from typing import Any, Self
 _NUMBERS = (signal.SIGINT, signal.SIGTERM)
 
 
-class InterruptedRun(Exception):  # noqa: N818 - somebody's wish, not an error
+class InterruptedRun(Exception):  # noqa: N818 - the user's request, not an error
     """The user interrupted the trial."""
 
 
@@ -27,7 +27,7 @@ class Interruptions:
         self._before: dict[signal.Signals, Any] = {}
 
     def __enter__(self) -> Self:
-        self._before = {number: signal.signal(number, self._come) for number in _NUMBERS}
+        self._before = {number: signal.signal(number, self._on_signal) for number in _NUMBERS}
         return self
 
     def __exit__(
@@ -48,6 +48,6 @@ class Interruptions:
         finally:
             self._call = None
 
-    def _come(self, _number: int, _frame: FrameType | None) -> None:
+    def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
         if self._call is not None:
             self._call()

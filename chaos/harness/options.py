@@ -64,7 +64,7 @@ class HarnessOptions:
 
 
 def parse_nodes(text: str) -> tuple[int, int]:
-    """`CONTROLLERS+BROKERS`; raises OptionError."""
+    """Parse `CONTROLLERS+BROKERS`. Raises OptionError."""
     match = re.fullmatch(r"(\d{1,4})\+(\d{1,4})", text.strip(), re.ASCII)
     if match is None:
         raise OptionError(f"--nodes {text}: is not CONTROLLERS+BROKERS. Write it like 3+3.")
@@ -78,7 +78,7 @@ def parse_nodes(text: str) -> tuple[int, int]:
 
 
 def parse_duration(text: str, option: str = "--for") -> float:
-    """`90`, `90s`, `10m` or `1h` in seconds; raises OptionError."""
+    """Parse `90`, `90s`, `10m` or `1h` into seconds. Raises OptionError."""
     match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,3})?)([smh]?)", text.strip(), re.ASCII)
     seconds = 0.0 if match is None else float(match[1]) * _UNITS[match[2]]
     if seconds <= 0:
@@ -87,7 +87,7 @@ def parse_duration(text: str, option: str = "--for") -> float:
 
 
 def parse_seed(text: str | None, option: str = "--seed") -> int:
-    """The seed, a new one if none is given; raises OptionError."""
+    """Parse the seed, or draw a random seed if none is given. Raises OptionError."""
     if text is None:
         return secrets.randbelow(2**32)
     if not re.fullmatch(r"\d{1,18}", text, re.ASCII):

@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from chaos.harness.clients.observations import Observations
-from chaos.harness.schedule import Injury, Schedule
+from chaos.harness.schedule import InjectedFault, Schedule
 from chaos.harness.watcher import CONTROLLER, RunWatcher
 
 LAST_FAULTS = 5
@@ -36,13 +36,13 @@ def rate(observations: Observations, now: float) -> tuple[int, int]:
     return (0, 0) if second is None else (second.acknowledged, second.read)
 
 
-def describe(injury: Injury, began: float) -> str:
+def describe(fault: InjectedFault, began: float) -> str:
     """Describe a fault in one line."""
-    text = f"{injury.began - began:7.1f} s  {injury.name}: {injury.target or '…'}"
-    if injury.healed is not None:
-        text += f", undone after {injury.healed - injury.began:.1f} s"
-    if injury.recovered is not None and injury.healed is not None:
-        text += f", in sync after {injury.recovered - injury.healed:.1f} s more"
+    text = f"{fault.began - began:7.1f} s  {fault.name}: {fault.target or '…'}"
+    if fault.healed is not None:
+        text += f", healed after {fault.healed - fault.began:.1f} s"
+    if fault.recovered is not None and fault.healed is not None:
+        text += f", in sync after {fault.recovered - fault.healed:.1f} s more"
     return text
 
 
@@ -53,7 +53,7 @@ def status_line(scene: Scene, now: float) -> str:
     return (
         f"{now - scene.began:7.1f} s  {scene.phase}  acknowledged {observations.acknowledged:,} of "
         f"{scene.records:,} ({acknowledged:,}/s)  read {observations.read:,} ({read:,}/s)  "
-        f"faults {len(scene.schedule.injuries)}  elections {len(scene.watcher.elections)}"
+        f"faults {len(scene.schedule.faults)}  elections {len(scene.watcher.elections)}"
     )
 
 
@@ -105,7 +105,7 @@ def _clients(observations: Observations) -> Table:
 
 
 def _events(scene: Scene) -> list[Text]:
-    faults = [Text(describe(injury, scene.began)) for injury in scene.schedule.injuries[-LAST_FAULTS:]]
+    faults = [Text(describe(fault, scene.began)) for fault in scene.schedule.faults[-LAST_FAULTS:]]
     elections = [
         Text(
             f"{each.at - scene.began:7.1f} s  {_election(each.what)} {each.before} → {each.after}",

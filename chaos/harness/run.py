@@ -51,8 +51,8 @@ SEGMENT_BYTES = 1024 * 1024
 GRACE = 120.0
 """Seconds that producers have, after the last fault, to send what is left."""
 
-LOOK_EVERY = 0.25
-LOOKS_A_LINE = 20
+POLL_INTERVAL = 0.25
+POLLS_PER_LINE = 20
 
 FAILURES = (CrewError, NodeEndedError, NotRecoveredError, StartError, KafkaError, *CONNECTION_FAILURES)
 
@@ -102,7 +102,7 @@ class Run:
         ):
             people = cast(self.options, plan.bootstrap, self.directory / "clients")
             stage = Stage(
-                nodes, network, Observer(client, BOUND), DemoFaults(nodes, _say_nothing, BOUND),
+                nodes, network, Observer(client, BOUND), DemoFaults(nodes, _ignore_fault, BOUND),
                 list(people.topics), list(people.groups), disks,
             )  # fmt: skip
             schedule = Schedule(stage, self.options.nemeses, self.options.seed, self.options.every)
@@ -130,14 +130,14 @@ class Run:
                     **people.configs.get(topic, {}),
                 },
             )
-        await stage.until_whole()
+        await stage.until_recovered()
         await crew.start(people.tasks)
         scene.phase = "hurting"
         await scene.schedule.run(time.monotonic() + self.options.duration)
         scene.phase = "finishing"
         stage.check_that_all_run()
-        await stage.mend()
-        await stage.until_whole()
+        await stage.heal()
+        await stage.until_recovered()
         await crew.done(ClientRole.PRODUCE, timeout=GRACE)
         await crew.finish(ClientRole.PRODUCE)
         await crew.finish(ClientRole.GROUP, ClientRole.COPY, ClientRole.READ)
@@ -215,25 +215,25 @@ class Run:
             await asyncio.gather(watching, showing, return_exceptions=True)
 
     async def _show(self, scene: Scene, crew: Crew) -> None:
-        console, told, looks = self.console, 0, 0
+        console, printed, polls = self.console, 0, 0
         live = Live(console=console, auto_refresh=False) if console.is_terminal else None
         with live or contextlib.nullcontext():
             while True:
-                await asyncio.sleep(LOOK_EVERY)
-                crew.look()
+                await asyncio.sleep(POLL_INTERVAL)
+                crew.read_journals()
                 if live is not None:
                     live.update(picture(scene, time.monotonic()), refresh=True)
                     continue
-                injuries = scene.schedule.injuries
-                while told < len(injuries) and injuries[told].recovered is not None:
-                    console.print(describe(injuries[told], scene.began), highlight=False, soft_wrap=True)
-                    told += 1
-                looks += 1
-                if looks % LOOKS_A_LINE == 0:
+                faults = scene.schedule.faults
+                while printed < len(faults) and faults[printed].recovered is not None:
+                    console.print(describe(faults[printed], scene.began), highlight=False, soft_wrap=True)
+                    printed += 1
+                polls += 1
+                if polls % POLLS_PER_LINE == 0:
                     console.print(status_line(scene, time.monotonic()), highlight=False, soft_wrap=True)
 
 
-def _say_nothing(_: Fault) -> None:
+def _ignore_fault(_: Fault) -> None:
     """Do nothing: the schedule records the faults."""
 
 

@@ -14,11 +14,11 @@ from chaos.harness.nemeses.registry import NEMESES
 from chaos.harness.stage import Stage
 
 BOUND = 90.0
-"""Seconds that injecting, healing and recovering may take, each."""
+"""Timeout in seconds for each phase of a fault: injection, healing and recovery."""
 
 
 @dataclass(slots=True)
-class Injury:
+class InjectedFault:
     """One fault of a run; times are seconds of the monotonic clock, None while it lasts.
 
     `healed` is when the nemesis was undone, `recovered` when every replica was in sync again.
@@ -40,7 +40,7 @@ class Schedule:
     names: Sequence[str]
     seed: int
     every: float
-    injuries: list[Injury] = field(default_factory=list)
+    faults: list[InjectedFault] = field(default_factory=list)
     present: str = ""
 
     async def run(self, deadline: float) -> None:
@@ -49,37 +49,37 @@ class Schedule:
             now = time.monotonic()
             if now + self.every > deadline:
                 return
-            await self._inflict(NEMESES[name](self.stage, Random(f"{self.seed}/{number}")))
+            await self._inject_and_heal(NEMESES[name](self.stage, Random(f"{self.seed}/{number}")))
             rest = now + self.every - time.monotonic()
             await asyncio.sleep(max(0.5, rest))
 
     def _names(self) -> Iterator[str]:
-        """Yield all names equally often, in random order."""
+        """Yield all nemesis names equally often, in random order."""
         rng = Random(f"{self.seed}/order")
         while True:
             yield from rng.sample(self.names, len(self.names))
 
-    async def _inflict(self, nemesis: Nemesis) -> None:
-        injury = Injury(nemesis.name, time.monotonic())
-        self.injuries.append(injury)
+    async def _inject_and_heal(self, nemesis: Nemesis) -> None:
+        fault = InjectedFault(nemesis.name, time.monotonic())
+        self.faults.append(fault)
         self.present = nemesis.name
         async with _bounded(f"{nemesis.name} could not be injected"):
-            injury.target = await nemesis.inject()
-        injury.hit = nemesis.hit
-        self.present = f"{nemesis.name}: {injury.target}"
+            fault.target = await nemesis.inject()
+        fault.hit = nemesis.hit
+        self.present = f"{nemesis.name}: {fault.target}"
         await asyncio.sleep(min(nemesis.rng.uniform(*nemesis.hold), self.every * 0.6))
-        async with _bounded(f"{nemesis.name} ({injury.target}) could not be healed"):
+        async with _bounded(f"{nemesis.name} ({fault.target}) could not be healed"):
             await nemesis.heal()
-        injury.healed = time.monotonic()
+        fault.healed = time.monotonic()
         self.present = f"recovering from {nemesis.name}"
-        async with _bounded(f"the cluster did not recover from {nemesis.name} ({injury.target})"):
-            await self.stage.until_whole()
-        injury.recovered = time.monotonic()
+        async with _bounded(f"the cluster did not recover from {nemesis.name} ({fault.target})"):
+            await self.stage.until_recovered()
+        fault.recovered = time.monotonic()
         self.present = ""
 
 
 class NotRecoveredError(Exception):
-    """A step took longer than BOUND. The run fails regardless of its history."""
+    """A phase of a fault took longer than BOUND. The run fails regardless of its history."""
 
 
 @contextlib.asynccontextmanager

@@ -70,7 +70,7 @@ class Stage:
     async def cut_power(self, node_id: int, seed: str) -> int:
         """Apply a power cut to a dead node's disk; return the number of lost changes."""
         if self.disks is None:
-            raise ValueError("these disks do not lose anything")
+            raise ValueError("these disks do not support power cuts")
         return await self.disks.cut_power(node_id, seed)
 
     async def a_leader(self, rng: Random) -> int:
@@ -97,7 +97,7 @@ class Stage:
             case _:
                 return rng.choice(self.everybody), "a node"
 
-    async def mend(self) -> None:
+    async def heal(self) -> None:
         """Restore all links and get all nodes running."""
         await self.network.heal()
         processes = self.nodes.processes
@@ -107,7 +107,7 @@ class Stage:
         down = [node_id for node_id, process in processes.items() if not process.running]
         await asyncio.gather(*(self.faults.restart(node_id) for node_id in down))
 
-    async def until_whole(self) -> None:
+    async def until_recovered(self) -> None:
         """Wait until there is an active controller and every replica is in sync.
 
         Raises TimeoutError. Also raises NodeEndedError, since a crashed controller would otherwise go
@@ -115,15 +115,15 @@ class Stage:
         """
         self.check_that_all_run()
         await self.observer.active_controller()
-        await self.observer.until(self._everybody_says_so)
+        await self.observer.until(self._all_report_in_sync)
 
     def check_that_all_run(self) -> None:
-        """Raises NodeEndedError."""
+        """Raises NodeEndedError if a node has exited."""
         ended = [process.name for process in self.nodes.processes.values() if not process.running]
         if ended:
             raise NodeEndedError(f"ended by itself: {', '.join(ended)}")
 
-    async def _everybody_says_so(self) -> bool:
+    async def _all_report_in_sync(self) -> bool:
         self.check_that_all_run()
         return await self.observer.all_report_in_sync(self.brokers, min_topics=1)
 

@@ -8,11 +8,11 @@ from collections.abc import Iterable, Iterator
 
 from chaos.harness.picture import Scene
 from chaos.harness.run import Run
-from chaos.harness.schedule import Injury
+from chaos.harness.schedule import InjectedFault
 from chaos.judge.anomalies import Judgement
 
 OUTAGE = 1.0
-"""Seconds without an answer that count as an outage of a partition."""
+"""Seconds without an acknowledgement that count as an outage of a partition."""
 
 
 NOTICED_WITHIN = 2.0
@@ -24,12 +24,12 @@ Brokers may have been waiting for an unresponsive controller.
 
 def failovers(scene: Scene) -> int:
     """Number of faults that caused a leader or controller failover."""
-    return sum(_dethroned(injury, scene) for injury in scene.schedule.injuries)
+    return sum(_caused_failover(fault, scene) for fault in scene.schedule.faults)
 
 
-def _dethroned(injury: Injury, scene: Scene) -> bool:
-    end = time.monotonic() if injury.recovered is None else injury.recovered + NOTICED_WITHIN
-    return any(injury.began <= election.at <= end for election in scene.watcher.elections)
+def _caused_failover(fault: InjectedFault, scene: Scene) -> bool:
+    end = time.monotonic() if fault.recovered is None else fault.recovered + NOTICED_WITHIN
+    return any(fault.began <= election.at <= end for election in scene.watcher.elections)
 
 
 def percentiles(latencies: Iterable[tuple[float, int]], *shares: float) -> list[float]:
@@ -49,7 +49,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
     """Yield the figures, the problems and the verdict."""
     scene, totals = run.scene, judgement.totals
     if run.failure is not None and not totals.sent:
-        yield _last_word(run, judgement)
+        yield _verdict(run, judgement)
         return
     figures: list[tuple[str, int]] = [
         ("sent", totals.sent),
@@ -60,7 +60,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
     ]
     if scene is not None:
         figures += [
-            ("faults", len(scene.schedule.injuries)),
+            ("faults", len(scene.schedule.faults)),
             ("failovers", failovers(scene)),
             ("elections", len(scene.watcher.elections)),
         ]
@@ -73,7 +73,7 @@ def verdict_lines(run: Run, judgement: Judgement) -> Iterator[str]:
     yield from run.differing
     yield from _complaints_of_logs(run)
     yield f"seed {run.options.seed}: {run.options.command}"
-    yield _last_word(run, judgement)
+    yield _verdict(run, judgement)
 
 
 def _by_library(run: Run, scene: Scene) -> Iterator[str]:
@@ -88,19 +88,19 @@ def _timing(scene: Scene) -> Iterator[str]:
     latencies = [pair for second in scene.observations.seconds.values() for pair in second.latencies]
     if latencies:
         half, most, worst = percentiles(latencies, 0.5, 0.99, 1.0)
-        yield f"acknowledged in {1000 * half:.0f} ms (half), {1000 * most:.0f} ms (99 %), {worst:.1f} s (all)"
+        yield f"acknowledged in {1000 * half:.0f} ms (p50), {1000 * most:.0f} ms (p99), {worst:.1f} s (max)"
     recoveries = [
-        injury.recovered - injury.healed
-        for injury in scene.schedule.injuries
-        if injury.recovered is not None and injury.healed is not None
+        fault.recovered - fault.healed
+        for fault in scene.schedule.faults
+        if fault.recovered is not None and fault.healed is not None
     ]
     if recoveries:
         yield (
-            f"all in sync again after {statistics.median(recoveries):.1f} s (half of the faults), "
-            f"{max(recoveries):.1f} s (all)"
+            f"all in sync again after {statistics.median(recoveries):.1f} s (p50), "
+            f"{max(recoveries):.1f} s (max)"
         )
     outages = list(scene.observations.waits.longer_than(OUTAGE))
-    yield f"a partition did not answer for more than {OUTAGE:.0f} s: {len(outages)} times"
+    yield f"a partition was unavailable for more than {OUTAGE:.0f} s: {len(outages)} times"
 
 
 def held(run: Run, judgement: Judgement) -> bool:
@@ -128,7 +128,7 @@ def unproven(run: Run, judgement: Judgement) -> str | None:
     return None
 
 
-def _last_word(run: Run, judgement: Judgement) -> str:
+def _verdict(run: Run, judgement: Judgement) -> str:
     if not judgement.held or run.differing:
         return "THE CLUSTER VIOLATED ITS GUARANTEES"
     if run.tracebacks:
@@ -136,4 +136,4 @@ def _last_word(run: Run, judgement: Judgement) -> str:
     reason = unproven(run, judgement)
     if reason is not None:
         return f"not finished: {reason}"
-    return "it held: nothing lost, nothing doubled, nothing out of order"
+    return "it held: nothing lost, nothing duplicated, nothing out of order"

@@ -13,7 +13,7 @@ from kraft.client.cluster import ClusterClient, Partition
 from kraft.client.connections import CONNECTION_FAILURES
 
 INTERVAL = 0.25
-PATIENCE = 1.0
+TIMEOUT = 1.0
 CONTROLLER = "controller"
 
 
@@ -30,7 +30,7 @@ class ObservedElection:
 
 @dataclass(slots=True)
 class RunWatcher:
-    """Run `watch` in a task; the attributes hold its observations."""
+    """The observed leaders and elections. Run `watch` in a task to keep them current."""
 
     cluster: ClusterClient
     partitions: dict[tuple[str, int], Partition] = field(default_factory=dict)
@@ -40,25 +40,25 @@ class RunWatcher:
 
     async def watch(self) -> None:
         """Poll a few times a second, tolerating failed requests."""
-        admin = Admin(self.cluster, timeout=PATIENCE)
+        admin = Admin(self.cluster, timeout=TIMEOUT)
         while True:
             with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
-                async with asyncio.timeout(PATIENCE):
-                    await self._look(admin)
+                async with asyncio.timeout(TIMEOUT):
+                    await self._poll(admin)
             await asyncio.sleep(INTERVAL)
 
-    async def _look(self, admin: Admin) -> None:
+    async def _poll(self, admin: Admin) -> None:
         for topic in await admin.topics():
             for partition in topic.partitions:
                 self.partitions[topic.name, partition.index] = partition
                 name = f"{topic.name}-{partition.index}"
-                self._led(name, partition.leader, partition.leader_epoch)
+                self._note_leader(name, partition.leader, partition.leader_epoch)
         quorum = await admin.quorum()
-        self._led(CONTROLLER, quorum.leader_id, quorum.epoch)
+        self._note_leader(CONTROLLER, quorum.leader_id, quorum.epoch)
         if quorum.leader_id >= 0:
             self.controller = quorum.leader_id
 
-    def _led(self, what: str, leader: int, epoch: int) -> None:
+    def _note_leader(self, what: str, leader: int, epoch: int) -> None:
         """Record a leader. An older epoch from a lagging broker does not count as an election."""
         if leader < 0:
             return

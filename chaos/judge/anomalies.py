@@ -30,7 +30,7 @@ from chaos.judge.history import (
     Stored,
     Trimmed,
 )
-from chaos.judge.ledger import ACKNOWLEDGED, NOWHERE, REFUSED, JudgedPlaces, Ledger
+from chaos.judge.ledger import ACKNOWLEDGED, NOWHERE, REFUSED, JudgedPartitions, Ledger
 from chaos.judge.polls import PollOrder
 from chaos.judge.promises import Promises
 from chaos.judge.transactions import Fate, JudgedTransactions
@@ -43,10 +43,10 @@ class Checker:
 
     def __init__(self) -> None:
         self._findings = Findings()
-        self._places = JudgedPlaces()
+        self._partitions = JudgedPartitions()
         self._transactions = JudgedTransactions()
-        self._ledger = Ledger(self._places, self._transactions, self._findings)
-        self._polls = PollOrder(self._places, self._findings)
+        self._ledger = Ledger(self._partitions, self._transactions, self._findings)
+        self._polls = PollOrder(self._partitions, self._findings)
         self._commits = OffsetCommits()
         self._polled = 0
         self._observers: dict[type[Event], Callable[[Any], None]] = {
@@ -61,7 +61,7 @@ class Checker:
             OffsetFetched: self._commits.fetched,
             ReadBack: self._observe_read_back,
             Trimmed: self._observe_trim,
-            Compacted: lambda event: self._places.compact(event.topic),
+            Compacted: lambda event: self._partitions.compact(event.topic),
         }
 
     def observe(self, event: Event) -> None:
@@ -75,12 +75,12 @@ class Checker:
         """Judge the history so far. More events may follow."""
         findings = self._findings.copy()
         promises = Promises(self._ledger, self._transactions, self._polls)
-        self._ledger.judge_strangers(findings)
+        self._ledger.judge_unsent_reads(findings)
         promises.judge(findings)
         self._polls.judge(findings, promises.visible)
         self._transactions.judge(findings)
         self._commits.judge(findings, self._transactions)
-        Copies(self._ledger, self._transactions, promises).judge(findings, self._places)
+        Copies(self._ledger, self._transactions, promises).judge(findings, self._partitions)
         return findings.judgement(self._totals(promises.unjudged))
 
     def _totals(self, unjudged: int) -> Totals:
@@ -92,7 +92,7 @@ class Checker:
             read=len(self._ledger) - self._ledger.seen.count(0),
             polled=self._polled,
             unjudged=unjudged,
-            not_read_back=sum(place.read_back_to == NOWHERE for place in self._places),
+            not_read_back=sum(partition.read_back_to == NOWHERE for partition in self._partitions),
             transactions=len(fates),
             committed=fates.count(Fate.COMMITTED),
             aborted=fates.count(Fate.ABORTED),
@@ -100,10 +100,10 @@ class Checker:
         )
 
     def _observe_poll(self, event: Polled) -> None:
-        runs = list(self._places.runs(event.records))
+        runs = list(self._partitions.runs(event.records))
         self._polls.polled(event, runs)
         for run in runs:
-            self._ledger.read(event, run.place, run.offsets, run.numbers)
+            self._ledger.read(event, run.partition, run.offsets, run.numbers)
         self._polled += len(event.records)
 
     def _observe_end(self, event: Ended) -> None:
@@ -117,15 +117,15 @@ class Checker:
             self._transactions.get(event.transaction).commits.append(event)
 
     def _observe_read_back(self, event: ReadBack) -> None:
-        place = self._places.get(event.topic, event.partition)
-        place.read_back_to = max(place.read_back_to, event.end)
-        place.found = self._polls.met(event.client, place)
-        place.found_after = len(self._ledger)
-        place.shown_whole |= event.committed_only
+        partition = self._partitions.get(event.topic, event.partition)
+        partition.read_back_to = max(partition.read_back_to, event.end)
+        partition.found = self._polls.received(event.client, partition)
+        partition.found_after = len(self._ledger)
+        partition.shown_whole |= event.committed_only
 
     def _observe_trim(self, event: Trimmed) -> None:
-        place = self._places.get(event.topic, event.partition)
-        place.trimmed_to = max(place.trimmed_to, event.start)
+        partition = self._partitions.get(event.topic, event.partition)
+        partition.trimmed_to = max(partition.trimmed_to, event.start)
 
 
 def check(events: Iterable[Event]) -> Judgement:

@@ -41,7 +41,7 @@ class OffsetCommits:
         """Acknowledged commits."""
 
     def committed(self, event: Committed) -> None:
-        """A commit outside of transactions."""
+        """Record a commit outside of transactions."""
         register = self._of(event)
         if event.outcome is Outcome.ACKNOWLEDGED:
             self.count += 1
@@ -67,12 +67,12 @@ class OffsetCommits:
 
     def judge(self, findings: Findings, transactions: Iterable[JudgedTransaction]) -> None:
         """Report fetches that no commit explains, counting commits of `transactions` with unknown outcome."""
-        unheard = self._unheard(transactions)
+        unanswered = self._unanswered(transactions)
         for (group, topic, partition), register in self._registers.items():
             for event, last in register.fetched:
                 if self._possible(register, event) or self._explained(register, event, last):
                     continue
-                if unheard.get((group, topic, partition, event.offset), inf) <= event.at:
+                if unanswered.get((group, topic, partition, event.offset), inf) <= event.at:
                     continue
                 text = "{} fetched {} for {}-{} (at {:.3f} s) after its commit of {} was acknowledged"
                 offset = "no offset" if event.offset is None else f"offset {event.offset}"
@@ -83,15 +83,17 @@ class OffsetCommits:
         return self._registers.setdefault((event.group, event.topic, event.partition), _Commits())
 
     @staticmethod
-    def _unheard(transactions: Iterable[JudgedTransaction]) -> dict[tuple[str, str, int, int | None], float]:
-        """Request times of commits whose client died before the response, by place and offset."""
+    def _unanswered(
+        transactions: Iterable[JudgedTransaction],
+    ) -> dict[tuple[str, str, int, int | None], float]:
+        """Request times of commits whose client died before the response, by register and offset."""
         asked: dict[tuple[str, str, int, int | None], float] = {}
         for transaction in transactions:
-            if transaction.told is Fate.OPEN and transaction.fate is Fate.UNDECIDED:
+            if transaction.reported is Fate.OPEN and transaction.fate is Fate.UNDECIDED:
                 for commit in transaction.commits:
                     began = commit.at if transaction.asked is None else transaction.asked
-                    place = commit.group, commit.topic, commit.partition, commit.offset
-                    asked[place] = min(began, asked.get(place, began))
+                    key = commit.group, commit.topic, commit.partition, commit.offset
+                    asked[key] = min(began, asked.get(key, began))
         return asked
 
     @staticmethod
@@ -108,8 +110,7 @@ class OffsetCommits:
 
     @staticmethod
     def _explained(register: _Commits, event: OffsetFetched, last: Committed) -> bool:
-        """Whether another commit of the offset ended after `last` began, and began before the fetch
-        returned."""
+        """Whether another commit of the offset overlaps the time from `last`'s start to the fetch's end."""
         since = last.at if last.began is None else last.began
         return any(
             commit.offset == event.offset

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from chaos.judge.findings import Anomaly, Findings
-from chaos.judge.ledger import NOWHERE, READ_AS_COMMITTED, REFUSED, JudgedPlaces, Ledger
+from chaos.judge.ledger import NOWHERE, READ_AS_COMMITTED, REFUSED, JudgedPartitions, Ledger
 from chaos.judge.promises import Promises
 from chaos.judge.transactions import NO_TRANSACTION, Fate, JudgedTransactions
 
@@ -16,25 +16,25 @@ class Copies:
         self._transactions = transactions
         self._promises = promises
 
-    def judge(self, findings: Findings, places: JudgedPlaces) -> None:
+    def judge(self, findings: Findings, partitions: JudgedPartitions) -> None:
         """Report records that have two committed copies in one topic, or lack a required copy."""
         ledger = self._ledger
         self._judge_twice(findings)
         copied = {original for slot, original in ledger.copies.items() if self._may_be_there(slot)}
         for (topic, index), end in self._ends().items():
-            place = places.get(topic, index)
-            for offset in self._promises.visible(place, True):
-                record = ledger.numbers[place.slots[offset]]
+            partition = partitions.get(topic, index)
+            for offset in self._promises.visible(partition, True):
+                record = ledger.numbers[partition.slots[offset]]
                 if offset < end and record not in copied:
                     text = "record {} at offset {} of {}, before the committed offset {}, has no copy"
-                    findings.note(Anomaly.NOT_COPIED, text, record, offset, place, end)
+                    findings.note(Anomaly.NOT_COPIED, text, record, offset, partition, end)
 
     def _judge_twice(self, findings: Findings) -> None:
         ledger = self._ledger
         copied: dict[tuple[str, int], int] = {}
         for slot, original in ledger.copies.items():
             if self._promises.is_due(slot) or self._was_shown(slot):
-                topic = ledger.streams[ledger.stream[slot]].place.topic
+                topic = ledger.streams[ledger.stream[slot]].partition.topic
                 first = copied.setdefault((topic, original), slot)
                 if first != slot:
                     text = "record {} has two copies in {}: records {} and {}"
@@ -49,8 +49,8 @@ class Copies:
             transaction = self._transactions.get(number)
             if transaction.fate is Fate.COMMITTED:
                 for commit in transaction.commits:
-                    place = commit.topic, commit.partition
-                    ends[place] = max(commit.offset, ends.get(place, 0))
+                    key = commit.topic, commit.partition
+                    ends[key] = max(commit.offset, ends.get(key, 0))
         return ends
 
     def _is_aborted(self, slot: int) -> bool:
@@ -71,6 +71,8 @@ class Copies:
             return False
         if self._promises.is_due(slot) or self._was_shown(slot):
             return True
-        place = self._ledger.streams[self._ledger.stream[slot]].place
-        looked = place.shown_whole or (place.read_back_to != NOWHERE and not self._ledger.seen[slot])
-        return not looked
+        partition = self._ledger.streams[self._ledger.stream[slot]].partition
+        was_read_back = partition.shown_whole or (
+            partition.read_back_to != NOWHERE and not self._ledger.seen[slot]
+        )
+        return not was_read_back

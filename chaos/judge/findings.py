@@ -92,17 +92,17 @@ class Judgement:
 
     @property
     def lost(self) -> int:
-        """Records that were acknowledged and are not there."""
+        """Number of acknowledged records that are missing."""
         return self.count(Anomaly.LOST_WRITE, Anomaly.UNSEEN)
 
     @property
     def duplicated(self) -> int:
-        """Records that are there twice."""
+        """Number of duplicated records."""
         return self.count(Anomaly.DUPLICATE, Anomaly.COPIED_TWICE)
 
     @property
     def reordered(self) -> int:
-        """Records that are out of send order or offset order."""
+        """Number of records that are out of send order or offset order."""
         return self.count(*REORDERED)
 
     def count(self, *kinds: Anomaly) -> int:

@@ -83,7 +83,7 @@ def _check_head(line: bytes) -> None:
 
 def _outcome_value(outcome: object) -> str:
     if not isinstance(outcome, Outcome):
-        raise TypeError(f"{outcome!r} does not belong into an event")
+        raise TypeError(f"{outcome!r} is not a valid field of an event")
     return str(outcome.value)
 
 

@@ -23,7 +23,7 @@ PENDING, ACKNOWLEDGED, REFUSED, UNKNOWN = range(4)
 _OUTCOMES = {Outcome.ACKNOWLEDGED: ACKNOWLEDGED, Outcome.REFUSED: REFUSED, Outcome.UNKNOWN: UNKNOWN}
 
 
-class Place:
+class JudgedPartition:
     """One partition."""
 
     __slots__ = (
@@ -63,46 +63,46 @@ class Place:
 class Stream:
     """The records that one client sends to one partition."""
 
-    __slots__ = ("client", "place")
+    __slots__ = ("client", "partition")
 
-    def __init__(self, client: str, place: Place) -> None:
+    def __init__(self, client: str, partition: JudgedPartition) -> None:
         self.client = client
-        self.place = place
+        self.partition = partition
 
 
 class PolledRange:
     """Consecutive records of one partition within a poll."""
 
-    __slots__ = ("numbers", "offsets", "place")
+    __slots__ = ("numbers", "offsets", "partition")
 
-    def __init__(self, place: Place, records: Sequence[Read]) -> None:
-        self.place = place
+    def __init__(self, partition: JudgedPartition, records: Sequence[Read]) -> None:
+        self.partition = partition
         _, _, self.offsets, self.numbers = zip(*records, strict=True)
 
 
-class JudgedPlaces:
+class JudgedPartitions:
     """All partitions of a history."""
 
     def __init__(self) -> None:
-        self._all: dict[tuple[str, int], Place] = {}
+        self._all: dict[tuple[str, int], JudgedPartition] = {}
         self._compacted: set[str] = set()
 
-    def __iter__(self) -> Iterator[Place]:
+    def __iter__(self) -> Iterator[JudgedPartition]:
         return iter(self._all.values())
 
-    def get(self, topic: str, index: int) -> Place:
+    def get(self, topic: str, index: int) -> JudgedPartition:
         """Return the partition, creating it on first use."""
-        place = self._all.get((topic, index))
-        if place is None:
-            place = self._all[topic, index] = Place(topic, index, len(self._all))
-            place.compacted = topic in self._compacted
-        return place
+        partition = self._all.get((topic, index))
+        if partition is None:
+            partition = self._all[topic, index] = JudgedPartition(topic, index, len(self._all))
+            partition.compacted = topic in self._compacted
+        return partition
 
     def compact(self, topic: str) -> None:
         """Mark all current and future partitions of `topic` as compacted."""
         self._compacted.add(topic)
-        for place in self._all.values():
-            place.compacted |= place.topic == topic
+        for partition in self._all.values():
+            partition.compacted |= partition.topic == topic
 
     def runs(self, records: Sequence[Read]) -> Iterator[PolledRange]:
         """Split a poll's records at each change of partition."""
@@ -118,15 +118,17 @@ class JudgedPlaces:
 class Ledger:
     """Columns of all sent records, updated by sends, delivery reports and reads."""
 
-    def __init__(self, places: JudgedPlaces, transactions: JudgedTransactions, findings: Findings) -> None:
-        self._places = places
+    def __init__(
+        self, partitions: JudgedPartitions, transactions: JudgedTransactions, findings: Findings
+    ) -> None:
+        self._partitions = partitions
         self._transactions = transactions
         self._findings = findings
         self._slot_of: dict[int, int] = {}
         self._stream_of: dict[tuple[str, str, int], int] = {}
         self._misread: set[tuple[int, ...]] = set()
         """Wrong records and offsets already reported, so that repeated reads count once."""
-        self._strangers: dict[int, list[tuple[Polled, Place, int]]] = {}
+        self._unsent_reads: dict[int, list[tuple[Polled, JudgedPartition, int]]] = {}
         """Reads of record numbers with no send so far."""
         self.streams: list[Stream] = []
         self.copies: dict[int, int] = {}
@@ -143,16 +145,16 @@ class Ledger:
         return len(self.numbers)
 
     def sent(self, event: Sent) -> None:
-        """A new record. Raises ValueError if its number is taken."""
-        client, _, record, topic, partition, key, transaction, copy_of = event
+        """Add a new record. Raises ValueError if its number is taken."""
+        client, _, record, topic, index, key, transaction, copy_of = event
         slot = len(self.numbers)
         if self._slot_of.setdefault(record, slot) != slot or record < 0:
             raise ValueError(f"record {record} of {client} was already sent: record numbers must be unique")
         self.numbers.append(record)
-        stream = self._stream_of.get((client, topic, partition))
+        stream = self._stream_of.get((client, topic, index))
         if stream is None:
-            stream = self._stream_of[client, topic, partition] = len(self.streams)
-            self.streams.append(Stream(client, self._places.get(topic, partition)))
+            stream = self._stream_of[client, topic, index] = len(self.streams)
+            self.streams.append(Stream(client, self._partitions.get(topic, index)))
         self.stream.append(stream)
         self.keys.append(key)
         if transaction is None:
@@ -165,36 +167,38 @@ class Ledger:
         self.seen.append(0)
         if copy_of is not None:
             self.copies[slot] = copy_of
-        if self._strangers:
-            for poll, place, offset in self._strangers.pop(record, ()):
-                self.read(poll, place, (offset,), (record,))
+        if self._unsent_reads:
+            for poll, partition, offset in self._unsent_reads.pop(record, ()):
+                self.read(poll, partition, (offset,), (record,))
 
     def settled(self, event: Settled) -> None:
-        """A record's outcome. Raises ValueError if it was not sent, or had another outcome already."""
+        """Note a record's outcome. Raises ValueError if the record was not sent, or has another outcome."""
         client, _, record, outcome, offset = event
         slot = self._settle(client, record, _OUTCOMES[outcome])
         if outcome is Outcome.ACKNOWLEDGED and offset is not None and offset >= 0:
-            self._found(slot, self.streams[self.stream[slot]].place, offset)
+            self._found(slot, self.streams[self.stream[slot]].partition, offset)
 
     def stored(self, event: Stored) -> None:
-        """The outcome of a batch; raises ValueError as `settled` does."""
+        """Note the outcome of a batch. Raises ValueError as `settled` does."""
         client, _, records, base_offset = event
         slots = [self._settle(client, record, ACKNOWLEDGED) for record in records]
         if slots and base_offset is not None and base_offset >= 0:
-            place = self.streams[self.stream[slots[0]]].place
-            known, holders = self.offsets, place.slots
+            partition = self.streams[self.stream[slots[0]]].partition
+            known, holders = self.offsets, partition.slots
             for offset, slot in enumerate(slots, base_offset):
                 if known[slot] == NOWHERE and offset not in holders:
                     known[slot] = offset
                     holders[offset] = slot
                 else:
-                    self._found(slot, place, offset)
+                    self._found(slot, partition, offset)
 
-    def read(self, poll: Polled, place: Place, offsets: Sequence[int], numbers: Sequence[int]) -> None:
-        """Records that a poll returned from `place`."""
+    def read(
+        self, poll: Polled, partition: JudgedPartition, offsets: Sequence[int], numbers: Sequence[int]
+    ) -> None:
+        """Note the records that a poll returned from `partition`."""
         slots = list(map(self._slot_of.get, numbers))
-        if None in slots or slots != list(map(place.slots.get, offsets)):
-            right = self._put_in_place(poll, place, offsets, numbers)
+        if None in slots or slots != list(map(partition.slots.get, offsets)):
+            right = self._check_each(poll, partition, offsets, numbers)
         else:
             right = cast(list[int], slots)
         if poll.committed_only:
@@ -203,19 +207,19 @@ class Ledger:
             for slot in right:
                 self.seen[slot] |= READ
 
-    def _put_in_place(
-        self, poll: Polled, place: Place, offsets: Sequence[int], numbers: Sequence[int]
+    def _check_each(
+        self, poll: Polled, partition: JudgedPartition, offsets: Sequence[int], numbers: Sequence[int]
     ) -> list[int]:
         """Check a poll's records one by one if they differ from those known; return the valid slots."""
         right = []
         for offset, number in zip(offsets, numbers, strict=True):
             slot = self._slot_of.get(number)
             if slot is None:
-                self._unknown(poll, place, offset, number)
-            elif self.streams[self.stream[slot]].place is not place:
-                self._strayed(slot, place, offset)
+                self._unknown(poll, partition, offset, number)
+            elif self.streams[self.stream[slot]].partition is not partition:
+                self._in_wrong_partition(slot, partition, offset)
             else:
-                self._found(slot, place, offset)
+                self._found(slot, partition, offset)
                 right.append(slot)
         return right
 
@@ -231,45 +235,45 @@ class Ledger:
         if slot is None:
             raise ValueError(f"{client} got a result for record {record}, which was not sent")
         if self.outcomes[slot] not in (PENDING, UNKNOWN):
-            raise ValueError(f"{client} got a result for record {record} once more")
+            raise ValueError(f"{client} got a second result for record {record}")
         self.outcomes[slot] = outcome
         return slot
 
-    def judge_strangers(self, findings: Findings) -> None:
+    def judge_unsent_reads(self, findings: Findings) -> None:
         """Report values that were read but never sent."""
-        for number, reads in self._strangers.items():
-            _, place, offset = reads[0]
+        for number, reads in self._unsent_reads.items():
+            _, partition, offset = reads[0]
             text = "{} at offset {} holds record {}, which was never sent"
-            findings.note(Anomaly.ALTERED, text, place, offset, number)
+            findings.note(Anomaly.ALTERED, text, partition, offset, number)
 
-    def _found(self, slot: int, place: Place, offset: int) -> None:
+    def _found(self, slot: int, partition: JudgedPartition, offset: int) -> None:
         """Note the record at `offset`; check for a duplicate and for another record at the same offset."""
         known = self.offsets[slot]
         if known == NOWHERE:
             self.offsets[slot] = offset
-        elif known != offset and self._is_news(slot, offset):
+        elif known != offset and self._is_first_report(slot, offset):
             text = "record {} is at offsets {} and {} of {}"
-            self._findings.note(Anomaly.DUPLICATE, text, self.numbers[slot], known, offset, place)
-        holder = place.slots.setdefault(offset, slot)
-        if holder != slot and self._is_news(place.number, offset, slot):
+            self._findings.note(Anomaly.DUPLICATE, text, self.numbers[slot], known, offset, partition)
+        holder = partition.slots.setdefault(offset, slot)
+        if holder != slot and self._is_first_report(partition.number, offset, slot):
             text = "{} at offset {} holds record {}, and record {}"
             numbers = self.numbers[holder], self.numbers[slot]
-            self._findings.note(Anomaly.INCONSISTENT_OFFSET, text, place, offset, *numbers)
+            self._findings.note(Anomaly.INCONSISTENT_OFFSET, text, partition, offset, *numbers)
 
-    def _unknown(self, poll: Polled, place: Place, offset: int, number: int) -> None:
+    def _unknown(self, poll: Polled, partition: JudgedPartition, offset: int, number: int) -> None:
         if number != ALTERED:
-            self._strangers.setdefault(number, []).append((poll, place, offset))
-        elif self._is_news(place.number, offset, ALTERED):
+            self._unsent_reads.setdefault(number, []).append((poll, partition, offset))
+        elif self._is_first_report(partition.number, offset, ALTERED):
             text = "{} at offset {} holds a value that matches no sent record"
-            self._findings.note(Anomaly.ALTERED, text, place, offset)
+            self._findings.note(Anomaly.ALTERED, text, partition, offset)
 
-    def _strayed(self, slot: int, place: Place, offset: int) -> None:
-        if self._is_news(place.number, offset, slot):
-            meant = self.streams[self.stream[slot]].place
+    def _in_wrong_partition(self, slot: int, partition: JudgedPartition, offset: int) -> None:
+        if self._is_first_report(partition.number, offset, slot):
+            meant = self.streams[self.stream[slot]].partition
             text = "{} at offset {} holds record {}, which was sent to {}"
-            self._findings.note(Anomaly.ALTERED, text, place, offset, self.numbers[slot], meant)
+            self._findings.note(Anomaly.ALTERED, text, partition, offset, self.numbers[slot], meant)
 
-    def _is_news(self, *what: int) -> bool:
+    def _is_first_report(self, *what: int) -> bool:
         known = what in self._misread
         self._misread.add(what)
         return not known

@@ -12,9 +12,9 @@ from collections.abc import Callable
 
 from chaos.judge.findings import Anomaly, Findings
 from chaos.judge.history import Polled
-from chaos.judge.ledger import JudgedPlaces, Place, PolledRange
+from chaos.judge.ledger import JudgedPartition, JudgedPartitions, PolledRange
 
-VisibleOffsets = Callable[[Place, bool], list[int]]
+VisibleOffsets = Callable[[JudgedPartition, bool], list[int]]
 """The sorted offsets that a consumer must see in a partition: committed records only, or all."""
 
 _COMMITTED_ONLY = 1
@@ -24,13 +24,13 @@ _INTERNAL = 2
 class _Position:
     """One client's position in each partition of its current assignment."""
 
-    __slots__ = ("assignment", "met", "number", "offsets")
+    __slots__ = ("assignment", "number", "offsets", "received")
 
     def __init__(self, number: int, assignment: int) -> None:
         self.number = number
         self.assignment = assignment
         self.offsets: dict[int, int] = {}
-        self.met: dict[int, range] = {}
+        self.received: dict[int, range] = {}
         """The range of offsets that the client received."""
 
 
@@ -49,8 +49,8 @@ class _Gaps:
 class PollOrder:
     """Consumes all polls in order. A new assignment resets the client's positions."""
 
-    def __init__(self, places: JudgedPlaces, findings: Findings) -> None:
-        self._places = places
+    def __init__(self, partitions: JudgedPartitions, findings: Findings) -> None:
+        self._partitions = partitions
         self._findings = findings
         self._positions: dict[str, _Position] = {}
         self._clients: list[str] = []
@@ -71,32 +71,34 @@ class PollOrder:
         position = self._positions[poll.client]
         polled: set[int] = set()
         for run in runs:
-            number, offsets = run.place.number, run.offsets
+            number, offsets = run.partition.number, run.offsets
             before = position.offsets.get(number)
             internal = number in polled
             polled.add(number)
             if before is None:
                 before, internal = offsets[0] - 1, True
             if list(offsets) != list(range(before + 1, before + 1 + len(offsets))):
-                self._look(poll, run, before, internal)
+                self._check_offsets(poll, run, before, internal)
             position.offsets[number] = offsets[-1]
-            met = position.met.get(number) or offsets
-            position.met[number] = range(min(met[0], *offsets), max(met[-1], *offsets) + 1)
+            received = position.received.get(number) or offsets
+            position.received[number] = range(min(received[0], *offsets), max(received[-1], *offsets) + 1)
 
-    def _look(self, poll: Polled, run: PolledRange, before: int, internal: bool) -> None:
+    def _check_offsets(self, poll: Polled, run: PolledRange, before: int, internal: bool) -> None:
         for offset in run.offsets:
             if offset <= before:
                 kind = Anomaly.INTERNAL_NONMONOTONIC_POLL if internal else Anomaly.EXTERNAL_NONMONOTONIC_POLL
                 text = "{} got offset {} of {} after offset {} (at {:.3f} s)"
-                self._findings.note(kind, text, poll.client, offset, run.place, before, poll.at)
+                self._findings.note(kind, text, poll.client, offset, run.partition, before, poll.at)
             elif offset != before + 1:
-                self._keep(poll, run.place, before, offset, internal)
+                self._keep(poll, run.partition, before, offset, internal)
             before, internal = offset, True
 
-    def _keep(self, poll: Polled, place: Place, after: int, before: int, internal: bool) -> None:
-        gaps = self._gaps.get(place.number)
+    def _keep(
+        self, poll: Polled, partition: JudgedPartition, after: int, before: int, internal: bool
+    ) -> None:
+        gaps = self._gaps.get(partition.number)
         if gaps is None:
-            gaps = self._gaps[place.number] = _Gaps()
+            gaps = self._gaps[partition.number] = _Gaps()
         gaps.after.append(after)
         gaps.before.append(before)
         gaps.clients.append(self._positions[poll.client].number)
@@ -104,11 +106,11 @@ class PollOrder:
 
     def judge(self, findings: Findings, visible: VisibleOffsets) -> None:
         """Report gaps that contained a visible record."""
-        for place in self._places:
-            gaps = self._gaps.get(place.number)
+        for partition in self._partitions:
+            gaps = self._gaps.get(partition.number)
             if gaps is None:
                 continue
-            offsets = (visible(place, False), visible(place, True))
+            offsets = (visible(partition, False), visible(partition, True))
             for after, before, client, mode in zip(
                 gaps.after, gaps.before, gaps.clients, gaps.modes, strict=True
             ):
@@ -118,16 +120,16 @@ class PollOrder:
                     internal = mode & _INTERNAL
                     kind = Anomaly.INTERNAL_POLL_SKIP if internal else Anomaly.EXTERNAL_POLL_SKIP
                     text = "{} went from offset {} of {} to {}, past {}"
-                    findings.note(kind, text, self._clients[client], after, place, before, there[first])
+                    findings.note(kind, text, self._clients[client], after, partition, before, there[first])
 
-    def met(self, client: str, place: Place) -> range:
+    def received(self, client: str, partition: JudgedPartition) -> range:
         """The range of offsets that a client received in its current assignment."""
         position = self._positions.get(client)
-        return range(0) if position is None else position.met.get(place.number, range(0))
+        return range(0) if position is None else position.received.get(partition.number, range(0))
 
-    def passed(self, place: Place) -> list[tuple[int, int]]:
+    def passed(self, partition: JudgedPartition) -> list[tuple[int, int]]:
         """Offset ranges (after, before) that some consumer passed, sorted and merged."""
-        gaps = self._gaps.get(place.number)
+        gaps = self._gaps.get(partition.number)
         merged: list[tuple[int, int]] = []
         if gaps is not None:
             for after, before in sorted(zip(gaps.after, gaps.before, strict=True)):

@@ -28,7 +28,7 @@ class ProducerHistory:
         self._count = 0
 
     def sent(self, partition: int) -> int:
-        """The next record goes out to `partition`; returns its number."""
+        """Note that the next record is sent to `partition`, and return the record's number."""
         number = self._count
         self._count += 1
         self._checker.observe(Sent(self._client, self._clock(), number, self._topic, partition, 0))

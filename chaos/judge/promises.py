@@ -11,8 +11,8 @@ from chaos.judge.ledger import (
     READ,
     READ_AS_COMMITTED,
     REFUSED,
+    JudgedPartition,
     Ledger,
-    Place,
 )
 from chaos.judge.polls import PollOrder
 from chaos.judge.transactions import NO_TRANSACTION, Fate, JudgedTransactions
@@ -39,9 +39,9 @@ class Promises:
             if seen:
                 if outcome == REFUSED or seen & READ_AS_COMMITTED:
                     self._judge_shown(findings, slot)
-                place = ledger.streams[stream].place
-                if offset not in place.found and slot < place.found_after and self.is_due(slot):
-                    self._judge_gone(findings, slot, place)
+                partition = ledger.streams[stream].partition
+                if offset not in partition.found and slot < partition.found_after and self.is_due(slot):
+                    self._judge_gone(findings, slot, partition)
             elif self.is_due(slot):
                 self._judge_missing(findings, slot)
             if outcome == ACKNOWLEDGED and offset != NOWHERE:
@@ -57,16 +57,16 @@ class Promises:
         transaction = self._transactions.get(number)
         return transaction.fate is Fate.COMMITTED or (transaction.committed and outcome == ACKNOWLEDGED)
 
-    def visible(self, place: Place, committed_only: bool) -> list[int]:
+    def visible(self, partition: JudgedPartition, committed_only: bool) -> list[int]:
         """Sorted offsets of records that were read and must still exist."""
         ledger = self._ledger
         offsets = [
             offset
-            for offset, slot in place.slots.items()
+            for offset, slot in partition.slots.items()
             if ledger.seen[slot]
             and ledger.outcomes[slot] != REFUSED
             and not (committed_only and self._is_undecided(slot))
-            and not self._may_be_gone(place, slot, offset)
+            and not self._may_be_gone(partition, slot, offset)
         ]
         offsets.sort()
         return offsets
@@ -78,66 +78,66 @@ class Promises:
     def _judge_shown(self, findings: Findings, slot: int) -> None:
         ledger = self._ledger
         number, transaction = ledger.numbers[slot], ledger.transaction[slot]
-        place = ledger.streams[ledger.stream[slot]].place
+        partition = ledger.streams[ledger.stream[slot]].partition
         if ledger.outcomes[slot] == REFUSED:
             text = "record {} was refused, and read from {} at offset {}"
-            findings.note(Anomaly.ABORTED_READ, text, number, place, ledger.offsets[slot])
+            findings.note(Anomaly.ABORTED_READ, text, number, partition, ledger.offsets[slot])
         elif transaction != NO_TRANSACTION and self._transactions.get(transaction).fate is Fate.ABORTED:
             text = "record {} of {}, offset {}, was read as committed; its transaction {} was aborted"
-            details = number, place, ledger.offsets[slot], transaction
+            details = number, partition, ledger.offsets[slot], transaction
             findings.note(Anomaly.ABORTED_READ, text, *details)
 
     def _judge_missing(self, findings: Findings, slot: int) -> None:
         ledger = self._ledger
         stream, offset = ledger.streams[ledger.stream[slot]], ledger.offsets[slot]
-        place = stream.place
-        if self._may_be_gone(place, slot, offset):
+        partition = stream.partition
+        if self._may_be_gone(partition, slot, offset):
             return
-        if offset != NOWHERE and (offset < place.read_back_to or self._was_passed(place, offset)):
+        if offset != NOWHERE and (offset < partition.read_back_to or self._was_passed(partition, offset)):
             text = "record {} of {} was acknowledged at offset {} of {}, and is missing"
-            findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], stream.client, offset, place)
-        elif place.read_back_to != NOWHERE:
+            findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], stream.client, offset, partition)
+        elif partition.read_back_to != NOWHERE:
             text = "record {} of {} was acknowledged{}; it is missing from {}, which ends at {}"
             where = "" if offset == NOWHERE else f" at offset {offset}"
-            details = ledger.numbers[slot], stream.client, where, place, place.read_back_to
+            details = ledger.numbers[slot], stream.client, where, partition, partition.read_back_to
             findings.note(Anomaly.UNSEEN, text, *details)
         else:
             self.unjudged += 1
 
-    def _judge_gone(self, findings: Findings, slot: int, place: Place) -> None:
+    def _judge_gone(self, findings: Findings, slot: int, partition: JudgedPartition) -> None:
         """Judge a record that once existed but lies outside the range that a final consumer found."""
         ledger = self._ledger
         offset = ledger.offsets[slot]
-        if not self._may_be_gone(place, slot, offset):
+        if not self._may_be_gone(partition, slot, offset):
             text = "record {} of {} was acknowledged, read at offset {} of {}, and has since disappeared"
             client = ledger.streams[ledger.stream[slot]].client
-            findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], client, offset, place)
+            findings.note(Anomaly.LOST_WRITE, text, ledger.numbers[slot], client, offset, partition)
 
-    def _was_passed(self, place: Place, offset: int) -> bool:
-        passed = self._passed.get(place.number)
+    def _was_passed(self, partition: JudgedPartition, offset: int) -> bool:
+        passed = self._passed.get(partition.number)
         if passed is None:
-            passed = self._passed[place.number] = self._polls.passed(place)
+            passed = self._passed[partition.number] = self._polls.passed(partition)
         nearest = bisect_right(passed, (offset, -1)) - 1
         return nearest >= 0 and passed[nearest][0] < offset < passed[nearest][1]
 
-    def _may_be_gone(self, place: Place, slot: int, offset: int) -> bool:
+    def _may_be_gone(self, partition: JudgedPartition, slot: int, offset: int) -> bool:
         """Whether retention or compaction may have removed the record.
 
         With either, an unknown offset proves nothing.
         """
-        if place.trimmed_to > max(offset, 0):
+        if partition.trimmed_to > max(offset, 0):
             return True
-        if not place.compacted:
+        if not partition.compacted:
             return False
-        newest = self._newest.get(place.number)
+        newest = self._newest.get(partition.number)
         if newest is None:
-            newest = self._newest[place.number] = self._newest_of_keys(place)
+            newest = self._newest[partition.number] = self._newest_of_keys(partition)
         return offset < newest.get(self._ledger.keys[slot], NOWHERE)
 
-    def _newest_of_keys(self, place: Place) -> dict[int, int]:
+    def _newest_of_keys(self, partition: JudgedPartition) -> dict[int, int]:
         ledger = self._ledger
         newest: dict[int, int] = {}
-        for offset, slot in place.slots.items():
+        for offset, slot in partition.slots.items():
             stored = ledger.seen[slot] & READ or ledger.outcomes[slot] == ACKNOWLEDGED
             if stored and not self._is_undecided(slot):
                 key = ledger.keys[slot]
@@ -153,4 +153,4 @@ class Promises:
         text = "{} sent record {} after record {} to {}, and they lie at offsets {} and {}"
         numbers = ledger.numbers[slot], ledger.numbers[before]
         offsets = ledger.offsets[slot], ledger.offsets[before]
-        findings.note(kind, text, stream.client, *numbers, stream.place, *offsets)
+        findings.note(kind, text, stream.client, *numbers, stream.partition, *offsets)

@@ -25,11 +25,11 @@ class Fate(Enum):
 class JudgedTransaction:
     """One transaction: its outcome, its offset commits, and premature reads of its records."""
 
-    __slots__ = ("asked", "client", "commits", "early", "ending", "seen", "told")
+    __slots__ = ("asked", "client", "commits", "early", "ending", "reported", "seen")
 
     def __init__(self) -> None:
         self.client: str | None = None
-        self.told = Fate.OPEN
+        self.reported = Fate.OPEN
         """The outcome reported to the client."""
         self.ending: bool | None = None
         """Whether the last requested end was a commit; None if no request was recorded."""
@@ -44,16 +44,16 @@ class JudgedTransaction:
     def end(self, event: Ended) -> None:
         """Record the outcome. Only an acknowledged commit resolves an earlier unanswered commit."""
         if event.commit and event.outcome is Outcome.ACKNOWLEDGED:
-            self.told = Fate.COMMITTED
-        elif self.told is Fate.OPEN:
+            self.reported = Fate.COMMITTED
+        elif self.reported is Fate.OPEN:
             unknown = event.commit and event.outcome is Outcome.UNKNOWN
-            self.told = Fate.UNDECIDED if unknown else Fate.ABORTED
+            self.reported = Fate.UNDECIDED if unknown else Fate.ABORTED
 
     @property
     def fate(self) -> Fate:
         """The outcome. Without a response, a commit is UNDECIDED and an abort is ABORTED."""
-        if self.told is not Fate.OPEN or self.ending is None:
-            return self.told
+        if self.reported is not Fate.OPEN or self.ending is None:
+            return self.reported
         return Fate.UNDECIDED if self.ending else Fate.ABORTED
 
     @property
@@ -129,5 +129,5 @@ class JudgedTransactions:
     ) -> None:
         own = reader == transaction.client
         if own or transaction.asked is not None:
-            text = "{} read record {} of {} transaction {} before its commit was asked for"
+            text = "{} read record {} of {} transaction {} before its commit was requested"
             findings.note(Anomaly.UNCOMMITTED_READ, text, reader, record, "its own" if own else "the", number)

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from chaos.cluster.clients.administrators import REPLICAS
 from chaos.cluster.clients.clients import ClientSurroundings, LastReader, LastWriter, SimulatedClient, Writer
-from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess, is_the_worlds
+from chaos.cluster.machines.nodes import LOG_DIR, Machine, NodeProcess, justifies_exit
 from chaos.cluster.machines.pace import longer_pauses
 from chaos.cluster.machines.shared_images import shared_images
 from chaos.cluster.metadata_truth import MetadataTruth
@@ -73,7 +73,7 @@ class OperationsHistory(ClusterHistory):
         with longer_pauses(), shared_images():
             self._start(self._machines.values())
             self._before_topics = self._copy_controllers()
-            self._found()
+            self._create_topics()
             self._before_producers = self._copy_controllers()
             self._write()
             self._operations[operation]()
@@ -83,7 +83,7 @@ class OperationsHistory(ClusterHistory):
             self._await("not every replica is in sync", START_BOUND, self._is_in_sync)
             reader = LastReader(self._surroundings, 99)
             reader.start()
-            self._await("not everything can be read", START_BOUND, lambda: reader.done)
+            self._await("the final read does not finish", START_BOUND, lambda: reader.done)
         return check(self.notebook.events)
 
     # -- operations -------------------------------------------------------------------------------
@@ -106,9 +106,9 @@ class OperationsHistory(ClusterHistory):
         for _ in range(self._rng.randint(1, 2)):
             for machine in self._machines.values():
                 machine.start()
-            self._pass(self._rng.uniform(2.0, 8.0))
+            self._run_for(self._rng.uniform(2.0, 8.0))
             if begin_anew and any(machine.process and machine.process.serving for machine in self._brokers()):
-                raise ViolationError("a broker with logs has joined a cluster that has just begun")
+                raise ViolationError("a broker with logs has joined a new, empty cluster")
             self._stop(self._machines.values())
         self._put_back(right)
 
@@ -117,15 +117,14 @@ class OperationsHistory(ClusterHistory):
         *others, last = self._rng.sample(self._brokers(), len(self._brokers()))
         for machine in (*others, last):
             machine.crash(power_lost=False)
-            self._pass(self._rng.uniform(0.5, 4.0))
+            self._run_for(self._rng.uniform(0.5, 4.0))
         last.replace_disk()
         for machine in others:
             machine.start()
-        self._pass(self._rng.uniform(0.0, 6.0))
+        self._run_for(self._rng.uniform(0.0, 6.0))
 
     def _create_a_large_topic(self) -> None:
-        """No node may lose its role to the work on thousands of partitions, at creation or at leader
-        failover."""
+        """Check that creating thousands of partitions, or their failover, costs no node its role."""
         with costly_work(CALL_TAKES):
             self._create_and_fail_over(LARGE)
 
@@ -137,8 +136,8 @@ class OperationsHistory(ClusterHistory):
         with costly_work(REAL_CALL_TAKES):
             victim = self._create_and_fail_over(HUGE)
             self._administer("deleted", lambda admin: admin.delete_topic(LARGE_NAME))
-            self._pass(3.0)
-        self._check_that_all_kept_their_places(terms, victim)
+            self._run_for(3.0)
+        self._check_that_all_kept_their_roles(terms, victim)
         self._start(self._brokers())
         self._await("logs of the deleted topic remain", START_BOUND, self._large_logs_are_gone)
         writer.stop()
@@ -166,21 +165,21 @@ class OperationsHistory(ClusterHistory):
             "created",
             lambda admin: admin.create_topic(LARGE_NAME, partitions=partitions, replication_factor=REPLICAS),
         )
-        self._pass(5.0)
-        self._check_that_all_kept_their_places(terms)
+        self._run_for(5.0)
+        self._check_that_all_kept_their_roles(terms)
         victim = self._rng.choice(self._brokers())
         victim.crash(power_lost=False)
-        self._pass(10.0)
-        self._check_that_all_kept_their_places(terms, victim.node_id)
+        self._run_for(10.0)
+        self._check_that_all_kept_their_roles(terms, victim.node_id)
         if any(entry.partition.leader == victim.node_id for entry in self.image.topics.partitions()):
-            raise ViolationError(f"broker {victim.node_id} is dead and leads")
+            raise ViolationError(f"broker {victim.node_id} is dead but still a leader")
         return victim.node_id
 
-    def _check_that_all_kept_their_places(self, terms: int, *dead: int) -> None:
+    def _check_that_all_kept_their_roles(self, terms: int, *dead: int) -> None:
         if self.metadata.terms > terms:
             raise ViolationError("another controller had to take over")
         if self._fenced.difference(dead):
-            raise ViolationError(f"brokers {sorted(self._fenced)} were fenced, and {dead} had died")
+            raise ViolationError(f"brokers {sorted(self._fenced)} were fenced, but the dead are {dead}")
 
     # -- steps ------------------------------------------------------------------------------------
 
@@ -210,7 +209,7 @@ class OperationsHistory(ClusterHistory):
             for machine in running:
                 if machine.process is not None:
                     machine.process.leave(lambda node_id=machine.node_id: left.append(node_id))  # type: ignore[misc]
-            self._await("a node does not leave", START_BOUND, lambda: len(left) == len(running))
+            self._await("a node does not shut down", START_BOUND, lambda: len(left) == len(running))
         for machine in running:
             machine.crash(power_lost=False)
 
@@ -242,7 +241,7 @@ class OperationsHistory(ClusterHistory):
 
     def _failed(self, process: NodeProcess, error: BaseException) -> None:
         """A node may refuse to run on the state that it finds; the operator restarts the node."""
-        if not isinstance(error, KafkaError) and not is_the_worlds(error):
+        if not isinstance(error, KafkaError) and not justifies_exit(error):
             raise ViolationError(f"node {process.node_id} failed: {error!r}") from error
         self.trace.note("refused", process.node_id, error)
         process.machine.crash(power_lost=False)

@@ -33,7 +33,7 @@ def _ask_for_nothing(*_: object) -> list[MetadataRecord]:
     return []
 
 
-async def _go_on_anywhere(*_: object) -> None:
+async def _skip_no_ids(*_: object) -> None:
     return None
 
 
@@ -51,17 +51,17 @@ MUTANTS: Mapping[str, Mutant] = {
         Scenario(operation=LAST_DISK),
     ),
     "producer-ids-twice": Mutant(
-        "controllers from an older copy give out producer ids that logs know",
-        ((brokers, "catch_up", _ask_for_nothing), (ProducerIds, "allocate_above", _go_on_anywhere)),
+        "controllers restored from a backup allocate producer ids that are already in the logs",
+        ((brokers, "catch_up", _ask_for_nothing), (ProducerIds, "allocate_above", _skip_no_ids)),
         Scenario(operation=OLD_CONTROLLERS),
     ),
     "strays-stay-aside": Mutant(
-        "a log that the metadata did not know does not come back with its topic",
+        "a stray log is not restored when its topic returns",
         ((StrayLogs, "restore", _find_nothing),),
         Scenario(operation=STRANGE_CONTROLLERS),
     ),
     "new-cluster-is-joined": Mutant(
-        "brokers follow controllers that have begun with empty disks",
+        "brokers follow controllers that started with empty disks",
         ((broker, "registration", _register_with_anybody), (ClusterMemory, "accepts", _agree)),
         Scenario(operation=STRANGE_CONTROLLERS),
     ),

@@ -14,7 +14,7 @@ from kraft.quorum.storage.journal import Journal
 from metadata.log import CommittedBatch, Leadership, ProposalOutcome
 
 _RECORD = Struct(">QqQI")
-"""Number of the proposal, its term, its offset, position of the record in it."""
+"""The proposal's number, term and offset, and the record's position in the proposal."""
 _VOTE_TYPE = re.compile(rb"request_vote|response_vote")
 _STATE = Struct(">QI")
 """Next offset, and a checksum over all records before it."""
@@ -97,7 +97,7 @@ class QuorumInvariants:
             self._rejected.add(number)
 
     def forget_proposals_of(self, node_id: int) -> None:
-        """Drop the proposals of a dead node; their clients get no response."""
+        """Drop the proposals of a dead node; their clients get no reply."""
         self._logs.pop(node_id, None)
         for number in [n for n, proposal in self._open.items() if proposal.node_id == node_id]:
             del self._open[number]
@@ -112,7 +112,7 @@ class QuorumInvariants:
     def delivered(self, node_id: int, batch: CommittedBatch) -> None:
         """A node's state machine got records."""
         self._check(
-            batch.first_offset == self._positions[node_id], f"node {node_id}: a gap in what is delivered"
+            batch.first_offset == self._positions[node_id], f"node {node_id}: a gap in the delivered records"
         )
         for offset, record in enumerate(batch.records, batch.first_offset):
             if offset == len(self._truth):
@@ -142,7 +142,7 @@ class QuorumInvariants:
     def restored(self, node_id: int, snapshot: bytes, next_offset: int) -> None:
         """A node's state machine was replaced by a snapshot."""
         self._check(
-            next_offset >= self._positions[node_id], f"node {node_id}: a snapshot took the state back"
+            next_offset >= self._positions[node_id], f"node {node_id}: a snapshot rolled the state back"
         )
         self._check(
             next_offset < len(self._checksums)
@@ -165,7 +165,7 @@ class QuorumInvariants:
             missing = self._truth[self._positions[node_id] :]
             self._check(
                 all(term >= leadership.term for _, term in missing),
-                f"node {node_id} leads term {leadership.term} without what was committed before",
+                f"node {node_id} leads term {leadership.term} without all committed records",
             )
 
     def sent(self, sender: int, receiver: int, payload: bytes) -> None:
@@ -189,18 +189,18 @@ class QuorumInvariants:
             if known != node_id:
                 raise InvariantError(f"two leaders in term {term}: {known} and {node_id}")
         if driver.next_offset != self._positions[node_id]:
-            raise InvariantError(f"node {node_id} lost count of what it delivered")
+            raise InvariantError(f"node {node_id} miscounted its delivered records")
         if log.last_index < driver.applied_index:
             raise InvariantError(f"node {node_id} removed entries that it had delivered")
         self._logs[node_id] = (driver.term, log)
         if term is not None:
-            self._check_beliefs(node_id, driver, term)
+            self._check_counted_entries(node_id, driver, term)
 
-    def _check_beliefs(self, leader: int, driver: QuorumDriver, term: int) -> None:
+    def _check_counted_entries(self, leader: int, driver: QuorumDriver, term: int) -> None:
         """Check that a leader counts only synced entries, on its own disk and matching on its followers."""
         own = driver.log
         if driver.committed_index > max(1, own.synced_index):
-            raise InvariantError(f"node {leader} committed what its own disk lacks")
+            raise InvariantError(f"node {leader} committed entries that its disk lacks")
         for peer, counted in driver.counted_entries():
             peer_term, log = self._logs.get(peer, (-1, None))
             if log is None or peer_term > term:

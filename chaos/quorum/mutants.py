@@ -55,12 +55,12 @@ MUTANTS: Mapping[str, Mutant] = {
         "1: an old append_entries removes acknowledged entries", _without(admit_append=_admit_unchanged)
     ),
     "stale-reply-counts": Mutant(
-        "2: a reply of an earlier term counts in this one",
+        "2: a reply of an earlier term counts in the current term",
         _without(is_current_reply=_always),
         Scenario({"voters": 5, "dead_after": 3.0, "latency": 0.005, "disk_delay": 0.001}, SEESAW),
     ),
     "reply-before-sync": Mutant(
-        "3: votes and acknowledgements leave before they are durable", _without(may_send=_always)
+        "3: votes and acknowledgements are sent before they are durable", _without(may_send=_always)
     ),
     "leader-counts-unsynced": Mutant(
         "3: a leader counts entries that its own disk lacks", _without(counted_up_to=_count_all)
@@ -75,10 +75,10 @@ MUTANTS: Mapping[str, Mutant] = {
         _without(accepts_proposal=_accept_from_any_leader, is_deliverable=_always),
     ),
     "old-snapshot-installs": Mutant(
-        "6: a snapshot takes the state back", _without(admit_snapshot=_always), LAGGING_FOLLOWERS
+        "6: an old snapshot rolls the state back", _without(admit_snapshot=_always), LAGGING_FOLLOWERS
     ),
     "snapshot-commits-tail": Mutant(
-        "7: a piece of a snapshot commits a tail that the leader does not have",
+        "7: a snapshot chunk commits a tail that the leader does not have",
         _without(as_bare_heartbeat=_leave_commit_index),
         DEPOSED_LEADERS,
     ),

@@ -90,7 +90,7 @@ class SimulatedNode:
     # Lifecycle.
 
     def start(self) -> None:
-        """Recover from what the disk holds, and join the network."""
+        """Recover from the disk, and join the network."""
         world = self._world
         store = QuorumStore.open(
             self.storage,

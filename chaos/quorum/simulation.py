@@ -20,7 +20,7 @@ from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.virtual_time import Chances, EventQueue
 from kraft.quorum.config import QuorumConfig
 
-CALM_BOUND = 5.0
+CONVERGENCE_TIMEOUT = 5.0
 """Virtual seconds within which a healed quorum must commit a new record on every node."""
 
 MAX_EVENTS = 200_000
@@ -130,7 +130,7 @@ class QuorumResult(NamedTuple):
 
 
 class QuorumHistory:
-    """One seed, from an empty disk to a mended quorum."""
+    """One seed, from an empty disk to a healed quorum."""
 
     def __init__(self, seed: int, scenario: Scenario = RANDOM) -> None:
         rng = self._rng = random.Random(seed)
@@ -154,7 +154,7 @@ class QuorumHistory:
         ]
 
     def run(self) -> None:
-        """Raises InvariantError, or whatever a node raises."""
+        """Run the history. Raises InvariantError, or any exception of a node."""
         for node in self.nodes:
             node.start()
             self._clients_reach.add(node.node_id)
@@ -167,16 +167,16 @@ class QuorumHistory:
         self._chances.repeat(climate.resign, end, self._resign)
         if climate.seesaw:
             self._queue.call_at(self._queue.time() + 0.7, self._seesaw)
-        self._chances.repeat(climate.propose, end + CALM_BOUND, self._propose)
+        self._chances.repeat(climate.propose, end + CONVERGENCE_TIMEOUT, self._propose)
         while self._step(end):
             pass
-        self._mend()
+        self._heal()
         self._converge()
 
     def _step(self, until: float) -> bool:
         self._events += 1
         if self._events > MAX_EVENTS:
-            raise InvariantError(f"more than {MAX_EVENTS} events: somebody spins")
+            raise InvariantError(f"more than {MAX_EVENTS} events: a process is in a busy loop")
         return self._queue.step(until)
 
     # Faults.
@@ -223,7 +223,7 @@ class QuorumHistory:
                 cuts = [(a, other) for other in others] + [(other, a) for other in others]
         for sender, receiver in cuts:
             self._network.cut(sender, receiver)
-            self._chances.after(self._climate.cut_for, self._network.mend, sender, receiver)
+            self._chances.after(self._climate.cut_for, self._network.heal, sender, receiver)
 
     def _pause(self) -> None:
         up = self._up()
@@ -246,9 +246,9 @@ class QuorumHistory:
                 node.do(node.driver.resign)
 
     def _seesaw(self) -> None:
-        """Isolate a leader with one follower whose responses stall; let the rest proceed, then hand back.
+        """Isolate a leader with a follower whose replies stall, let the others proceed, then swap back.
 
-        If the old leader is re-elected before the responses arrive, they refer to a log that has since been
+        If the old leader is re-elected before the replies arrive, they refer to a log that has since been
         replaced.
         """
         leading = self._leading()
@@ -278,7 +278,7 @@ class QuorumHistory:
     def _cut_for(self, seconds: float, directions: Sequence[tuple[int, int]]) -> None:
         for sender, receiver in directions:
             self._network.cut(sender, receiver)
-            self._queue.call_at(self._queue.time() + seconds, self._network.mend, sender, receiver)
+            self._queue.call_at(self._queue.time() + seconds, self._network.heal, sender, receiver)
 
     def _propose(self) -> None:
         stale = self._rng.random() < self._climate.stale
@@ -288,8 +288,8 @@ class QuorumHistory:
 
     # The end.
 
-    def _mend(self) -> None:
-        self._network.mend_all()
+    def _heal(self) -> None:
+        self._network.heal_all()
         for node in self.nodes:
             node.disk.conditions.stall = 0.0
             self._restart(node)
@@ -299,12 +299,12 @@ class QuorumHistory:
         """Require all committed records, and a new record, to reach every node."""
         committed = self.invariants.committed_records
         acknowledged = self.invariants.acknowledged
-        deadline = self._queue.time() + CALM_BOUND
+        deadline = self._queue.time() + CONVERGENCE_TIMEOUT
         while self._step(deadline):
             offsets = {node.next_offset for node in self.nodes}
             if min(offsets) > committed and self.invariants.acknowledged > acknowledged:
                 return
-        raise InvariantError(f"no progress in {CALM_BOUND} s after everything was mended")
+        raise InvariantError(f"no progress in {CONVERGENCE_TIMEOUT} s after all faults were healed")
 
     def result(self, seed: int, problem: str | None) -> QuorumResult:
         """Build the history's result."""

@@ -132,8 +132,8 @@ class BrokerMachine:
         ]
         if batches:
             rng = self.cluster.rng
-            place = corrupt(self.storage, rng.choice(batches), rng, was_killed=True)
-            self.cluster.trace.note("rot", self.broker_id, place)
+            damage = corrupt(self.storage, rng.choice(batches), rng, was_killed=True)
+            self.cluster.trace.note("rot", self.broker_id, damage)
 
     def start(self) -> None:
         """Start a process unless one runs."""
@@ -208,7 +208,7 @@ class BrokerProcess:
     # Running.
 
     def enter(self, action: Callable[..., object], *args: object) -> None:
-        """Run something in this process: now, after its pause, or never if it is dead."""
+        """Run a callback in this process: now, after its pause, or never if it is dead."""
         if not self.alive:
             return
         if self._backlog is not None:
@@ -225,7 +225,7 @@ class BrokerProcess:
             self.cluster.invariants.observe(self.replicas, after_power_cut=self.after_power_cut)
 
     def later(self, delay: float, action: Callable[..., object], *args: object) -> None:
-        """Run something after `delay` seconds."""
+        """Run a callback after `delay` seconds."""
         self.cluster.queue.call_at(self.now + delay, self.enter, action, *args)
 
     def pause(self) -> None:
@@ -245,7 +245,7 @@ class BrokerProcess:
     # Interaction with the controller.
 
     def begin(self) -> None:
-        """Register and listen to the metadata."""
+        """Register, and subscribe to the metadata."""
         self.cluster.controller.subscribe(self)
         self._register()
         self.later(TICK, self._tick)
@@ -270,33 +270,33 @@ class BrokerProcess:
             self.broker_epoch = outcome.broker_epoch
             self.cluster.trace.note("registered", self.broker_id, outcome.broker_epoch)
             self._apply_latest()
-            self._beat_again()
+            self._heartbeat_again()
 
-    def _beat_again(self) -> None:
-        self._beat()
-        self.later(HEARTBEAT if not self._leaving else 0.1, self._beat_again)
+    def _heartbeat_again(self) -> None:
+        self._heartbeat()
+        self.later(HEARTBEAT if not self._leaving else 0.1, self._heartbeat_again)
 
-    def _beat(self) -> None:
+    def _heartbeat(self) -> None:
         applied = -1 if self.image is None else self.image.offset
         heartbeat = BrokerHeartbeat(self.broker_id, self.broker_epoch, applied, want_shutdown=self._leaving)
         self.cluster.controller.ask(
-            self.broker_id, heartbeat, lambda outcome: self.enter(self._beaten, outcome)
+            self.broker_id, heartbeat, lambda outcome: self.enter(self._on_heartbeat_reply, outcome)
         )
 
-    def _beaten(self, outcome: Reply | KafkaError) -> None:
+    def _on_heartbeat_reply(self, outcome: Reply | KafkaError) -> None:
         if isinstance(outcome, KafkaError):
             if outcome.code is ErrorCode.STALE_BROKER_EPOCH:
                 self.machine.crash(power_lost=False)
         elif isinstance(outcome, BrokerHeartbeatReply) and outcome.should_shutdown and self._leaving:
             self._stop()
 
-    def leave(self, patience: float) -> None:
-        """Begin a controlled shutdown, and stop after `patience` seconds at the latest."""
+    def leave(self, timeout: float) -> None:
+        """Begin a controlled shutdown, and stop after `timeout` seconds at the latest."""
         if not self._leaving and self.broker_epoch >= 0:
             self.cluster.trace.note("leave", self.broker_id)
             self._leaving = True
-            self._beat()
-            self.later(patience, self._stop)
+            self._heartbeat()
+            self.later(timeout, self._stop)
 
     def _stop(self) -> None:
         self._syncs.finish([partition for partition in self.replicas if partition.log.end_offset])
@@ -325,7 +325,7 @@ class BrokerProcess:
         self.image = image
         if first:
             self.directories.set_strays_aside()
-            self._beat()
+            self._heartbeat()
 
     def _fetcher_changed(self, fetcher: LeaderFetcher) -> None:
         self.following.changed(fetcher)

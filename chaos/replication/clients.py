@@ -25,7 +25,7 @@ BACKOFF = 0.05
 WINDOW = 3
 """Maximum batches in flight.
 
-Only one is sent until the first acknowledgement, since a broker accepts any sequence from an unknown
+Only one batch is sent until the first acknowledgement, since a broker accepts any sequence from an unknown
 producer.
 """
 SMALL_SEGMENT = 100_000
@@ -35,7 +35,7 @@ FULL_VALUE = MAX_MESSAGE_BYTES - 70
 
 
 class Produced(NamedTuple):
-    """A broker's answer to a produce request."""
+    """A broker's response to a produce request."""
 
     error: ErrorCode
     first_offset: int
@@ -45,17 +45,17 @@ class _Waiting:
     """An acks=all request on a broker (see `Acknowledgement`)."""
 
     def __init__(
-        self, process: BrokerProcess, first: int, end: int, answer: Callable[[Produced], None]
+        self, process: BrokerProcess, first: int, end: int, respond: Callable[[Produced], None]
     ) -> None:
         self._process = process
         self._first = first
         self._end = end
-        self._answer = answer
+        self._respond = respond
 
     def acknowledged(self, partition: LocalReplica, error: ErrorCode) -> None:
         if error is ErrorCode.NONE:
             self._process.cluster.invariants.acknowledged(partition, self._first, self._end)
-        self._answer(Produced(error, self._first))
+        self._respond(Produced(error, self._first))
 
 
 def _find(process: BrokerProcess, key: TopicIdPartition) -> LocalReplica:
@@ -80,7 +80,11 @@ def _batch(client_id: int, sequence: int, *, idempotent: bool, full: bool, old: 
 
 
 def produce(
-    process: BrokerProcess, key: TopicIdPartition, batch: bytes, acks: int, answer: Callable[[Produced], None]
+    process: BrokerProcess,
+    key: TopicIdPartition,
+    batch: bytes,
+    acks: int,
+    respond: Callable[[Produced], None],
 ) -> None:
     """Handle one batch as `kraft.broker.handlers.records.produce` does."""
     now = process.now
@@ -88,21 +92,20 @@ def produce(
         partition = _find(process, key)
         appended = partition.append(memoryview(bytearray(batch)), acks, now, EPOCH_MS)
     except KafkaError as error:
-        answer(Produced(error.code, -1))
+        respond(Produced(error.code, -1))
         return
     process.cluster.invariants.appended(partition)
     end = appended.last_offset + 1
     if acks == ALL:
-        waiting = _Waiting(process, appended.first_offset, end, answer)
+        waiting = _Waiting(process, appended.first_offset, end, respond)
         if partition.await_commit(end, now + REQUEST_TIMEOUT, waiting):
             waiting.acknowledged(partition, ErrorCode.NONE)
     else:
-        answer(Produced(ErrorCode.NONE, appended.first_offset))
+        respond(Produced(ErrorCode.NONE, appended.first_offset))
 
 
 class ModelProducer:
-    """Writes `total` batches to one partition: with acks=all as an idempotent producer, else without a
-    sequence."""
+    """Writes `total` batches to one partition. The producer is idempotent only with acks=all."""
 
     def __init__(
         self, cluster: BrokerEnvironment, client_id: int, key: TopicIdPartition, acks: int, total: int
@@ -164,15 +167,17 @@ class ModelProducer:
     def _arrive(self, leader_id: int, batch: bytes, attempt: int, sequence: int) -> None:
         process = self._cluster.process(leader_id)
 
-        def answer(produced: Produced) -> None:
-            self._cluster.links.send(leader_id, self._client_id, self._answered, attempt, sequence, produced)
+        def respond(produced: Produced) -> None:
+            self._cluster.links.send(
+                leader_id, self._client_id, self._on_response, attempt, sequence, produced
+            )
 
         if process is None:
-            answer(Produced(ErrorCode.NETWORK_EXCEPTION, -1))
+            respond(Produced(ErrorCode.NETWORK_EXCEPTION, -1))
         else:
-            process.enter(produce, process, self._key, batch, self._acks, answer)
+            process.enter(produce, process, self._key, batch, self._acks, respond)
 
-    def _answered(self, attempt: int, sequence: int, produced: Produced) -> None:
+    def _on_response(self, attempt: int, sequence: int, produced: Produced) -> None:
         if attempt != self._attempt or sequence < self._acknowledged:
             return
         if produced.error is not ErrorCode.NONE:
@@ -235,15 +240,15 @@ class ModelConsumer:
     def _arrive(self, leader_id: int) -> None:
         process = self._cluster.process(leader_id)
         if process is not None:
-            process.enter(self._look, process)
+            process.enter(self._read, process)
 
-    def _look(self, process: BrokerProcess) -> None:
+    def _read(self, process: BrokerProcess) -> None:
         invariants = self._cluster.invariants
         try:
             partition = _find(process, self._key)
             if self._cluster.rng.random() < 0.4:
                 end = partition.latest_offset(read_committed=False)
-                invariants.told_end(partition, end)
+                invariants.returned_end(partition, end)
                 return
             read = partition.read(self._position, MAX_READ)
         except KafkaError as error:

@@ -25,13 +25,13 @@ OnReply = Callable[[Collected | KafkaError], None]
 class _Loop:
     """The fetches from one leader; `token` numbers them."""
 
-    __slots__ = ("fetcher", "resting", "timer", "token", "waiting")
+    __slots__ = ("backing_off", "fetcher", "timer", "token", "waiting")
 
     def __init__(self, fetcher: LeaderFetcher) -> None:
         self.fetcher = fetcher
         self.token = 0
         self.waiting = False
-        self.resting = False
+        self.backing_off = False
         self.timer: Timer | None = None
 
 
@@ -52,7 +52,7 @@ class ModelFollowerLoops:
         if loop is None:
             loop = self._loops[fetcher.leader_id] = _Loop(fetcher)
         if not loop.waiting:
-            self._process.later(0.0, self._ask, loop)
+            self._process.later(0.0, self._send_fetch, loop)
             return
         leader = self._server(fetcher.leader_id)
         if leader is not None:
@@ -61,9 +61,9 @@ class ModelFollowerLoops:
                 broker_id, fetcher.leader_id, leader.process.enter, leader.nudge, broker_id
             )
 
-    def _ask(self, loop: _Loop) -> None:
+    def _send_fetch(self, loop: _Loop) -> None:
         fetcher = loop.fetcher
-        if loop.waiting or loop.resting or not (fetcher.partitions or fetcher.has_changes):
+        if loop.waiting or loop.backing_off or not (fetcher.partitions or fetcher.has_changes):
             return
         process = self._process
         cluster = process.cluster
@@ -86,20 +86,20 @@ class ModelFollowerLoops:
             links.send(leader_id, process.broker_id, process.enter, self._failed, loop, token)
             return
 
-        def answer(outcome: Collected | KafkaError) -> None:
+        def send_reply(outcome: Collected | KafkaError) -> None:
             content: bytes | None = None
             if not isinstance(outcome, KafkaError) and process.cluster.rng.random() < 0.8:
                 content = b"".join(records.bytes() for records in outcome[1])
             links.send(
-                leader_id, process.broker_id, process.enter, self._answered, loop, token, outcome, content
+                leader_id, process.broker_id, process.enter, self._on_reply, loop, token, outcome, content
             )
 
-        leader.process.enter(leader.fetch, request, answer)
+        leader.process.enter(leader.fetch, request, send_reply)
 
-    def _answered(
+    def _on_reply(
         self, loop: _Loop, token: int, outcome: Collected | KafkaError, content: bytes | None
     ) -> None:
-        """Handle a response. With `content` None, records are read only now, as sendfile may do."""
+        """Handle a reply. With `content` None, records are read only now, as sendfile may do."""
         if token != loop.token or not loop.waiting:
             return
         if isinstance(outcome, KafkaError):
@@ -117,28 +117,28 @@ class ModelFollowerLoops:
             loop.fetcher.apply(reply, memoryview(content), self._process.now)
         except KafkaError:
             loop.fetcher.reset()
-            self._rest(loop)
+            self._back_off(loop)
             return
-        self._ask(loop)
+        self._send_fetch(loop)
 
     def _failed(self, loop: _Loop, token: int) -> None:
         if token == loop.token and loop.waiting:
             self._end(loop)
             loop.fetcher.reset()
-            self._rest(loop)
+            self._back_off(loop)
 
     def _end(self, loop: _Loop) -> None:
         loop.waiting = False
         if loop.timer is not None:
             loop.timer.cancel()
 
-    def _rest(self, loop: _Loop) -> None:
-        loop.resting = True
-        self._process.later(RETRY, self._rested, loop)
+    def _back_off(self, loop: _Loop) -> None:
+        loop.backing_off = True
+        self._process.later(RETRY, self._end_backoff, loop)
 
-    def _rested(self, loop: _Loop) -> None:
-        loop.resting = False
-        self._ask(loop)
+    def _end_backoff(self, loop: _Loop) -> None:
+        loop.backing_off = False
+        self._send_fetch(loop)
 
 
 class ModelFetchServer:
@@ -149,22 +149,22 @@ class ModelFetchServer:
         self._sessions = ReplicaSessions(process.cluster.rng.getrandbits(30))
         self._waits: dict[int, _Wait] = {}
 
-    def fetch(self, request: ReplicaFetch, answer: OnReply) -> None:
-        """Respond at once if there is data, otherwise when data arrives or the wait expires."""
+    def fetch(self, request: ReplicaFetch, send_reply: OnReply) -> None:
+        """Reply at once if there is data, otherwise when data arrives or the wait expires."""
         process = self.process
         try:
             session = self._sessions.receive(request, process.replicas.by_key, process.now)
         except KafkaError as error:
-            answer(error)
+            send_reply(error)
             return
         collected = session.collect(request.max_bytes, may_wait=request.wait_ms > 0)
         if collected is not None:
-            answer(collected)
+            send_reply(collected)
             return
         previous = self._waits.pop(request.replica_id, None)
         if previous is not None:
             previous.finish()
-        self._waits[request.replica_id] = _Wait(process, self._sessions, session, request, answer)
+        self._waits[request.replica_id] = _Wait(process, self._sessions, session, request, send_reply)
 
     def nudge(self, replica_id: int) -> None:
         """Called when a follower's request has changed."""
@@ -185,13 +185,13 @@ class _Wait:
         sessions: ReplicaSessions,
         session: ReplicaSession,
         request: ReplicaFetch,
-        answer: OnReply,
+        send_reply: OnReply,
     ) -> None:
         self._process = process
         self._sessions = sessions
         self._session = session
         self._max_bytes = request.max_bytes
-        self._answer: OnReply | None = answer
+        self._send_reply: OnReply | None = send_reply
         self._scheduled = False
         session.wake = self._wake
         process.later(request.wait_ms / 1000, self.finish)
@@ -199,31 +199,31 @@ class _Wait:
     def _wake(self) -> None:
         if not self._scheduled:
             self._scheduled = True
-            self._process.later(0.0, self._look)
+            self._process.later(0.0, self._retry)
 
-    def _look(self) -> None:
+    def _retry(self) -> None:
         self._scheduled = False
         self._try(may_wait=True)
 
     def finish(self) -> None:
-        """Respond now with the available records."""
+        """Reply now with the available records."""
         self._try(may_wait=False)
 
     def _try(self, *, may_wait: bool) -> None:
-        answer = self._answer
-        if answer is None:
+        send_reply = self._send_reply
+        if send_reply is None:
             return
         if self._sessions.of(self._session.replica_id) is not self._session:
             self._done()
-            answer(KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
+            send_reply(KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
             return
         collected = self._session.collect(self._max_bytes, may_wait=may_wait)
         if collected is None and may_wait:
             return
         self._done()
-        answer(collected or (ReplicaFetchReply(ErrorCode.NONE, self._session.session_id, ()), ()))
+        send_reply(collected or (ReplicaFetchReply(ErrorCode.NONE, self._session.session_id, ()), ()))
 
     def _done(self) -> None:
-        self._answer = None
+        self._send_reply = None
         if self._session.wake == self._wake:
             self._session.wake = None

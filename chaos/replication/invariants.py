@@ -56,7 +56,7 @@ class ReplicationInvariants:
     # Events.
 
     def image_changed(self, old: MetadataImage, new: MetadataImage) -> None:
-        """The controller committed something."""
+        """Check an image that the controller has committed."""
         problems = transition_violations(old, new) + image_violations(new)
         if problems:
             raise ViolationError(problems[0])
@@ -71,7 +71,7 @@ class ReplicationInvariants:
                     self._check_maximal_isr(replica, partition)
 
     def appended(self, partition: LocalReplica) -> None:
-        """A leader took a batch from a client."""
+        """Check that only one leader appends in each leader epoch."""
         truth = self._truth(partition.key)
         leader = truth.leaders.setdefault(partition.leader_epoch, partition.local_id)
         if leader != partition.local_id:
@@ -82,20 +82,22 @@ class ReplicationInvariants:
         self.appended(partition)
         self.acknowledgements += 1
         self._acknowledged.append((partition, first, end))
-        place = partition.topic, partition.index, partition.local_id
-        self._trace.detail("ack {}-{} by={} {}..{}", *place, first, end)
+        replica = partition.topic, partition.index, partition.local_id
+        self._trace.detail("ack {}-{} by={} {}..{}", *replica, first, end)
 
-    def told_end(self, partition: LocalReplica, end: int) -> None:
+    def returned_end(self, partition: LocalReplica, end: int) -> None:
         """Check that an end offset given to a client is not below an older leader's (KIP-207)."""
-        told = self._truth(partition.key).told
+        returned_ends = self._truth(partition.key).returned_ends
         epoch = partition.leader_epoch
-        first, largest = told.get(epoch, (end, end))
+        first, largest = returned_ends.get(epoch, (end, end))
         if end < largest:
             raise ViolationError(f"the end went back from {largest} to {end} in epoch {epoch}")
-        told[epoch] = first, end
-        for other, (others_first, others_largest) in told.items():
+        returned_ends[epoch] = first, end
+        for other, (others_first, others_largest) in returned_ends.items():
             if (other < epoch and others_largest > end) or (other > epoch and others_first < end):
-                raise ViolationError(f"epoch {epoch} told the end {end}, epoch {other} {told[other]}")
+                raise ViolationError(
+                    f"epoch {epoch} returned end offset {end}, epoch {other} returned {returned_ends[other]}"
+                )
 
     def read(self, partition: LocalReplica, position: int, read: ClientRead) -> int:
         """Check a consumer's read from `position`; return its next position."""
@@ -105,7 +107,9 @@ class ReplicationInvariants:
         number = truth.holding(position)
         for _, header in headers(read.records.bytes()):
             if number >= len(truth.batches) or truth.batches[number] != KnownBatch.of(header):
-                raise ViolationError(f"{header} was read from {partition!r} and is not what was committed")
+                raise ViolationError(
+                    f"{header} was read from {partition!r} and differs from the committed batch"
+                )
             number += 1
             position = header.next_offset
         return position
@@ -125,7 +129,7 @@ class ReplicationInvariants:
         for partition in partitions:
             shadow = self._shadows.get((partition.local_id, partition.key))
             if shadow is None or shadow.differs(partition):
-                self._look(partition, shadow, after_power_cut=after_power_cut)
+                self._check_replica(partition, shadow, after_power_cut=after_power_cut)
         if self._acknowledged:
             acknowledged, self._acknowledged = self._acknowledged, []
             for partition, first, end in acknowledged:
@@ -141,7 +145,9 @@ class ReplicationInvariants:
 
     # Replica changes.
 
-    def _look(self, partition: LocalReplica, shadow: Shadow | None, *, after_power_cut: bool) -> None:
+    def _check_replica(
+        self, partition: LocalReplica, shadow: Shadow | None, *, after_power_cut: bool
+    ) -> None:
         broker_id, key = partition.local_id, partition.key
         if shadow is None or shadow.partition is not partition:
             shadow = self._shadows[broker_id, key] = Shadow(partition)
@@ -171,8 +177,8 @@ class ReplicationInvariants:
         end = partition.log.end_offset
         key = partition.key
         if end < shadow.end:
-            place = partition.topic, partition.index, broker_id
-            self._trace.detail("cut {}-{} at={} {}->{}", *place, shadow.end, end)
+            replica = partition.topic, partition.index, broker_id
+            self._trace.detail("cut {}-{} at={} {}->{}", *replica, shadow.end, end)
             shadow.cut(end)
             self._check_complete(key)
         while shadow.end < end:
@@ -183,7 +189,7 @@ class ReplicationInvariants:
                 identity = (batch.crc, *before)
                 known = self._lineage.setdefault((key, batch.base, batch.epoch), identity)
                 if known != identity:
-                    raise ViolationError(f"{broker_id} has another {batch} or another log before it: {known}")
+                    raise ViolationError(f"{broker_id} diverges at or before {batch}: {known}")
                 shadow.batches.append(batch)
                 shadow.epochs[batch.base] = batch.epoch
                 shadow.end = batch.next_offset
@@ -204,8 +210,8 @@ class ReplicationInvariants:
         return truth.batches[number : number + 1]
 
     def _commit(self, partition: LocalReplica, shadow: Shadow, truth: Truth) -> None:
-        place = partition.topic, partition.index, partition.local_id
-        self._trace.detail("commit {}-{} by={} {}", *place, partition.high_watermark)
+        replica = partition.topic, partition.index, partition.local_id
+        self._trace.detail("commit {}-{} by={} {}", *replica, partition.high_watermark)
         number = bisect_right(shadow.batches, truth.end, key=lambda batch: batch.next_offset)
         if truth.batches and not shadow.has(truth.batches[-1]):
             raise ViolationError(f"{partition!r} commits without {truth.batches[-1]}")
@@ -220,7 +226,7 @@ class ReplicationInvariants:
                 if epoch != batch.producer_epoch:
                     expected = 0
                 if epoch > batch.producer_epoch or batch.sequence != expected:
-                    raise ViolationError(f"sequence {expected} should have come, not that of {batch}")
+                    raise ViolationError(f"expected sequence {expected}, but got {batch}")
                 truth.sequences[batch.producer_id] = batch.producer_epoch, expected + batch.records
             truth.batches.append(batch)
             truth.end = batch.next_offset
@@ -256,7 +262,7 @@ class ReplicationInvariants:
             return
         batch = shadow.ending_at(end)
         if end > truth.end or batch is None or batch != truth.batches[truth.holding(end - 1)]:
-            raise ViolationError(f"{broker_id} takes {batch} for committed: {partition!r}")
+            raise ViolationError(f"{broker_id} wrongly treats {batch} as committed: {partition!r}")
 
     def _check_complete(self, key: TopicIdPartition) -> None:
         """Check that every electable replica has all committed records."""

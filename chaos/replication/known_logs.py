@@ -109,7 +109,7 @@ class Truth:
         """Each producer's latest epoch and next expected sequence number."""
         self.leaders: dict[int, int] = {}
         """The broker that wrote as leader in each leader epoch."""
-        self.told: dict[int, tuple[int, int]] = {}
+        self.returned_ends: dict[int, tuple[int, int]] = {}
         """The first and the largest end offset returned to clients, by leader epoch."""
 
     def holding(self, offset: int) -> int:

@@ -147,7 +147,7 @@ def _latest_offset_at_once(self: LocalReplica, *, read_committed: bool, claimed_
     return self.high_watermark
 
 
-def _take_any_answer(
+def _accept_any_reply(
     self: LocalReplica, change: IsrChange, isr: frozenset[int], partition_epoch: int, now: float
 ) -> None:
     leader = self.role
@@ -234,7 +234,7 @@ MUTANTS: Mapping[str, Mutant] = {
         "the high watermark is the leader's log end", ((LeaderRole, "committed_end", _leader_end),)
     ),
     "expand-before-caught-up": Mutant(
-        "whoever fetches joins the ISR", ((LeaderRole, "proposes_to_add", _add_at_once),)
+        "a follower joins the ISR before it has caught up", ((LeaderRole, "proposes_to_add", _add_at_once),)
     ),
     "ignore-diverging-epochs": Mutant(
         "a leader does not compare the last fetched epoch (KIP-595)",
@@ -245,21 +245,21 @@ MUTANTS: Mapping[str, Mutant] = {
         ((LocalReplica, "_is_under_min_isr", _never_under),),
     ),
     "acknowledge-before-sync": Mutant(
-        "what is not synced counts as held (flush.messages=1)",
+        "unsynced records are acknowledged (flush.messages=1)",
         ((LocalReplica, "durable_end", _held_without_sync),),
         BLACKOUTS,
     ),
     "latest-offset-at-once": Mutant(
-        "a new leader tells its high watermark before it has caught up (KIP-207)",
+        "a new leader returns its high watermark before it has caught up (KIP-207)",
         ((LocalReplica, "latest_offset", _latest_offset_at_once),),
     ),
     "shrink-before-metadata": Mutant(
-        "a smaller ISR counts before the min.insync.replicas by which it was judged is known (KIP-966)",
-        ((LocalReplica, "isr_changed", _take_any_answer),),
+        "a leader shrinks its ISR before it knows the controller's min.insync.replicas (KIP-966)",
+        ((LocalReplica, "isr_changed", _accept_any_reply),),
         MIN_ISR_CHANGES,
     ),
     "deaf-to-min-isr": Mutant(
-        "a leader does not hear that min.insync.replicas was raised (KIP-966)",
+        "a leader ignores a raised min.insync.replicas (KIP-966)",
         ((LocalReplica, "configure", _keep_settings),),
         MIN_ISR_CHANGES,
     ),

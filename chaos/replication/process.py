@@ -45,10 +45,10 @@ class Process(Protocol):
     def now(self) -> float: ...
 
     def enter(self, action: Callable[..., object], *args: object) -> None:
-        """Run something in this process: now, after its pause, or never if it is dead."""
+        """Run a callback in this process: now, after its pause, or never if it is dead."""
 
     def later(self, delay: float, action: Callable[..., object], *args: object) -> None:
-        """Run something after `delay` seconds."""
+        """Run a callback after `delay` seconds."""
 
     def fetchers_synced(self, fetchers: list[LeaderFetcher]) -> None:
         """Let these fetchers fetch again."""

@@ -25,14 +25,14 @@ from chaos.replication.world import (
     SimulatedSettings,
 )
 from chaos.simulation.convergence import problems
-from chaos.simulation.mourning import Mourning
+from chaos.simulation.loss_budget import LossBudget
 from chaos.simulation.scenario import RANDOM, Scenario, override
 from chaos.simulation.trace import Trace
 from chaos.simulation.virtual_time import Chances, EventQueue
 from kafkawire.errors import KafkaError
 from logstore.disk.storage import StorageError
 
-CALM_BOUND = 20.0
+CONVERGENCE_TIMEOUT = 20.0
 """Virtual seconds within which a healed cluster must converge."""
 MAX_EVENTS = 100_000
 DISK_STALLS = (0.0, 0.1, 0.5, 2.0)
@@ -72,13 +72,13 @@ class ReplicationHistory:
         for broker_id in range(1, self._shape.brokers + 1):
             self._cluster.machines[broker_id] = BrokerMachine(broker_id, self._cluster)
         controller.on_image = self.invariants.image_changed
-        self._mourning = Mourning(self._shape.min_isr, lambda: self._cluster.image, self._running)
+        self._loss_budget = LossBudget(self._shape.min_isr, lambda: self._cluster.image, self._running)
         self._client_ids = count(FIRST_CLIENT)
         self._producers: list[ModelProducer] = []
         self._consumers: list[ModelConsumer] = []
 
     def run(self) -> None:
-        """Raises ViolationError, or whatever a core raises."""
+        """Run the history. Raises ViolationError, or any exception of a core."""
         controller, climate = self._cluster.controller, self._climate
         self._start_cluster()
         self._start_clients()
@@ -100,7 +100,7 @@ class ReplicationHistory:
             self._chances.repeat(mean, end, action)
         while self._step(end):
             pass
-        self._mend()
+        self._heal()
         self._converge()
 
     def _start_cluster(self) -> None:
@@ -118,7 +118,7 @@ class ReplicationHistory:
     def _step(self, until: float) -> bool:
         self.events += 1
         if self.events > MAX_EVENTS:
-            raise ViolationError(f"more than {MAX_EVENTS} events: somebody spins")
+            raise ViolationError(f"more than {MAX_EVENTS} events: a process is in a busy loop")
         return self._queue.step(until)
 
     def _controller_tick(self) -> None:
@@ -144,15 +144,15 @@ class ReplicationHistory:
 
     def _crash(self) -> None:
         up = [machine for machine in self._machines if machine.process is not None]
-        if not up or self._mourning.goes_on():
+        if not up or self._loss_budget.is_spent():
             return
         power = self._rng.random() < self._climate.power
         victims = up if self._rng.random() < self._climate.together else [self._rng.choice(up)]
         if power and not self._shape.flush:
             victims = victims[:1]
-            power = self._mourning.may_lose_power(victims[0].broker_id)
+            power = self._loss_budget.may_lose_power(victims[0].broker_id)
             if power:
-                self._mourning.begin()
+                self._loss_budget.spend()
         for machine in victims:
             machine.crash(power_lost=power)
 
@@ -177,7 +177,7 @@ class ReplicationHistory:
         self.trace.note("cut", cuts)
         for source, target in cuts:
             self._cluster.links.cut(source, target)
-            self._chances.after(self._climate.cut_for, self._cluster.links.mend, source, target)
+            self._chances.after(self._climate.cut_for, self._cluster.links.heal, source, target)
 
     def _pause(self) -> None:
         process = self._rng.choice(self._machines).process
@@ -187,9 +187,9 @@ class ReplicationHistory:
 
     def _leave(self) -> None:
         machine = self._rng.choice(self._machines)
-        if machine.process is not None and not self._mourning.goes_on():
-            patience = self._rng.choice((0.2, 1.0, 3.0))
-            machine.process.enter(machine.process.leave, patience)
+        if machine.process is not None and not self._loss_budget.is_spent():
+            timeout = self._rng.choice((0.2, 1.0, 3.0))
+            machine.process.enter(machine.process.leave, timeout)
 
     def _delay_metadata(self) -> None:
         broker_id = self._rng.choice(self._machines).broker_id
@@ -208,11 +208,11 @@ class ReplicationHistory:
         machine = self._rng.choice(self._machines)
         if (
             self._min_isr_changes
-            or self._mourning.goes_on()
-            or not self._mourning.may_lose_power(machine.broker_id)
+            or self._loss_budget.is_spent()
+            or not self._loss_budget.may_lose_power(machine.broker_id)
         ):
             return None
-        self._mourning.begin()
+        self._loss_budget.spend()
         return machine
 
     def _replace_disk(self) -> None:
@@ -250,9 +250,9 @@ class ReplicationHistory:
 
     # The end.
 
-    def _mend(self) -> None:
+    def _heal(self) -> None:
         self.trace.note("mend")
-        self._cluster.links.heal()
+        self._cluster.links.heal_all()
         self._cluster.controller.lagging.clear()
         for machine in self._machines:
             machine.start()
@@ -261,17 +261,19 @@ class ReplicationHistory:
                 machine.process.resume()
 
     def _converge(self) -> None:
-        deadline = self._queue.time() + CALM_BOUND
-        next_look = self._queue.time()
+        deadline = self._queue.time() + CONVERGENCE_TIMEOUT
+        next_check = self._queue.time()
         while self._step(deadline):
-            if self._queue.time() >= next_look:
-                next_look += 0.25
+            if self._queue.time() >= next_check:
+                next_check += 0.25
                 if not self._problems():
                     return
-        raise ViolationError(f"{CALM_BOUND} s after everything was mended: {'; '.join(self._problems())}")
+        raise ViolationError(
+            f"{CONVERGENCE_TIMEOUT} s after all faults were healed: {'; '.join(self._problems())}"
+        )
 
     def _problems(self) -> list[str]:
-        """Why the cluster has not converged."""
+        """Reasons why the cluster has not converged."""
         waiting = [f"producer {number} waits" for number, each in enumerate(self._producers) if not each.done]
         return [*waiting, *problems(self._cluster, self.invariants)]
 

@@ -31,12 +31,12 @@ class ModelIsrUpdates:
         self._process = process
         self._token = 0
         self._in_flight: Changes = []
-        self._resting = False
+        self._backing_off = False
 
     def pump(self) -> None:
         """Send pending updates, unless a request is in flight."""
         outbox = self._process.outbox
-        if not outbox.isr_changes or self._in_flight or self._resting:
+        if not outbox.isr_changes or self._in_flight or self._backing_off:
             return
         changes: Changes = []
         for partition in list(outbox.isr_changes):
@@ -58,7 +58,7 @@ class ModelIsrUpdates:
             tuple(alter_partition_item(change) for _, change in changes),
         )
         process.cluster.controller.ask(
-            process.broker_id, command, lambda outcome: process.enter(self._answered, token, outcome)
+            process.broker_id, command, lambda outcome: process.enter(self._on_reply, token, outcome)
         )
         process.later(ISR_TIMEOUT, self._unanswered, token)
 
@@ -67,13 +67,13 @@ class ModelIsrUpdates:
             for partition, _ in self._in_flight:
                 self._process.outbox.want_isr_change(partition)
             self._in_flight = []
-            self._resting = True
-            self._process.later(ISR_RETRY, self._rested)
+            self._backing_off = True
+            self._process.later(ISR_RETRY, self._end_backoff)
 
-    def _rested(self) -> None:
-        self._resting = False
+    def _end_backoff(self) -> None:
+        self._backing_off = False
 
-    def _answered(self, token: int, outcome: Reply | KafkaError) -> None:
+    def _on_reply(self, token: int, outcome: Reply | KafkaError) -> None:
         if token != self._token or not self._in_flight:
             return
         if not isinstance(outcome, AlterPartitionReply):

@@ -86,7 +86,7 @@ class Links:
     def cut(self, source: int, target: int) -> None:
         self._cuts[source, target] = self._cuts.get((source, target), 0) + 1
 
-    def mend(self, source: int, target: int) -> None:
+    def heal(self, source: int, target: int) -> None:
         """Heal one cut."""
         count = self._cuts.get((source, target), 0)
         if count > 1:
@@ -94,7 +94,7 @@ class Links:
         else:
             self._cuts.pop((source, target), None)
 
-    def heal(self) -> None:
+    def heal_all(self) -> None:
         """Heal all cuts and stop losing or slowing messages."""
         self._cuts.clear()
         self._loss = self._slow = 0.0
@@ -155,7 +155,7 @@ class MetadataSubscriber(Protocol):
     def image_arrived(self, image: MetadataImage) -> None: ...
 
 
-Answered = Callable[[Reply | KafkaError], object]
+OnControllerReply = Callable[[Reply | KafkaError], object]
 
 
 class ControllerNode:
@@ -173,30 +173,30 @@ class ControllerNode:
         self._fed: dict[MetadataSubscriber, int] = {}
         self._feeding: set[MetadataSubscriber] = set()
         self.lagging: set[int] = set()
-        """Brokers that receive no metadata, although their requests are answered."""
+        """Brokers that receive no metadata, although their commands get replies."""
 
     @property
     def image(self) -> MetadataImage:
         return self._controller.image
 
-    def ask(self, sender: int, command: Command, answered: Answered) -> None:
-        """Send a command and receive its response over the network.
+    def ask(self, sender: int, command: Command, on_reply: OnControllerReply) -> None:
+        """Send a command and receive its reply over the network.
 
         A broker has one link to the controller, so its commands stay in order.
         """
         self._links.send(
-            sender, CONTROLLER, self._decide, sender, command, answered, lane=(sender, CONTROLLER)
+            sender, CONTROLLER, self._decide, sender, command, on_reply, lane=(sender, CONTROLLER)
         )
 
-    def _decide(self, sender: int, command: Command, answered: Answered) -> None:
+    def _decide(self, sender: int, command: Command, on_reply: OnControllerReply) -> None:
         outcome: Reply | KafkaError
         try:
             outcome = self._controller.ask(command, self._queue.time(), EPOCH_MS)
         except KafkaError as error:
             outcome = error
-        self._links.send(CONTROLLER, sender, answered, outcome)
+        self._links.send(CONTROLLER, sender, on_reply, outcome)
 
-    def tell(self, command: Command) -> None:
+    def execute(self, command: Command) -> None:
         """Run a command on the controller at once, ignoring a rejection."""
         self._decide(CONTROLLER, command, _nothing)
 
@@ -221,18 +221,18 @@ class ControllerNode:
         configs = [ConfigEntry("min.insync.replicas", str(shape.min_isr))]
         if shape.flush:
             configs.append(ConfigEntry("flush.messages", "1"))
-        self.tell(CreateTopics((NewTopic(TOPIC, assignments=assignments, configs=tuple(configs)),)))
+        self.execute(CreateTopics((NewTopic(TOPIC, assignments=assignments, configs=tuple(configs)),)))
 
     def delete_topic(self) -> None:
-        self.tell(DeleteTopics((TOPIC,)))
+        self.execute(DeleteTopics((TOPIC,)))
 
     def set_min_isr(self, value: int) -> None:
         change = ConfigAlteration("min.insync.replicas", AlterConfigOp.SET, str(value))
         resource = AlterConfigsResource(ConfigResourceType.TOPIC, TOPIC, (change,))
-        self.tell(IncrementalAlterConfigs((resource,)))
+        self.execute(IncrementalAlterConfigs((resource,)))
 
     def elect_preferred(self) -> None:
-        self.tell(ElectLeaders(ElectionType.PREFERRED, None))
+        self.execute(ElectLeaders(ElectionType.PREFERRED, None))
 
     # Metadata delivery to brokers.
 
@@ -248,7 +248,7 @@ class ControllerNode:
             self._feed_later(process, self._feed_delay())
 
     def _feed_delay(self) -> float:
-        """Metadata lags now and then, so that other messages outrun it."""
+        """Draw the metadata feed's delay. The feed sometimes lags, so that other messages overtake it."""
         if self._links.rough and self._rng.random() < 0.1:
             return 1.5 * self._rng.random()
         return self._links.delay()

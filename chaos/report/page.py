@@ -88,7 +88,7 @@ def _faults(record: RunRecord) -> str:
     rows = [
         (
             f"{fault.start:.2f}",
-            "never mended" if fault.end is None else f"{fault.end - fault.start:.2f}",
+            "never healed" if fault.end is None else f"{fault.end - fault.start:.2f}",
             fault.kind,
             fault.target,
             fault.text,

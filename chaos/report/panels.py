@@ -26,7 +26,7 @@ MANY_STEPS = 250
 """Step count from which lines are drawn thin, to keep the steps visible."""
 MAX_LETTERS = 14
 CLUSTER = "cluster"
-"""The lane of faults whose target is no node."""
+"""The lane of faults whose target is not a node."""
 FAULT_COLOURS = (
     "#e0533d", "#3b82c4", "#e39b2d", "#5aa469", "#9467bd", "#c2699f", "#8c6d46", "#17a2b8", "#8a8f98",
     "#b5b52a", "#f08a7a", "#7fb2e5", "#f2c57c", "#93cfa0", "#bfa2db", "#e6a5cc", "#c4a883", "#7fd1de",
@@ -113,7 +113,7 @@ def draw_faults(axes: Axes, record: RunRecord, lanes: Sequence[str], palette: Pa
 
 
 def draw_rates(axes: Axes, record: RunRecord, palette: Palette) -> None:
-    """Acknowledged and read records of every second, or their means over several in a long run."""
+    """Draw acknowledged and read records per second. A long run shows means over several seconds."""
     groups = grouped(record.rates)
     times = [group[0].at for group in groups]
     acknowledged = [fmean(rates.acknowledged for rates in group) for group in groups]
@@ -129,7 +129,7 @@ def draw_rates(axes: Axes, record: RunRecord, palette: Palette) -> None:
 
 
 def draw_latencies(axes: Axes, record: RunRecord, palette: Palette) -> None:
-    """Percentiles of every interval, or the worst of several in a long run, on a logarithmic scale."""
+    """Draw latency percentiles on a logarithmic scale. A long run shows the worst of several intervals."""
     groups = grouped(record.latencies)
     times = [group[0].at for group in groups]
     lines = {

@@ -129,7 +129,7 @@ class Total(NamedTuple):
 
 
 def totals_of(record: RunRecord) -> list[Total]:
-    """The figures to look at first."""
+    """The headline figures of a run."""
     totals: list[Total] = []
     judgement = record.judgement
     if judgement is not None:

@@ -22,7 +22,7 @@ def require_drawing() -> None:
 
 
 def write_report(record: RunRecord, directory: Path) -> tuple[Path, Path]:
-    """Write `report.html` and `report.png` into `directory`, which is made if need be; returns both paths.
+    """Write `report.html` and `report.png` into `directory`, creating it if needed. Returns both paths.
 
     Raises ReportError without matplotlib, and OSError.
     """

@@ -20,7 +20,7 @@ _MAX_TIMESTAMP = slice(35, 43)
 
 
 class BatchOnDisk(NamedTuple):
-    """The place of a batch in a segment file. `is_newest` marks the last batch of its log."""
+    """The position of a batch in a segment file. `is_newest` marks the last batch of its log."""
 
     path: str
     position: int
@@ -44,7 +44,7 @@ def _batches_in(storage: MemoryStorage, path: str) -> Iterator[BatchOnDisk]:
 
 
 def corrupt(storage: MemoryStorage, batch: BatchOnDisk, rng: random.Random, *, was_killed: bool) -> str:
-    """Flip one bit of the batch that a broker can detect, and return the file and the bit.
+    """Flip a bit in the batch where a broker can detect the flip, and return the file and the bit.
 
     Recovery after a kill relies on the checksum, which covers neither base offset nor leader epoch. After a
     clean stop a batch must also fit its neighbours, but the newest batch has no successor to fit.

@@ -97,7 +97,7 @@ class CuttableStorage(MemoryStorage):
 
 @dataclass(slots=True)
 class DiskConditions:
-    """`delay` is the seconds per operation, drawn uniformly; `stall` is added to it."""
+    """A disk's latency: `delay` seconds per operation, drawn uniformly, plus `stall`."""
 
     delay: tuple[float, float] = (0.0003, 0.003)
     stall: float = 0.0

@@ -29,7 +29,7 @@ CHUNK = 32
 
 Replacing the process frees its memory, so no garbage collection is needed.
 """
-WORTH_GATHERING = 16
+WORTH_HUGE_PAGES = 16
 """Histories per process needed to repay the 0.1 s spent on setting up huge pages."""
 
 
@@ -40,7 +40,7 @@ class LayerResult(Protocol):
     def seed(self) -> int: ...
     @property
     def problem(self) -> str | None:
-        """None if everything held."""
+        """The history's failure; None if all checks passed."""
 
     @property
     def trace(self) -> int:
@@ -63,7 +63,7 @@ LAYERS: Mapping[str, Layer] = {
         "controllers, brokers and clients, as they ship", simulation.run_history, CLUSTER_MUTANTS, heavy=True
     ),
     "operations": Layer(
-        "a cluster whose operators put copies back and replace disks",
+        "a cluster whose operators restore backups and replace disks",
         run_operations_history,
         OPERATIONS_MUTANTS,
         heavy=True,
@@ -88,7 +88,7 @@ def find(layer: str, mutant: str, first: int, count: int, jobs: int) -> LayerRes
         if outcome.problem is not None:
             if not fits(outcome.problem):
                 raise MisfitError(
-                    f"{mutant} does not fit the code: seed {outcome.seed} came to {outcome.problem}"
+                    f"{mutant} does not fit the code: seed {outcome.seed} failed with {outcome.problem}"
                 )
             return outcome
     return None
@@ -99,38 +99,38 @@ def _run(
 ) -> Iterator[LayerResult]:
     size = max(1, min(CHUNK, count // jobs))
     chunks = [range(start, min(start + size, first + count)) for start in range(first, first + count, size)]
-    with multiprocessing.get_context("fork").Pool(jobs, _settle, maxtasksperchild=1) as pool:
+    with multiprocessing.get_context("fork").Pool(jobs, _set_up_worker, maxtasksperchild=1) as pool:
         for outcomes in pool.imap(partial(_run_chunk, layer, mutant, scenario), chunks):
             yield from outcomes
 
 
-def run_plan_aside(plan: Plan) -> simulation.ClusterResult:
+def run_plan_in_worker(plan: Plan) -> simulation.ClusterResult:
     """Run one history of the cluster in a process of its own."""
-    with multiprocessing.get_context("fork").Pool(1, _settle) as pool:
+    with multiprocessing.get_context("fork").Pool(1, _set_up_worker) as pool:
         return pool.apply(simulation.run_plan, (plan,))
 
 
-def _settle() -> None:
+def _set_up_worker() -> None:
     """Set up a worker process: quiet, and without garbage collection."""
     logging.getLogger("kraft").setLevel(logging.CRITICAL)
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
-    leave_the_dead_alone()
+    ignore_finalizer_errors()
     gc.disable()
 
 
-def leave_the_dead_alone() -> None:
+def ignore_finalizer_errors() -> None:
     """Suppress errors raised while the objects of dead simulated processes are finalised."""
-    sys.unraisablehook = _unheard
+    sys.unraisablehook = _ignore
 
 
-def _unheard(_: object) -> None:
-    """See `leave_the_dead_alone`."""
+def _ignore(_: object) -> None:
+    """See `ignore_finalizer_errors`."""
 
 
 def _run_chunk(layer: str, mutant: str | None, scenario: Scenario, seeds: range) -> list[LayerResult]:
     """Run the seeds. With a mutant, stop at the first failing history."""
     definition = LAYERS[layer]
-    if mutant is None and definition.heavy and len(seeds) >= WORTH_GATHERING:
+    if mutant is None and definition.heavy and len(seeds) >= WORTH_HUGE_PAGES:
         move_heap_to_huge_pages()
     if mutant is None:
         return [definition.run(seed, scenario) for seed in seeds]

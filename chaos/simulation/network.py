@@ -42,7 +42,7 @@ class _Link:
     """One link, from its opening to its end."""
 
     usable: bool = False
-    """Whether the sender knows that it is open."""
+    """Whether the sender knows that the link is open."""
     closed: bool = False
     last_arrival: float = 0.0
     """Arrival time of the newest message; later messages cannot arrive earlier."""
@@ -78,7 +78,7 @@ class SimulatedNetwork:
                 self._close(direction)
 
     def send(self, sender: int, receiver: int, payload: Any) -> bool:
-        """False if the sender knows of no open link."""
+        """Send a message. Returns False if the sender knows of no open link."""
         link = self._links.get((sender, receiver))
         if link is None or not link.usable:
             return False
@@ -102,7 +102,7 @@ class SimulatedNetwork:
             when = self._scheduler.time() + self.conditions.dead_after
             self._scheduler.call_at(when, self._give_up, direction, link)
 
-    def mend(self, sender: int, receiver: int) -> None:
+    def heal(self, sender: int, receiver: int) -> None:
         """Heal the cut and deliver the buffered messages."""
         direction = (sender, receiver)
         self._cut.discard(direction)
@@ -112,13 +112,13 @@ class SimulatedNetwork:
             for payload in held:
                 self._dispatch(link, direction, payload)
 
-    def mend_all(self) -> None:
-        """Undo every cut."""
+    def heal_all(self) -> None:
+        """Heal every cut."""
         for direction in sorted(self._cut):
-            self.mend(*direction)
+            self.heal(*direction)
 
     def reset(self, sender: int, receiver: int) -> None:
-        """Close a link; it comes back after a moment."""
+        """Close a link, which reopens after a moment."""
         self._close((sender, receiver))
 
     # Internals.

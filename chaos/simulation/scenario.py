@@ -13,7 +13,7 @@ Drawn = TypeVar("Drawn")
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Fixed fields of a layer's `Shape` and `Climate`. The seed still draws all others, and all timing."""
+    """Fixed fields of a layer's shape and climate. The seed still draws all others, and all timing."""
 
     shape: Mapping[str, object] = field(default_factory=dict)
     climate: Mapping[str, object] = field(default_factory=dict)

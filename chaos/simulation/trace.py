@@ -34,6 +34,6 @@ class Trace:
         elif self._printed:
             print(f"{self._scheduler.time():.6f} {text.format(*values)}")
 
-    def add(self, place: int, data: bytes) -> None:
+    def add(self, tag: int, data: bytes) -> None:
         """Add an event to the checksum without a line."""
-        self.checksum = zlib.crc32(data, self.checksum ^ place)
+        self.checksum = zlib.crc32(data, self.checksum ^ tag)

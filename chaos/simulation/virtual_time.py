@@ -20,13 +20,13 @@ class Scheduler(Protocol):
     """The clock interface of simulated networks and disks, implemented by `EventQueue` and `World`."""
 
     def time(self) -> float:
-        """Seconds, virtual."""
+        """The virtual time in seconds."""
 
     def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> Timer: ...
 
 
 class Randomness(Protocol):
-    """The part of `random.Random` that simulated things draw from."""
+    """The part of `random.Random` that the simulations use."""
 
     def random(self) -> float: ...
     def uniform(self, a: float, b: float) -> float: ...
@@ -72,18 +72,18 @@ class EventQueue:
         """Ordered by time, then by insertion."""
 
     def time(self) -> float:
-        """Seconds, virtual."""
+        """The virtual time in seconds."""
         return self._now
 
     def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> _QueuedEvent:
-        """Call back at `when`, or now if that has passed, after whatever was queued for that time before."""
+        """Call back at `when`, or now if `when` has passed. Callbacks of the same time run in queue order."""
         self._order += 1
         event = _QueuedEvent(callback, args)
         heapq.heappush(self._queue, (max(when, self._now), self._order, event))
         return event
 
     def step(self, until: float) -> bool:
-        """Call the next event; False, with the time at `until`, if there is none before."""
+        """Call the next event. If no event is due by `until`, advance to `until` and return False."""
         queue = self._queue
         while queue and queue[0][0] <= until:
             when, _, event = heapq.heappop(queue)

@@ -27,7 +27,7 @@ from interop.shared.client import (
     TransactionalProducer,
     Where,
 )
-from interop.shared.telling import PATIENCE, Deadline, Unsupported
+from interop.shared.reporting import TIMEOUT, Deadline, Unsupported
 from kafkawire.errors import ErrorCode
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ class Aiokafka(Client):
 
     def _run(self, do: Coroutine[Any, Any, T]) -> T:
         async def bounded() -> T:
-            async with asyncio.timeout(2 * PATIENCE):
+            async with asyncio.timeout(2 * TIMEOUT):
                 return await do
 
         return self._runner.run(bounded())
@@ -151,8 +151,8 @@ class Aiokafka(Client):
         return dict.fromkeys(group for group, _ in self._run(self._admin.list_consumer_groups()))
 
     def group(self, name: str) -> SeenGroup:
-        (answer,) = self._run(self._admin.describe_consumer_groups([name]))
-        ((code, _, state, _, assignor, members, *_),) = answer.groups
+        (response,) = self._run(self._admin.describe_consumer_groups([name]))
+        ((code, _, state, _, assignor, members, *_),) = response.groups
         _raise_for([(name, code)])
         assigned = [ConsumerProtocol.ASSIGNMENT.decode(each[4]).partitions() for each in members]
         return SeenGroup(state.lower(), assignor, [{each.partition for each in one} for one in assigned])
@@ -186,8 +186,8 @@ class Aiokafka(Client):
 
     def config(self, topic: str) -> Mapping[str, tuple[str | None, bool]]:
         resource = ConfigResource(ConfigResourceType.TOPIC, topic)
-        (answer,) = self._run(self._admin.describe_configs([resource]))
-        ((code, message, _, _, entries),) = answer.resources
+        (response,) = self._run(self._admin.describe_configs([resource]))
+        ((code, message, _, _, entries),) = response.resources
         _raise_for([(topic, code, message)])
         # Kafka's source 1 is the topic's own configuration.
         return {name: (value, source != 1) for name, value, _, source, *_ in entries}
@@ -208,8 +208,8 @@ def _flat(polled: Mapping[TopicPartition, list[Any]]) -> list[Any]:
     return [record for records in polled.values() for record in records]
 
 
-def _raise_for(answers: Sequence[tuple[Any, ...]]) -> None:
+def _raise_for(results: Sequence[tuple[Any, ...]]) -> None:
     """Raise the error in one topic's result: (name, code, optional message)."""
-    ((name, code, *message),) = answers
+    ((name, code, *message),) = results
     if code:
         raise for_code(code)(*(message or [name]))

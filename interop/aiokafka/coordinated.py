@@ -16,7 +16,7 @@ from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.structs import ConsumerRecord
 
 from interop.shared.client import Member, Membership, TransactionalProducer, Where
-from interop.shared.telling import PATIENCE, Unsupported
+from interop.shared.reporting import TIMEOUT, Unsupported
 
 
 class GroupMember(Member):
@@ -29,7 +29,7 @@ class GroupMember(Member):
         if how.cooperative:
             raise Unsupported("the library has eager assignors only")
         self._runner = runner
-        self.told: set[int] = set()
+        self.assigned: set[int] = set()
         """The assignment reported to the listener. The consumer learns it slightly earlier."""
         self._partition = TopicPartition(how.topic, 0)
         runner.run(self._start(at, how))
@@ -51,7 +51,7 @@ class GroupMember(Member):
 
     @property
     def partitions(self) -> set[int]:
-        return self.told
+        return self.assigned
 
     def poll(self) -> None:
         for records in self._runner.run(self._polled()).values():
@@ -78,12 +78,12 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
 
     def on_partitions_assigned(self, assigned: set[TopicPartition]) -> None:
         self._member.rebalances += 1
-        self._member.told = {each.partition for each in assigned}
+        self._member.assigned = {each.partition for each in assigned}
 
     def on_partitions_revoked(self, revoked: set[TopicPartition]) -> None:
         gone = {each.partition for each in revoked}
-        self._member.given_up |= gone
-        self._member.told = self._member.told - gone
+        self._member.revoked |= gone
+        self._member.assigned = self._member.assigned - gone
 
 
 class Transactions(TransactionalProducer):
@@ -104,7 +104,7 @@ class Transactions(TransactionalProducer):
         self._runner.run(self._sent(topic, numbers))
 
     async def _sent(self, topic: str, numbers: Sequence[int]) -> None:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             sent = [await self._producer.send(topic, b"%d" % number, partition=0) for number in numbers]
             await asyncio.gather(*sent)
 

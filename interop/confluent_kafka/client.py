@@ -43,13 +43,13 @@ from interop.shared.client import (
     TransactionalProducer,
     Where,
 )
-from interop.shared.telling import PATIENCE, Deadline, expect
+from interop.shared.reporting import TIMEOUT, Deadline, expect
 
 
 def _result(futures: Mapping[Any, Any]) -> Any:
     """The result of a call's only future. Raises KafkaException."""
     (future,) = futures.values()
-    return future.result(PATIENCE)
+    return future.result(TIMEOUT)
 
 
 def _row(message: Message) -> Row:
@@ -108,7 +108,7 @@ class ConfluentKafka(Client):
 
     def offset_for_time(self, topic: str, timestamp: int) -> int:
         with consumer(self.at) as reader:
-            (found,) = reader.offsets_for_times([TopicPartition(topic, 0, timestamp)], timeout=PATIENCE)
+            (found,) = reader.offsets_for_times([TopicPartition(topic, 0, timestamp)], timeout=TIMEOUT)
         return int(found.offset)
 
     def _offset(self, topic: str, spec: OffsetSpec, **more: Any) -> int:
@@ -127,7 +127,7 @@ class ConfluentKafka(Client):
         return Transactions(self.at, transactional_id)
 
     def topics(self) -> Mapping[str, Sequence[int]]:
-        found = self._admin.list_topics(timeout=PATIENCE).topics
+        found = self._admin.list_topics(timeout=TIMEOUT).topics
         return {name: [each.leader for each in topic.partitions.values()] for name, topic in found.items()}
 
     def create_topic(self, name: str, partitions: int, replicas: int, config: Mapping[str, str]) -> None:
@@ -144,7 +144,7 @@ class ConfluentKafka(Client):
         _result(self._admin.create_partitions([NewPartitions(name, total)]))
 
     def brokers(self) -> tuple[set[int], int]:
-        found = self._admin.describe_cluster().result(PATIENCE)
+        found = self._admin.describe_cluster().result(TIMEOUT)
         return {node.id for node in found.nodes}, found.controller.id
 
     def config(self, topic: str) -> Mapping[str, tuple[str | None, bool]]:
@@ -165,7 +165,7 @@ class ConfluentKafka(Client):
         return int(_result(self._admin.delete_records([TopicPartition(topic, 0, offset)])).low_watermark)
 
     def groups(self) -> Mapping[str, str | None]:
-        found = self._admin.list_consumer_groups().result(PATIENCE)
+        found = self._admin.list_consumer_groups().result(TIMEOUT)
         expect("errors", found.errors, [])
         return {each.group_id: each.state.name.lower() for each in found.valid}
 
@@ -179,7 +179,7 @@ class ConfluentKafka(Client):
 
     def elect_leader(self, topic: str) -> None:
         partition = TopicPartition(topic, 0)
-        found = self._admin.elect_leaders(ElectionType.PREFERRED, [partition]).result(PATIENCE)
+        found = self._admin.elect_leaders(ElectionType.PREFERRED, [partition]).result(TIMEOUT)
         if found[partition] is not None:
             raise KafkaException(found[partition])
 
@@ -193,7 +193,7 @@ class ConfluentKafka(Client):
             AclOperation.ANY,
             AclPermissionType.ANY,
         )
-        return len(self._admin.describe_acls(everything).result(PATIENCE))
+        return len(self._admin.describe_acls(everything).result(TIMEOUT))
 
     def scram(self, user: str) -> None:
         _result(self._admin.describe_user_scram_credentials([user]))

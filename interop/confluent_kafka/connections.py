@@ -9,7 +9,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 from interop.shared.client import Where
-from interop.shared.telling import PATIENCE, expect
+from interop.shared.reporting import TIMEOUT, expect
 from kafkawire.errors import ErrorCode
 
 Setting = str | int | float | bool | Callable[..., None]
@@ -59,7 +59,7 @@ class Deliveries:
 
     def flush(self) -> None:
         """Wait for all deliveries. Raises KafkaException for a rejected record."""
-        left = self._producer.flush(PATIENCE)
+        left = self._producer.flush(TIMEOUT)
         if self._failures:
             raise KafkaException(self._failures[0])
         expect("unacknowledged records", left, 0)

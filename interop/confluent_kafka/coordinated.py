@@ -8,19 +8,19 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from interop.confluent_kafka.connections import Deliveries, Setting, checked, settings
 from interop.shared.client import Member, Membership, TransactionalProducer, Where
-from interop.shared.telling import PATIENCE
+from interop.shared.reporting import TIMEOUT
 
 
 def _settings(how: Membership) -> dict[str, Setting]:
-    said: dict[str, Setting] = {"group_id": how.group}
+    config: dict[str, Setting] = {"group_id": how.group}
     if how.next_gen:
-        said["group_protocol"] = "consumer"
+        config["group_protocol"] = "consumer"
     else:
-        said |= {"session_timeout_ms": 6000, "heartbeat_interval_ms": 500}
-        said["partition_assignment_strategy"] = "cooperative-sticky" if how.cooperative else "range"
+        config |= {"session_timeout_ms": 6000, "heartbeat_interval_ms": 500}
+        config["partition_assignment_strategy"] = "cooperative-sticky" if how.cooperative else "range"
     if how.instance is not None:
-        said["group_instance_id"] = how.instance
-    return said
+        config["group_instance_id"] = how.instance
+    return config
 
 
 class GroupMember(Member):
@@ -38,7 +38,7 @@ class GroupMember(Member):
         self.rebalances += 1
 
     def _on_revoke(self, _: Consumer, partitions: list[TopicPartition]) -> None:
-        self.given_up |= {each.partition for each in partitions}
+        self.revoked |= {each.partition for each in partitions}
 
     @property
     def partitions(self) -> set[int]:
@@ -54,7 +54,7 @@ class GroupMember(Member):
         self.consumer.commit(offsets=[position], asynchronous=False)
 
     def committed(self) -> int:
-        (found,) = self.consumer.committed([TopicPartition(self._topic, 0)], timeout=PATIENCE)
+        (found,) = self.consumer.committed([TopicPartition(self._topic, 0)], timeout=TIMEOUT)
         return int(found.offset)
 
     def close(self) -> None:
@@ -66,7 +66,7 @@ class Transactions(TransactionalProducer):
 
     def __init__(self, at: Where, transactional_id: str) -> None:
         self._producer = Producer(settings(at, transactional_id=transactional_id))
-        self._producer.init_transactions(PATIENCE)
+        self._producer.init_transactions(TIMEOUT)
 
     def begin(self) -> None:
         self._producer.begin_transaction()
@@ -81,10 +81,10 @@ class Transactions(TransactionalProducer):
         assert isinstance(reader, GroupMember)
         position = TopicPartition(membership.topic, 0, offset)
         metadata = reader.consumer.consumer_group_metadata()
-        self._producer.send_offsets_to_transaction([position], metadata, PATIENCE)
+        self._producer.send_offsets_to_transaction([position], metadata, TIMEOUT)
 
     def commit(self) -> None:
-        self._producer.commit_transaction(PATIENCE)
+        self._producer.commit_transaction(TIMEOUT)
 
     def abort(self) -> None:
-        self._producer.abort_transaction(PATIENCE)
+        self._producer.abort_transaction(TIMEOUT)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from interop.java_tools import data, groups, topics, transactions
 from interop.java_tools.tools import code_of, tools_for
-from interop.shared.telling import tell, tell_library
+from interop.shared.reporting import print_library, run_step
 
 STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *topics.STEPS)
 
@@ -22,13 +22,13 @@ def main() -> None:
     parser.add_argument("--bootstrap", required=True)
     parser.add_argument("--prefix", required=True)
     parser.add_argument("--replication-factor", type=int, default=1)
-    said = parser.parse_args()
+    arguments = parser.parse_args()
     (jar,) = Path("jars").glob("kafka-tools-[0-9]*.jar")
-    tell_library("org.apache.kafka:kafka-tools", jar.stem.removeprefix("kafka-tools-"))
-    with tools_for(said.bootstrap, said.prefix, said.replication_factor) as tools:
+    print_library("org.apache.kafka:kafka-tools", jar.stem.removeprefix("kafka-tools-"))
+    with tools_for(arguments.bootstrap, arguments.prefix, arguments.replication_factor) as tools:
         for step in STEPS:
             begun = time.monotonic()
-            tell(step.__name__, partial(step, tools), code_of)
+            run_step(step.__name__, partial(step, tools), code_of)
             if "INTEROP_TIMES" in os.environ:
                 print(f"{step.__name__} took {time.monotonic() - begun:.1f} s", file=sys.stderr)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from interop.java_tools.tools import Tools, now_ms
-from interop.shared.telling import Unexpected, expect
+from interop.shared.reporting import Unexpected, expect
 
 PARTITIONS = 3
 COUNT = 30
@@ -61,10 +61,10 @@ def consume(tools: Tools) -> str:
 
 def _dump(tools: Tools, topic: str) -> str:
     """The records of a partition's log on the disk, as kafka-dump-log reads them."""
-    said = tools.run("log-dirs", "--describe", "--topic-list", topic)
-    directory = re.search(r'"logDir"\s*:\s*"([^"]*)"', said)
+    output = tools.run("log-dirs", "--describe", "--topic-list", topic)
+    directory = re.search(r'"logDir"\s*:\s*"([^"]*)"', output)
     if directory is None:
-        raise Unexpected(f"log-dirs said {said!r}")
+        raise Unexpected(f"log-dirs said {output!r}")
     ends = _offsets(tools, topic, "latest")
     partition = max(ends, key=lambda each: ends[each])
     segment = f"{directory[1]}/{topic}-{partition}/00000000000000000000.log"
@@ -105,7 +105,7 @@ def consume_from_timestamp(tools: Tools) -> None:
     middle = now_ms()
     tools.produce(topic, [f"late\t{number}" for number in range(5)])
     expect("offset", _offsets(tools, topic, str(middle)), {0: 5})
-    expect("offset of a time to come", _offsets(tools, topic, str(middle + 3600_000)), {})
+    expect("offset of a future timestamp", _offsets(tools, topic, str(middle + 3600_000)), {})
     where = ["--partition", "0", "--offset", "5", "--max-messages", "5"]
     printed = tools.consumer(topic, *where).finish().splitlines()
     expect("records", printed, [f"Partition:0\tOffset:{5 + n}\tlate\t{n}" for n in range(5)])
@@ -113,8 +113,8 @@ def consume_from_timestamp(tools: Tools) -> None:
 
 def _offsets(tools: Tools, topic: str, of: str) -> dict[int, int]:
     """The output of kafka-get-offsets, by partition."""
-    said = tools.run("get-offsets", "--topic", topic, "--time", of)
-    found = re.findall(rf"^{re.escape(topic)}:(\d+):(\d+)$", said, re.MULTILINE)
+    output = tools.run("get-offsets", "--topic", topic, "--time", of)
+    found = re.findall(rf"^{re.escape(topic)}:(\d+):(\d+)$", output, re.MULTILINE)
     return {int(partition): int(offset) for partition, offset in found}
 
 
@@ -131,8 +131,8 @@ def delete_records(tools: Tools) -> None:
     """Delete the first half of the records of `consume_from_timestamp`."""
     topic = tools.name("timestamps")
     wanted = f'{{"partitions": [{{"topic": "{topic}", "partition": 0, "offset": 4}}], "version": 1}}'
-    said = tools.run("delete-records", "--offset-json-file", tools.file(wanted))
-    expect("low watermark", "low_watermark: 4" in said, True)
+    output = tools.run("delete-records", "--offset-json-file", tools.file(wanted))
+    expect("low watermark", "low_watermark: 4" in output, True)
     expect("earliest", _offsets(tools, topic, "earliest"), {0: 4})
 
 

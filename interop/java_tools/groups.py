@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from interop.java_tools.tools import Running, ToolError, Tools
-from interop.shared.telling import Deadline, expect, refused
+from interop.shared.reporting import Deadline, expect, refused
 from kafkawire.errors import ErrorCode
 
 PARTITIONS = 4
@@ -34,8 +34,10 @@ class Group:
 
     def assigned(self) -> Assigned:
         """The assignment as shown by kafka-consumer-groups."""
-        said = self.tools.run("consumer-groups", "--describe", "--group", self.name, "--members", "--verbose")
-        found = re.findall(rf"/\S+\s+(\w+)\s+\d+\s.*?{re.escape(self.topic)}:([\d,]+)", said)
+        output = self.tools.run(
+            "consumer-groups", "--describe", "--group", self.name, "--members", "--verbose"
+        )
+        found = re.findall(rf"/\S+\s+(\w+)\s+\d+\s.*?{re.escape(self.topic)}:([\d,]+)", output)
         return {who: frozenset(map(int, partitions.split(","))) for who, partitions in found}
 
     def until(self, *wanted: int) -> Assigned:
@@ -93,7 +95,7 @@ def next_gen_group(tools: Tools) -> None:
     _two(tools, "next", ["group.protocol=consumer", "auto.offset.reset=earliest"])
 
 
-def _goes(tools: Tools, of: str, leaves: bool) -> str:
+def _rebalance_after_exit(tools: Tools, of: str, leaves: bool) -> str:
     group = _group(tools, of)
     first, second = group.member("first", *CLASSIC), group.member("second", *CLASSIC)
     with tools.cleaned(first, second):
@@ -112,12 +114,12 @@ def _goes(tools: Tools, of: str, leaves: bool) -> str:
 
 def rebalance_on_leave(tools: Tools) -> str:
     """SIGTERM: the console consumer leaves."""
-    return _goes(tools, "leave", leaves=True)
+    return _rebalance_after_exit(tools, "leave", leaves=True)
 
 
 def rebalance_on_close_without_leave(tools: Tools) -> str:
     """SIGKILL: the console consumer dies without leaving."""
-    return _goes(tools, "vanish", leaves=False)
+    return _rebalance_after_exit(tools, "vanish", leaves=False)
 
 
 def static_membership(tools: Tools) -> None:
@@ -130,7 +132,7 @@ def static_membership(tools: Tools) -> None:
     with tools.cleaned(first, second):
         before = group.until(2, 2)
         second.interrupt()
-        expect("partitions while it is away", group.assigned(), before)
+        expect("partitions while the member is down", group.assigned(), before)
         again = group.member("second", "group.instance.id=b", *settings)
         with tools.cleaned(again):
             group.arrive("again", first, again)
@@ -175,8 +177,8 @@ def commit_and_resume(tools: Tools) -> str:
         "--formatter",
         formatter,
     ]
-    said = tools.start("console-consumer", *words).finish()
-    written = [line for line in said.splitlines() if f'"group":"{group}"' in line and '"offset":5' in line]
+    output = tools.start("console-consumer", *words).finish()
+    written = [line for line in output.splitlines() if f'"group":"{group}"' in line and '"offset":5' in line]
     expect("whether __consumer_offsets has the last commit", bool(written), True)
     return "and --reset-offsets, and __consumer_offsets as the tools read it"
 
@@ -199,16 +201,16 @@ def _with_member(tools: Tools, what: str) -> str:
 
 def list_groups(tools: Tools) -> None:
     """List the groups of the earlier steps."""
-    said = tools.run("consumer-groups", "--list", "--state")
-    found = re.findall(rf"^{re.escape(tools.name('resume'))}\s+(.*?)\s*$", said, re.MULTILINE)
+    output = tools.run("consumer-groups", "--list", "--state")
+    found = re.findall(rf"^{re.escape(tools.name('resume'))}\s+(.*?)\s*$", output, re.MULTILINE)
     expect("the group's state", [each.split()[-1] for each in found], ["Empty"])
 
 
 def describe_group(tools: Tools) -> None:
     """Describe a group of one member: partitions, offsets and lag."""
-    said = _with_member(tools, "--describe")
+    output = _with_member(tools, "--describe")
     topic = tools.name("two-topic")
-    rows = re.findall(rf"{re.escape(topic)}\s+(\d)\s+\S+\s+\d+\s+\S+\s+\S+\s+/127\.0\.0\.1\s+someone", said)
+    rows = re.findall(rf"{re.escape(topic)}\s+(\d)\s+\S+\s+\d+\s+\S+\s+\S+\s+/127\.0\.0\.1\s+someone", output)
     expect("its partitions", sorted(rows), ["0", "1", "2", "3"])
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from interop.shared.telling import PATIENCE, Deadline, Unexpected
+from interop.shared.reporting import TIMEOUT, Deadline, Unexpected
 from kafkawire.errors import ErrorCode
 
 _JARS = Path("jars")
@@ -57,7 +57,7 @@ _CODES = {
     "UnknownTopicOrPartition": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     "UnsupportedVersion": ErrorCode.UNSUPPORTED_VERSION,
 }
-_SAYINGS = {
+_MESSAGES = {
     # The tools' own messages for broker errors and missing topics.
     "for configuration retention.ms: Not a number": ErrorCode.INVALID_CONFIG,
     "does not exist as expected": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -70,28 +70,28 @@ _SAYINGS = {
 class ToolError(Exception):
     """A tool reported the Kafka error `code`."""
 
-    def __init__(self, code: ErrorCode, said: str) -> None:
-        super().__init__(said.strip().splitlines()[0] if said.strip() else code.name)
+    def __init__(self, code: ErrorCode, output: str) -> None:
+        super().__init__(output.strip().splitlines()[0] if output.strip() else code.name)
         self.code = code
 
 
 def code_of(error: BaseException) -> int | None:
-    """The Kafka error code of an exception, for `telling.tell`."""
+    """The Kafka error code of an exception, for `reporting.run_step`."""
     return error.code if isinstance(error, ToolError) else None
 
 
-def _judge(tool: str, status: int, said: str) -> None:
+def _judge(tool: str, status: int, output: str) -> None:
     """Raise ToolError or Unexpected if the tool failed. Some tools fail with status 0."""
-    for saying, code in _SAYINGS.items():
-        if saying in said:
-            raise ToolError(code, next(line for line in said.splitlines() if saying in line))
-    found = {match[1] for match in _EXCEPTION.finditer(said)}
+    for message, code in _MESSAGES.items():
+        if message in output:
+            raise ToolError(code, next(line for line in output.splitlines() if message in line))
+    found = {match[1] for match in _EXCEPTION.finditer(output)}
     if known := found & _CODES.keys():
-        raise ToolError(_CODES[known.pop()], said)
+        raise ToolError(_CODES[known.pop()], output)
     if tool == "console-consumer":
         found.discard("Timeout")  # the tool reports this when --timeout-ms passes without records
     if status != 0 or found:
-        raise Unexpected(f"{tool} ended with {status}: {said.strip()[-300:]}")
+        raise Unexpected(f"{tool} ended with {status}: {output.strip()[-300:]}")
 
 
 @dataclass(slots=True)
@@ -100,7 +100,7 @@ class Running:
 
     tool: str
     process: subprocess.Popen[bytes]
-    said: Path
+    output: Path
     lines: list[str] = field(default_factory=list)
     _rest: bytes = b""
 
@@ -116,7 +116,7 @@ class Running:
                 self.lines += [line.decode() for line in whole]
         return self.lines
 
-    def finish(self, seconds: float = PATIENCE) -> str:
+    def finish(self, seconds: float = TIMEOUT) -> str:
         """Wait for the tool and return its output. Raises ToolError or Unexpected on failure or timeout."""
         try:
             rest, _ = self.process.communicate(timeout=seconds)
@@ -124,20 +124,20 @@ class Running:
             self.kill()
             raise Unexpected(f"{self.tool} did not end within {seconds:g} s") from None
         printed = "".join(f"{line}\n" for line in self.lines) + (self._rest + rest).decode()
-        _judge(self.tool, self.process.returncode, self.said.read_text(errors="replace") + printed)
+        _judge(self.tool, self.process.returncode, self.output.read_text(errors="replace") + printed)
         return printed
 
     def interrupt(self) -> None:
-        """SIGTERM: a consumer leaves its group then."""
+        """Send SIGTERM, so that a consumer leaves its group."""
         self.process.send_signal(signal.SIGTERM)
         try:
-            self.process.wait(PATIENCE)
+            self.process.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
             self.kill()
             raise Unexpected(f"{self.tool} did not end") from None
 
     def kill(self) -> None:
-        """SIGKILL: a consumer has no time to leave its group."""
+        """Send SIGKILL, so that a consumer cannot leave its group."""
         self.process.kill()
         self.process.wait()
 
@@ -168,22 +168,22 @@ class Tools:
         server = ["--bootstrap-server", self.bootstrap] if cluster else []
         if tool == "cluster":
             server, arguments = [*arguments, *server], ()  # only this tool needs its subcommand first
-        said = Path(self.file(""))
-        with open(self.file(given), "rb") as standard_input, open(said, "wb") as complaints:
+        output = Path(self.file(""))
+        with open(self.file(given), "rb") as standard_input, open(output, "wb") as stderr:
             process = subprocess.Popen(
                 [*_JAVA, _QUIET, "-cp", f"{_JARS.absolute()}/*", _CLASSES[tool], *server, *arguments],
                 stdin=standard_input,
                 stdout=subprocess.PIPE,
-                stderr=complaints,
+                stderr=stderr,
             )
-        return Running(tool, process, said)
+        return Running(tool, process, output)
 
     def run(self, tool: str, *arguments: str, given: str = "", cluster: bool = True) -> str:
         """Run a tool and return its output. Raises ToolError or Unexpected."""
         return self.start(tool, *arguments, given=given, cluster=cluster).finish()
 
     def create_topic(self, of: str, partitions: int, *configs: str) -> str:
-        """A topic of this run."""
+        """Create a topic with a name unique to this run."""
         more = [word for config in configs for word in ("--config", config)]
         name = self.name(of)
         counts = ["--partitions", str(partitions), "--replication-factor", str(self.replication_factor)]
@@ -222,7 +222,7 @@ class Tools:
 
 @contextlib.contextmanager
 def tools_for(bootstrap: str, prefix: str, replication_factor: int) -> Iterator[Tools]:
-    """The tools, with a folder for their files while they are used."""
+    """The tools, with a temporary folder for their files."""
     with tempfile.TemporaryDirectory(prefix="java-tools-") as folder:
         yield Tools(bootstrap, prefix, replication_factor, Path(folder))
 

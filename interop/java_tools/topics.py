@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from interop.java_tools.tools import Tools
-from interop.shared.telling import Unexpected, expect, refused
+from interop.shared.reporting import Unexpected, expect, refused
 
 WEEK = "604800000"
 
@@ -19,11 +19,11 @@ def create_topic(tools: Tools) -> None:
 def create_topic_exists(tools: Tools) -> None:
     """Create the same topic again."""
     tools.create_topic("topic", 3)
-    raise refused("a topic that is there")
+    raise refused("an existing topic")
 
 
 def create_topic_bad_replication(tools: Tools) -> None:
-    """More replicas than brokers."""
+    """Create a topic with more replicas than brokers."""
     tools.run("topics", "--create", "--topic", tools.name("many"), "--replication-factor", "10")
     raise refused("ten replicas")
 
@@ -74,16 +74,16 @@ def describe_cluster(tools: Tools) -> str:
 def describe_topics(tools: Tools) -> str:
     """Check that every partition has a leader, is in sync and is not listed as under-replicated."""
     topic = tools.name("topic")
-    said = tools.run("topics", "--describe", "--topic", topic)
-    found = re.findall(r"Partition: (\d)\tLeader: (\d+)\tReplicas: (\S+)\tIsr: (\S+)", said)
+    output = tools.run("topics", "--describe", "--topic", topic)
+    found = re.findall(r"Partition: (\d)\tLeader: (\d+)\tReplicas: (\S+)\tIsr: (\S+)", output)
     expect("partitions", [each[0] for each in found], ["0", "1", "2", "3", "4"])
     for _, leader, replicas, isr in found:
         expect("the replicas in sync", set(isr.split(",")), set(replicas.split(",")))
         expect("whether a replica leads", leader in replicas.split(","), True)
     for what in ("--under-replicated-partitions", "--unavailable-partitions", "--at-min-isr-partitions"):
-        said = tools.run("topics", "--describe", "--topic", topic, what)
+        output = tools.run("topics", "--describe", "--topic", topic, what)
         if what != "--at-min-isr-partitions":
-            expect(what, said.strip(), "")
+            expect(what, output.strip(), "")
     return "and --under-replicated-partitions, --unavailable-partitions, --at-min-isr-partitions"
 
 
@@ -132,8 +132,8 @@ def elect_leaders(tools: Tools) -> None:
 
 def list_reassignments(tools: Tools) -> None:
     """List reassignments while none is in progress."""
-    said = tools.run("reassign-partitions", "--list")
-    expect("what it says", said.strip(), "No partition reassignments found.")
+    output = tools.run("reassign-partitions", "--list")
+    expect("what it says", output.strip(), "No partition reassignments found.")
 
 
 def acls(tools: Tools) -> None:
@@ -149,8 +149,8 @@ def quotas(tools: Tools) -> None:
 def scram(tools: Tools) -> None:
     """Describe an unknown user. The tool prints nothing, as for a user without credentials."""
     name = tools.name("user")
-    said = tools.run("configs", "--describe", "--entity-type", "users", "--entity-name", name)
-    expect("credentials", "SCRAM" in said and "iterations" in said, False)
+    output = tools.run("configs", "--describe", "--entity-type", "users", "--entity-name", name)
+    expect("credentials", "SCRAM" in output and "iterations" in output, False)
 
 
 def delete_topic(tools: Tools) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from interop.java_tools.tools import Tools
-from interop.shared.telling import Unsupported, expect
+from interop.shared.reporting import Unsupported, expect
 
 COUNT = 160
 
@@ -59,8 +59,8 @@ def list_transactions(tools: Tools) -> None:
 
 def describe_transactions(tools: Tools) -> str:
     """Describe the transaction of `read_committed` and its producer; check that no transaction hangs."""
-    said = tools.run("transactions", "describe", "--transactional-id", tools.name("perf-id"))
-    expect("whether it is complete", "CompleteCommit" in said, True)
+    output = tools.run("transactions", "describe", "--transactional-id", tools.name("perf-id"))
+    expect("whether it is complete", "CompleteCommit" in output, True)
     where = ["--topic", tools.name("perf"), "--partition", "0"]
     producers = tools.run("transactions", "describe-producers", *where)
     expect("producers", len(re.findall(r"^\d+\s+\d+\s", producers, re.MULTILINE)), 1)

@@ -32,20 +32,20 @@ from interop.shared.client import (
     TransactionalProducer,
     Where,
 )
-from interop.shared.telling import PATIENCE, Deadline, Unsupported
+from interop.shared.reporting import TIMEOUT, Deadline, Unsupported
 
 _PREFERRED = 0
 
 
-def _raise_for(said: str | None) -> None:
+def _raise_for(error: str | None) -> None:
     """Raise an error that the library returned as text, identified by its code or class name."""
-    if said is None or said == "OK":
+    if error is None or error == "OK":
         return
-    number = re.search(r"\[Error (-?\d+)\]", said)
-    kind = for_code(int(number[1])) if number else getattr(errors, said, None)
+    number = re.search(r"\[Error (-?\d+)\]", error)
+    kind = for_code(int(number[1])) if number else getattr(errors, error, None)
     if kind is None:
-        raise Unsupported(f"the library does not tell the code of an error: {said}")
-    raise kind(said)
+        raise Unsupported(f"the library does not tell the code of an error: {error}")
+    raise kind(error)
 
 
 class KafkaPython(Client):
@@ -89,7 +89,7 @@ class KafkaPython(Client):
                 producer.send(topic, row.value, row.key, row.headers, number % partitions, row.timestamp)
                 for number, row in enumerate(rows)
             ]
-            placed = [each.get(PATIENCE) for each in sent]
+            placed = [each.get(TIMEOUT) for each in sent]
         finally:
             producer.close()
         return [(each.partition, each.offset) for each in placed]
@@ -200,8 +200,8 @@ class KafkaPython(Client):
 
     def _alter(self, topic: str, key: str, operation: AlterConfigOp, value: str | None) -> None:
         resource = ConfigResource(ConfigResourceType.TOPIC, topic, {key: (operation, value)})
-        (answers,) = self._admin.alter_configs([resource], incremental=True).values()
-        _raise_for(answers[topic])
+        (results,) = self._admin.alter_configs([resource], incremental=True).values()
+        _raise_for(results[topic])
 
     def set_config(self, topic: str, key: str, value: str) -> None:
         self._alter(topic, key, AlterConfigOp.SET, value)

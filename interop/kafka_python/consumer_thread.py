@@ -1,4 +1,4 @@
-"""kafka-python's consumer in a thread of its own, as each consumer of a real program is."""
+"""kafka-python's consumer in its own thread, as in a real program."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from kafka import KafkaConsumer, TopicPartition
 
-from interop.shared.telling import PATIENCE
+from interop.shared.reporting import TIMEOUT
 
 _T = TypeVar("_T")
 _SETTLED_MS, _JOINING_MS = 50, 1000
@@ -29,15 +29,15 @@ class ConsumerThread:
             # A group leader that discovers partitions after its first join would rejoin.
             consumer.partitions_for_topic(topic)
         self._consumer = consumer
-        self._asked: queue.SimpleQueue[Callable[[], bool]] = queue.SimpleQueue()
+        self._calls: queue.SimpleQueue[Callable[[], bool]] = queue.SimpleQueue()
         self._arrived: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        threading.Thread(target=self._live, daemon=True).start()
+        threading.Thread(target=self._run, daemon=True).start()
 
-    def _live(self) -> None:
-        goes_on = True
-        while goes_on:
+    def _run(self) -> None:
+        keep_polling = True
+        while keep_polling:
             try:
-                goes_on = self._asked.get_nowait()()
+                keep_polling = self._calls.get_nowait()()
             except queue.Empty:
                 self._poll()
 
@@ -48,7 +48,7 @@ class ConsumerThread:
             for records in self._consumer.poll(timeout_ms=timeout_ms).values():
                 for record in records:
                     self._arrived.put(record)
-        except Exception as error:  # noqa: BLE001 - whoever takes the records is to see it
+        except Exception as error:  # noqa: BLE001 - `records` re-raises the error
             self._arrived.put(error)
 
     @property
@@ -70,20 +70,20 @@ class ConsumerThread:
                 raise each
         return found
 
-    def do(self, ask: Callable[[KafkaConsumer], _T], goes_on: bool = True) -> _T:
-        """Run `ask` in the thread, between polls or as its last action. Returns its result or re-raises."""
-        answer: Future[_T] = Future()
+    def do(self, call: Callable[[KafkaConsumer], _T], keep_polling: bool = True) -> _T:
+        """Run `call` in the thread, between polls or as its last action. Returns its result or re-raises."""
+        result: Future[_T] = Future()
 
-        def answered() -> bool:
+        def run_call() -> bool:
             try:
-                answer.set_result(ask(self._consumer))
-            except Exception as error:  # noqa: BLE001 - whoever asked is to see it
-                answer.set_exception(error)
-            return goes_on
+                result.set_result(call(self._consumer))
+            except Exception as error:  # noqa: BLE001 - the caller gets the error
+                result.set_exception(error)
+            return keep_polling
 
-        self._asked.put(answered)
-        return answer.result(PATIENCE)
+        self._calls.put(run_call)
+        return result.result(TIMEOUT)
 
     def close(self) -> None:
         """Leave the group, and end the thread."""
-        self.do(lambda consumer: consumer.close(), goes_on=False)
+        self.do(lambda consumer: consumer.close(), keep_polling=False)

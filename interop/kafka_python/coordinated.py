@@ -11,7 +11,7 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 
 from interop.kafka_python.consumer_thread import ConsumerThread
 from interop.shared.client import Member, Membership, TransactionalProducer, Where
-from interop.shared.telling import PATIENCE, Unsupported
+from interop.shared.reporting import TIMEOUT, Unsupported
 
 
 class GroupMember(Member):
@@ -68,7 +68,7 @@ class _Listener(ConsumerRebalanceListener):  # type: ignore[misc]
         self._member.rebalances += 1
 
     def on_partitions_revoked(self, revoked: set[TopicPartition]) -> None:
-        self._member.given_up |= {each.partition for each in revoked}
+        self._member.revoked |= {each.partition for each in revoked}
 
 
 class Transactions(TransactionalProducer):
@@ -83,7 +83,7 @@ class Transactions(TransactionalProducer):
 
     def send(self, topic: str, numbers: Sequence[int]) -> None:
         for sent in [self._producer.send(topic, b"%d" % number, partition=0) for number in numbers]:
-            sent.get(PATIENCE)
+            sent.get(TIMEOUT)
 
     def send_offset(self, reader: Member, membership: Membership, offset: int) -> None:
         assert isinstance(reader, GroupMember)

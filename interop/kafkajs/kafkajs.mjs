@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs'
 import kafkajs from 'kafkajs'
 import Snappy from 'kafkajs-snappy'
-import { bootstrap, named, PATIENCE, Refused, sleep, Unsupported, until } from './telling.mjs'
+import { bootstrap, named, PATIENCE, Refused, sleep, Unsupported, until } from './reporting.mjs'
 import { walk } from './walk.mjs'
 
 const { AclOperationTypes, AclPermissionTypes, AclResourceTypes, AssignerProtocol } = kafkajs

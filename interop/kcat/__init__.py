@@ -1,1 +1,1 @@
-"""kcat: the command line client of librdkafka, as Debian has it."""
+"""kcat: librdkafka's command line client, as packaged by Debian."""

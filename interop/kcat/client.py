@@ -16,7 +16,7 @@ from interop.shared.administration import TOPIC, list_offsets
 from interop.shared.client import Client, Member, Membership, Placed, Row
 from interop.shared.data import PARTITIONS, make_topic, read_numbers
 from interop.shared.groups import group_of, membership, poll_until
-from interop.shared.telling import Deadline, Unsupported, expect, refused
+from interop.shared.reporting import Deadline, Unsupported, expect, refused
 
 _NOW = 0
 """Placeholder for the send time, the only timestamp that kcat can set."""
@@ -37,8 +37,8 @@ def _line(row: Row) -> str:
 
 def _placed(message: dict[str, Any]) -> Placed:
     recent = message["tstype"] == "create" and abs(time.time() * 1000 - message["ts"]) < 120_000
-    said = message.get("headers", [])
-    headers = [(name, value.encode()) for name, value in zip(said[::2], said[1::2], strict=True)]
+    flat = message.get("headers", [])
+    headers = [(name, value.encode()) for name, value in zip(flat[::2], flat[1::2], strict=True)]
     key = message["key"]
     row = Row(
         None if key is None else key.encode(),
@@ -57,9 +57,9 @@ class Kcat(Client):
     rows = _rows()
 
     def library(self) -> tuple[str, str]:
-        said = subprocess.run(["kcat", "-V"], capture_output=True, text=True, check=True).stdout
+        output = subprocess.run(["kcat", "-V"], capture_output=True, text=True, check=True).stdout
         kcat, librdkafka = (
-            re.search(pattern, said) for pattern in (r"Version (\S+)", r"librdkafka ([\d.]+)")
+            re.search(pattern, output) for pattern in (r"Version (\S+)", r"librdkafka ([\d.]+)")
         )
         assert kcat is not None
         assert librdkafka is not None
@@ -102,9 +102,9 @@ class Kcat(Client):
             name = part(topic, partition)
             first = offset_at(self.at.bootstrap, name, -1)
             for headers, run in itertools.groupby(rows[partition::partitions], key=lambda row: row.headers):
-                said = [word for name_, value in headers for word in ("-H", f"{name_}={value.decode()}")]
+                flags = [word for name_, value in headers for word in ("-H", f"{name_}={value.decode()}")]
                 lines = "".join(f"{_line(row)}\n" for row in run)
-                once(self.at.bootstrap, "-P", "-t", name, "-K", SEPARATOR, *said, *options, given=lines)
+                once(self.at.bootstrap, "-P", "-t", name, "-K", SEPARATOR, *flags, *options, given=lines)
             last = offset_at(self.at.bootstrap, name, -1)
             placed += [(partition, offset) for offset in range(first, last)]
         return placed
@@ -179,7 +179,7 @@ class Kcat(Client):
         first = Running(self.at.bootstrap, *words)
         try:
             deadline = Deadline()
-            while not first.complaints and deadline.left("the first producer to begin"):
+            while not first.stderr and deadline.left("the first producer to begin"):
                 time.sleep(0.02)
             once(self.at.bootstrap, *words, given="second\n")
             first.give(["first"])

@@ -7,7 +7,7 @@ import time
 from interop.kcat.program import Running, messages, once, rebalances, settings
 from interop.shared.client import Member, Membership, Where
 from interop.shared.groups import PARTITIONS
-from interop.shared.telling import Unsupported
+from interop.shared.reporting import Unsupported
 
 
 def part(topic: str, partition: int) -> str:
@@ -40,12 +40,12 @@ class GroupMember(Member):
     def partitions(self) -> set[int]:
         has: set[int] = set()
         self.rebalances = 0
-        self.given_up = set()
-        for incremental, takes_away, topics in rebalances(self._kcat.complaints):
+        self.revoked = set()
+        for incremental, takes_away, topics in rebalances(self._kcat.stderr):
             partitions = {int(topic.rpartition(".")[2]) for topic in topics}
             if takes_away:
                 has -= partitions
-                self.given_up |= partitions
+                self.revoked |= partitions
             else:
                 has = has | partitions if incremental else partitions
                 self.rebalances += 1

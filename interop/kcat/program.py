@@ -10,7 +10,7 @@ import threading
 from functools import partial
 from typing import Any
 
-from interop.shared.telling import PATIENCE, Unexpected
+from interop.shared.reporting import TIMEOUT, Unexpected
 from kafkawire.errors import ErrorCode
 from kraft.process.parent_exit import die_with_parent
 
@@ -45,7 +45,7 @@ def settings(**more: object) -> list[str]:
 def once(bootstrap: str, *words: str, given: str = "") -> str:
     """Run kcat and return its output. Raises KcatError."""
     done = subprocess.run(
-        command(bootstrap, *words), input=given, capture_output=True, text=True, timeout=PATIENCE, check=False
+        command(bootstrap, *words), input=given, capture_output=True, text=True, timeout=TIMEOUT, check=False
     )
     if done.returncode != 0:
         raise KcatError(done.stderr.strip())
@@ -71,22 +71,22 @@ class Running:
             preexec_fn=partial(die_with_parent, os.getpid()),  # noqa: PLW1509 - it only calls prctl
         )
         self.lines: list[str] = []
-        self.complaints: list[str] = []
+        self.stderr: list[str] = []
         self._readers = [
             threading.Thread(target=self.lines.extend, args=(self._process.stdout,), daemon=True),
-            threading.Thread(target=self.complaints.extend, args=(self._process.stderr,), daemon=True),
+            threading.Thread(target=self.stderr.extend, args=(self._process.stderr,), daemon=True),
         ]
         for reader in self._readers:
             reader.start()
 
     def give(self, lines: list[str]) -> None:
-        """Write to its standard input."""
+        """Write to kcat's standard input."""
         assert self._process.stdin is not None
         self._process.stdin.writelines(f"{line}\n" for line in lines)
         self._process.stdin.flush()
 
     def end_of_input(self) -> None:
-        """Close its standard input, and wait. Raises KcatError if it ended badly."""
+        """Close kcat's standard input, and wait. Raises KcatError if kcat fails."""
         assert self._process.stdin is not None
         self._process.stdin.close()
         self._wait()
@@ -103,23 +103,23 @@ class Running:
 
     def _wait(self, *, expect_success: bool = True) -> None:
         try:
-            status = self._process.wait(PATIENCE)
+            status = self._process.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
             self._process.kill()
-            raise Unexpected(f"kcat did not end in {PATIENCE:g} s") from None
+            raise Unexpected(f"kcat did not end in {TIMEOUT:g} s") from None
         for reader in self._readers:
             reader.join()
         if expect_success and status != 0:
-            raise KcatError("".join(self.complaints).strip())
+            raise KcatError("".join(self.stderr).strip())
 
 
 _TOPIC = re.compile(r"(\S+) \[\d+\]")
 
 
-def rebalances(complaints: list[str]) -> list[tuple[bool, bool, set[str]]]:
+def rebalances(stderr: list[str]) -> list[tuple[bool, bool, set[str]]]:
     """Parse each logged rebalance into (incremental, revoking, topics)."""
-    told = [line for line in list(complaints) if " rebalanced" in line]
+    logged = [line for line in list(stderr) if " rebalanced" in line]
     return [
         ("incremental" in line, "revoke" in line, set(_TOPIC.findall(line.rpartition("): ")[2])))
-        for line in told
+        for line in logged
     ]

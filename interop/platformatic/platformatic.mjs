@@ -5,7 +5,7 @@ import {
   AclOperations, AclPermissionTypes, Admin, ConfigResourceTypes, ConfigSources, Consumer, FetchIsolationLevels,
   IncrementalAlterConfigOperationTypes, ListOffsetTimestamps, Producer, ResourcePatternTypes, ResourceTypes,
 } from '@platformatic/kafka'
-import { bootstrap, named, sleep, Unsupported, until } from './telling.mjs'
+import { bootstrap, named, sleep, Unsupported, until } from './reporting.mjs'
 import { walk } from './walk.mjs'
 
 const CODECS = ['gzip', 'snappy', 'lz4', 'zstd']

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from interop.shared.client import Client
 from interop.shared.data import send_numbers
 from interop.shared.groups import group_of, membership
-from interop.shared.telling import Deadline, expect, refused
+from interop.shared.reporting import Deadline, expect, refused
 from interop.shared.transactions import COPY
 
 TOPIC, NEVER, NOR_THIS = "admin", "never-made", "nor-this"
@@ -28,11 +28,11 @@ def create_topic(client: Client) -> None:
 def create_topic_exists(client: Client) -> None:
     """Create the same topic again."""
     client.create_topic(client.at.name(TOPIC), 2, client.at.replication_factor, {})
-    raise refused("a topic that is there")
+    raise refused("an existing topic")
 
 
 def create_topic_bad_replication(client: Client) -> None:
-    """More replicas than brokers."""
+    """Create a topic with more replicas than brokers."""
     client.create_topic(client.at.name("replicas"), 2, 10, {})
     raise refused("ten replicas")
 
@@ -72,7 +72,7 @@ def describe_cluster(client: Client) -> None:
 
 
 def describe_topics(client: Client) -> None:
-    """All partitions with all replicas."""
+    """Check that the description has all partitions and replicas."""
     expect("replicas", list(client.describe_topic(client.at.name(TOPIC))), [client.at.replication_factor] * 4)
 
 
@@ -112,7 +112,7 @@ def alter_configs_bad_value(client: Client) -> None:
 
 
 def list_offsets(client: Client) -> None:
-    """Earliest and latest."""
+    """List the earliest and latest offsets."""
     topic = client.at.name(TOPIC)
     send_numbers(client, topic, range(10))
     expect("offsets", client.offsets(topic), (0, 10))

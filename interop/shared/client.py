@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from interop.shared.telling import Unsupported
+from interop.shared.reporting import Unsupported
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Row(NamedTuple):
 
 
 def every_kind_of_row() -> list[Row]:
-    """Records of every kind that libraries agree to send, with timestamps of the last hour."""
+    """Records of every kind that the libraries can send, with timestamps of the last hour."""
     keys = [None, b"", b"key", "schlüssel".encode()]
     values = [b"value", None, b"", b"long" * 5000]
     headers = [[], [("a", b"1")], [("a", b"1"), ("a", b""), ("ü", b"\x00\xff")]]
@@ -45,8 +45,8 @@ def every_kind_of_row() -> list[Row]:
     combined = [(keys[index % 4], values[index // 4 % 4], headers[index % 3]) for index in range(48)]
     # The Python clients refuse a record with neither key nor value.
     return [
-        Row(key, b"" if key is value is None else value, first + 1000 * index, said)
-        for index, (key, value, said) in enumerate(combined)
+        Row(key, b"" if key is value is None else value, first + 1000 * index, row_headers)
+        for index, (key, value, row_headers) in enumerate(combined)
     ]
 
 
@@ -72,14 +72,14 @@ class Membership:
 class Member:
     """A group member that starts at the earliest offset and commits manually.
 
-    `values` holds the numbers read so far, `rebalances` counts assignments, and `given_up` holds the revoked
+    `values` holds the numbers read so far, `rebalances` counts assignments, and `revoked` holds the revoked
     partitions.
     """
 
     def __init__(self) -> None:
         self.values: list[int] = []
         self.rebalances = 0
-        self.given_up: set[int] = set()
+        self.revoked: set[int] = set()
 
     @property
     def partitions(self) -> set[int]:
@@ -188,8 +188,7 @@ class Client:
     def read(
         self, topic: str, positions: Mapping[int, int], count: int, committed: bool = False
     ) -> list[Placed]:
-        """Read `count` records from these offsets by manual assignment, plus one more if it arrives in 0.2
-        s."""
+        """Read `count` records from these offsets without a group, and one more if it comes in 0.2 s."""
         raise Unsupported(NO_CALL)
 
     def offset_for_time(self, topic: str, timestamp: int) -> int:
@@ -207,7 +206,7 @@ class Client:
     # Groups and transactions
 
     def join(self, membership: Membership) -> Member:
-        """A new member; it may take polls until it has partitions."""
+        """Create a member, which may need several polls to get partitions."""
         raise Unsupported("no consumer groups")
 
     def transactional(self, transactional_id: str) -> TransactionalProducer:
@@ -241,7 +240,7 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def config(self, topic: str) -> Mapping[str, tuple[str | None, bool]]:
-        """Values, and whether each is the default."""
+        """A topic's config values, and whether each value is the default."""
         raise Unsupported(NO_CALL)
 
     def set_config(self, topic: str, key: str, value: str) -> None:
@@ -257,7 +256,7 @@ class Client:
         raise Unsupported(NO_CALL)
 
     def groups(self) -> Mapping[str, str | None]:
-        """All groups with their states in lower case; None for a state that the library does not tell."""
+        """All groups with their states in lower case; None for a state that the library does not report."""
         raise Unsupported(NO_CALL)
 
     def group(self, name: str) -> SeenGroup:

@@ -6,13 +6,13 @@ import time
 from collections.abc import Iterable
 
 from interop.shared.client import Client, Placed, Row
-from interop.shared.telling import Deadline, Unexpected, Unsupported, expect
+from interop.shared.reporting import Deadline, Unexpected, Unsupported, expect
 
 PARTITIONS = 3
 
 
 def make_topic(client: Client, of: str, partitions: int = 1) -> str:
-    """A topic that is ready: every partition has a leader."""
+    """Create a topic, and wait until every partition has a leader."""
     name = client.at.name(of)
     client.ready_topic(name, partitions)
     deadline = Deadline()
@@ -45,7 +45,7 @@ def read_numbers(client: Client, topic: str, count: int, committed: bool) -> lis
 
 
 def produce(client: Client) -> None:
-    """Records of every kind to three partitions."""
+    """Produce records of every kind to three partitions."""
     topic = make_topic(client, "data", PARTITIONS)
     offsets = client.send(topic, client.rows, PARTITIONS)
     each = len(client.rows) // PARTITIONS
@@ -54,7 +54,7 @@ def produce(client: Client) -> None:
 
 
 def produce_compressed(client: Client) -> str:
-    """One topic for each codec."""
+    """Produce to one topic for each codec."""
     if not client.codecs:
         raise Unsupported("no compression")
     for codec in client.codecs:
@@ -66,7 +66,7 @@ def produce_compressed(client: Client) -> str:
 
 
 def idempotent_produce(client: Client) -> None:
-    """No gap in the offsets, and nothing twice."""
+    """Produce idempotently, and check for offset gaps and duplicates."""
     topic = make_topic(client, "idempotent")
     offsets = client.send(topic, client.rows, idempotent=True)
     expect("offsets", offsets, [(0, offset) for offset in range(len(client.rows))])
@@ -84,7 +84,7 @@ def consume(client: Client) -> None:
 
 
 def consume_from_timestamp(client: Client) -> None:
-    """From the middle of partition 0."""
+    """Consume from a timestamp in the middle of partition 0."""
     topic, wanted = client.at.name("data"), client.rows[0::PARTITIONS]
     middle = len(wanted) // 2
     # A timestamp between two records must select the later record.

@@ -11,7 +11,7 @@ from functools import partial
 
 from interop.shared.client import Client, Member, Membership
 from interop.shared.data import make_topic, send_numbers
-from interop.shared.telling import Deadline, Unexpected, expect
+from interop.shared.reporting import Deadline, Unexpected, expect
 
 PARTITIONS = 4
 READY = "polling"
@@ -62,7 +62,7 @@ def membership(client: Client, of: str) -> Membership:
 
 
 def expect_once(client: Client, topic: str, members: Sequence[Member], numbers: range) -> None:
-    """Send these numbers, and see each arrive once."""
+    """Send these numbers, and check that each number arrives once."""
     send_numbers(client, topic, numbers, PARTITIONS)
 
     def seen() -> list[int]:
@@ -80,12 +80,12 @@ def _two_members(client: Client, how: Membership) -> None:
 
 
 def group_two_members(client: Client) -> None:
-    """The classic protocol."""
+    """Two members share a topic under the classic protocol."""
     _two_members(client, membership(client, "group"))
 
 
 def next_gen_group(client: Client) -> None:
-    """The protocol of KIP-848."""
+    """Two members share a topic under the KIP-848 protocol."""
     _two_members(client, replace(membership(client, "next-gen"), next_gen=True))
 
 
@@ -95,7 +95,7 @@ def rebalance_on_leave(client: Client) -> None:
     with group_of(client, how, how) as members:
         members.pop().close()
         (stays,) = members
-        poll_until(members, partial(has_all, stays), "the partitions of the one that left")
+        poll_until(members, partial(has_all, stays), "the partitions of the member that left")
         expect_once(client, how.topic, members, range(8))
 
 
@@ -108,7 +108,7 @@ def rebalance_on_close_without_leave(client: Client) -> None:
         poll_until(members, lambda: len(stays.partitions) == PARTITIONS // 2, "half of the partitions")
         _wait_until_ready(other)
         other.kill()
-        poll_until(members, partial(has_all, stays), "the partitions of the dead one")
+        poll_until(members, partial(has_all, stays), "the partitions of the killed member")
         expect_once(client, how.topic, members, range(8))
 
 
@@ -157,10 +157,10 @@ def static_membership(client: Client) -> None:
 
 
 def cooperative_rebalance(client: Client) -> None:
-    """The first member gives up half when a second one comes, and keeps the rest all along."""
+    """When a second member joins, only half of the first member's partitions are revoked."""
     how = replace(membership(client, "cooperative"), cooperative=True)
     with group_of(client, how, how) as (first, second):
-        expect("partitions that the first gave up", first.given_up, second.partitions)
+        expect("partitions revoked from the first member", first.revoked, second.partitions)
 
 
 def commit_and_resume(client: Client) -> None:

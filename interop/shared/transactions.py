@@ -1,4 +1,4 @@
-"""Transactions."""
+"""Steps with transactional producers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 from interop.shared.client import Client, Member, Membership
 from interop.shared.data import make_topic, read_numbers, send_numbers
 from interop.shared.groups import poll_until
-from interop.shared.telling import Deadline, expect, refused
+from interop.shared.reporting import Deadline, expect, refused
 
 COUNT, BATCH = 30, 10
 COPY = "copy"
@@ -46,7 +46,7 @@ def _wait_for_offset(reader: Member, offset: int) -> None:
 
 
 def transaction_abort(client: Client) -> None:
-    """Five aborted, five committed."""
+    """Abort five records, and commit five records."""
     topic = make_topic(client, "abort")
     with contextlib.closing(client.transactional(client.at.name("abort"))) as producer:
         for first, end in ((0, producer.abort), (5, producer.commit)):

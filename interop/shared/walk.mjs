@@ -4,7 +4,7 @@
 import { spawn } from 'node:child_process'
 import {
   expect, memberOf, named, refused, replicationFactor, sleep, tell, Unexpected, Unsupported, until,
-} from './telling.mjs'
+} from './reporting.mjs'
 
 const PARTITIONS = 3
 const SHARED = 4

@@ -8,7 +8,7 @@ from functools import partial
 
 from interop.shared import administration, data, groups, transactions
 from interop.shared.client import Client, Where
-from interop.shared.telling import tell, tell_library
+from interop.shared.reporting import print_library, run_step
 
 STEPS = (*data.STEPS, *groups.STEPS, *transactions.STEPS, *administration.STEPS)
 
@@ -20,11 +20,13 @@ def main(kind: type[Client]) -> None:
     parser.add_argument("--prefix", required=True)
     parser.add_argument("--replication-factor", type=int, default=1)
     parser.add_argument("--member", nargs=2, metavar=("GROUP", "TOPIC"))
-    said = parser.parse_args()
-    with contextlib.closing(kind(Where(said.bootstrap, said.prefix, said.replication_factor))) as client:
-        if said.member:
-            groups.poll_until_killed(client, *said.member)
-        tell_library(*client.library())
+    arguments = parser.parse_args()
+    with contextlib.closing(
+        kind(Where(arguments.bootstrap, arguments.prefix, arguments.replication_factor))
+    ) as client:
+        if arguments.member:
+            groups.poll_until_killed(client, *arguments.member)
+        print_library(*client.library())
         own = client.own_steps()
         for step in STEPS:
-            tell(step.__name__, own.get(step.__name__, partial(step, client)), client.code)
+            run_step(step.__name__, own.get(step.__name__, partial(step, client)), client.code)

@@ -76,7 +76,7 @@ THREE = [*TWO, *stored(3, 2)]
 ALL_THREE = polled((0, 1), (1, 2), (2, 3), client="other")
 
 
-def test_nothing_is_wrong_with_nothing() -> None:
+def test_an_empty_history_has_no_anomaly() -> None:
     assert check([]) == Judgement({}, check([]).totals, {})
     assert check([]).held
 
@@ -203,13 +203,13 @@ def test_a_refused_record_is_read_by_nobody() -> None:
     assert found(sent(1), settled(1, NO), polled((0, 1))) == {Anomaly.ABORTED_READ: 1}
 
 
-def test_a_commit_without_an_answer_may_have_an_end_later() -> None:
+def test_an_unanswered_commit_may_be_resolved_later() -> None:
     history = [*stored(1, 0, transaction=7), ended(7, True, MAYBE)]
     assert found(history, ended(7, True), read_back(1)) == {Anomaly.LOST_WRITE: 1}
     assert found(history, ended(7, False), committed_only((0, 1))) == {}, "the abort may have come too late"
 
 
-def test_a_client_that_dies_while_it_asks_leaves_a_commit_without_an_answer_or_an_abort() -> None:
+def test_a_client_that_dies_during_its_request_leaves_an_undecided_commit_or_an_abort() -> None:
     history = [*stored(1, 0, transaction=7), *stored(2, 1, transaction=7)]
     asked, gave_up = Ending("p", 0.0, 7, commit=True), Ending("p", 0.0, 7, commit=False)
     part = committed_only((0, 1)), read_back(3)
@@ -375,7 +375,7 @@ def test_a_transaction_takes_its_offsets_with_it() -> None:
     assert [found(first, second, unknown, new), found(first, second, unknown, old)] == [{}, {}]
 
 
-def test_offsets_of_a_transaction_whose_client_died_before_the_answer_may_hold() -> None:
+def test_offsets_of_a_transaction_whose_client_died_before_the_response_may_hold() -> None:
     first, second, asked = commit(5, 1.0), commit(8, 2.0, transaction=7), Ending("p", 3.0, 7, commit=True)
     old, new = fetched(5, 4.0, 4.1), fetched(8, 4.0, 4.1)
     lost = {Anomaly.LOST_COMMIT: 1}

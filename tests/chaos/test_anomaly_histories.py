@@ -31,7 +31,7 @@ from chaos.judge.history import (
 
 YES, NO, MAYBE = Outcome.ACKNOWLEDGED, Outcome.REFUSED, Outcome.UNKNOWN
 Candidate = TypeVar("Candidate")
-PLACES = [("t", 0), ("t", 1), ("copies", 0)]
+PARTITIONS = [("t", 0), ("t", 1), ("copies", 0)]
 MARKER = -1
 
 
@@ -60,7 +60,7 @@ class Consumer:
         self.name = name
         self.committed_only = committed_only
         self.assignment = 0
-        self.positions = dict.fromkeys(PLACES, 0)
+        self.positions = dict.fromkeys(PARTITIONS, 0)
 
 
 class Model:
@@ -69,7 +69,7 @@ class Model:
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
         self.events: list[Event] = []
-        self.logs = {place: Log() for place in PLACES}
+        self.logs = {partition: Log() for partition in PARTITIONS}
         self.decided: dict[int | None, bool | None] = {}
         """The outcome of each transaction in the log; None while open."""
         self.open: dict[str, int] = {}
@@ -100,48 +100,48 @@ class Model:
         for client in list(self.open):
             self.end(client)
         for consumer in (Consumer("last", False), Consumer("last committed", True)):
-            for place, log in self.logs.items():
-                consumer.positions[place] = log.start
-                while consumer.positions[place] < log.end:
-                    self.poll_from(consumer, place, None)
+            for partition, log in self.logs.items():
+                consumer.positions[partition] = log.start
+                while consumer.positions[partition] < log.end:
+                    self.poll_from(consumer, partition, None)
                 self.events.append(
-                    ReadBack(consumer.name, self.at(), *place, log.end, consumer.committed_only)
+                    ReadBack(consumer.name, self.at(), *partition, log.end, consumer.committed_only)
                 )
         return self
 
     def send(
-        self, client: str, place: tuple[str, int], transaction: int | None, original: int | None = None
+        self, client: str, partition: tuple[str, int], transaction: int | None, original: int | None = None
     ) -> int:
         record = next(self.numbers)
         key = self.rng.randrange(3)
-        self.events.append(Sent(client, self.at(), record, *place, key, transaction, original))
+        self.events.append(Sent(client, self.at(), record, *partition, key, transaction, original))
         return record
 
     def plain(self) -> None:
-        client, place = self.rng.choice(["a", "b"]), self.rng.choice(PLACES[:2])
-        record = self.send(client, place, None)
+        client, partition = self.rng.choice(["a", "b"]), self.rng.choice(PARTITIONS[:2])
+        record = self.send(client, partition, None)
         outcome, stored = self.rng.choice(
             [(YES, True), (YES, True), (MAYBE, True), (MAYBE, False), (NO, False)]
         )
-        offset = self.logs[place].append(record, None) if stored else None
+        offset = self.logs[partition].append(record, None) if stored else None
         told = offset if outcome is YES and self.rng.random() < 0.7 else None
         if self.rng.random() < 0.9 or outcome is YES:
             self.events.append(Settled(client, self.at(), record, outcome, told))
 
     def batch(self) -> None:
-        place = self.rng.choice(PLACES[:2])
-        records = tuple(self.send("batcher", place, None) for _ in range(self.rng.randrange(1, 5)))
-        offsets = [self.logs[place].append(record, None) for record in records]
+        partition = self.rng.choice(PARTITIONS[:2])
+        records = tuple(self.send("batcher", partition, None) for _ in range(self.rng.randrange(1, 5)))
+        offsets = [self.logs[partition].append(record, None) for record in records]
         self.events.append(Stored("batcher", self.at(), records, self.rng.choice([offsets[0], None])))
 
     def transactional(self) -> None:
-        client, place = self.rng.choice(["x", "y"]), self.rng.choice(PLACES[:2])
+        client, partition = self.rng.choice(["x", "y"]), self.rng.choice(PARTITIONS[:2])
         if client not in self.open:
             self.open[client] = len(self.decided)
             self.decided[self.open[client]] = None
         transaction = self.open[client]
-        record = self.send(client, place, transaction)
-        offset = self.logs[place].append(record, transaction)
+        record = self.send(client, partition, transaction)
+        offset = self.logs[partition].append(record, transaction)
         self.events.append(Settled(client, self.at(), record, YES, self.rng.choice([offset, None])))
 
     def end_transaction(self) -> None:
@@ -168,10 +168,10 @@ class Model:
         into = None
         if self.open and consumer.name == "strict too" and self.rng.random() < 0.3:
             into = self.rng.choice(list(self.open.values()))
-        self.poll_from(consumer, self.rng.choice(PLACES), into)
+        self.poll_from(consumer, self.rng.choice(PARTITIONS), into)
 
-    def poll_from(self, consumer: Consumer, place: tuple[str, int], into: int | None) -> list[Read]:
-        log = self.logs[place]
+    def poll_from(self, consumer: Consumer, partition: tuple[str, int], into: int | None) -> list[Read]:
+        log = self.logs[partition]
         end = log.end
         if consumer.committed_only:
             undecided = [
@@ -180,20 +180,21 @@ class Model:
                 if transaction is not None and self.decided[transaction] is None
             ]
             end = min([end, *undecided])
-        start = max(consumer.positions[place], log.start)
+        start = max(consumer.positions[partition], log.start)
         stop = min(end, start + self.rng.randrange(1, 6))
         reads = [
-            Read(*place, offset, log.records[offset]) for offset in self.shown(consumer, place, start, stop)
+            Read(*partition, offset, log.records[offset])
+            for offset in self.shown(consumer, partition, start, stop)
         ]
-        consumer.positions[place] = max(stop, start)
+        consumer.positions[partition] = max(stop, start)
         if reads:
             how = consumer.assignment, tuple(reads), consumer.committed_only, into
             self.events.append(Polled(consumer.name, self.at(), *how))
         return reads
 
-    def shown(self, consumer: Consumer, place: tuple[str, int], start: int, stop: int) -> list[int]:
+    def shown(self, consumer: Consumer, partition: tuple[str, int], start: int, stop: int) -> list[int]:
         """The offsets from `start` to `stop` that are visible to a consumer."""
-        log = self.logs[place]
+        log = self.logs[partition]
         return [
             offset
             for offset in range(start, stop)
@@ -204,16 +205,16 @@ class Model:
     def rebalance(self) -> None:
         consumer = self.rng.choice(self.consumers)
         consumer.assignment += 1
-        for place, log in self.logs.items():
-            consumer.positions[place] = self.rng.randrange(log.start, log.end + 1)
-        self.events.append(Assigned(consumer.name, self.at(), consumer.assignment, tuple(PLACES)))
+        for partition, log in self.logs.items():
+            consumer.positions[partition] = self.rng.randrange(log.start, log.end + 1)
+        self.events.append(Assigned(consumer.name, self.at(), consumer.assignment, tuple(PARTITIONS)))
 
     def trim(self) -> None:
         if self.rng.random() < 0.2:
-            place = self.rng.choice(PLACES[:2])
-            log = self.logs[place]
+            partition = self.rng.choice(PARTITIONS[:2])
+            log = self.logs[partition]
             log.start = self.rng.randrange(log.start, log.end + 1)
-            self.events.append(Trimmed("admin", self.at(), *place, log.start))
+            self.events.append(Trimmed("admin", self.at(), *partition, log.start))
 
     def commit_offset(self) -> None:
         offset, began = self.rng.randrange(100), self.at()
@@ -251,8 +252,8 @@ class Plant:
         self.model = model
         self.events = model.events
         self.rng = model.rng
-        self.place = ("t", self.rng.randrange(2))
-        self.log = model.logs[self.place]
+        self.partition = ("t", self.rng.randrange(2))
+        self.log = model.logs[self.partition]
         self.sent = {event.record: event for event in self.events if isinstance(event, Sent)}
         self.settled = {event.record: event for event in self.events if isinstance(event, Settled)}
 
@@ -264,12 +265,12 @@ class Plant:
         self.events.extend(events)
 
     def fresh(self, client: str, transaction: int | None = None, original: int | None = None) -> int:
-        """A record that is sent at the end, to `place`."""
-        return self.model.send(client, self.place, transaction, original)
+        """A record that is sent at the end, to `partition`."""
+        return self.model.send(client, self.partition, transaction, original)
 
     def read(self, *found: tuple[int, int], transaction: int | None = None, **how: bool) -> None:
         """Append a poll by a new consumer."""
-        records = tuple(Read(*self.place, offset, record) for offset, record in found)
+        records = tuple(Read(*self.partition, offset, record) for offset, record in found)
         self.late(
             Polled("finder", self.model.at(), 0, records, how.get("committed_only", False), transaction)
         )
@@ -293,7 +294,7 @@ class Plant:
                 and (self.settled[record].offset is not None) == told
             ]
         )
-        assume(self.place != ("t", 0) or record not in {event.copy_of for event in self.sent.values()})
+        assume(self.partition != ("t", 0) or record not in {event.copy_of for event in self.sent.values()})
         self.hide(record, [event.client for event in self.events if isinstance(event, Polled)])
 
     def hide(self, record: int, clients: list[str]) -> None:
@@ -308,7 +309,7 @@ class Plant:
         readers: dict[int, list[str]] = {}
         for event in self.events:
             for read in event.records if isinstance(event, Polled) else ():
-                if (read.topic, read.partition) == self.place:
+                if (read.topic, read.partition) == self.partition:
                     readers.setdefault(read.record, []).append(event.client)
         at_last = sorted(record for record, clients in readers.items() if "last committed" in clients)
         record = self.one(at_last[:1] + at_last[-1:])
@@ -337,8 +338,8 @@ class Plant:
 
     def altered(self) -> None:
         strays = [record for _, record in self.there()]
-        self.place = ("copies", 0)
-        self.read((self.model.logs[self.place].end + 3, self.one([ALTERED, 10**9 + 1, *strays])))
+        self.partition = ("copies", 0)
+        self.read((self.model.logs[self.partition].end + 3, self.one([ALTERED, 10**9 + 1, *strays])))
 
     def aborted_read(self) -> None:
         refused = [record for record, event in self.settled.items() if event.outcome is NO]
@@ -353,20 +354,20 @@ class Plant:
             )
         ]
         refused_here = [
-            (self.log.end + 3, record) for record in refused if self.sent[record][3:5] == self.place
+            (self.log.end + 3, record) for record in refused if self.sent[record][3:5] == self.partition
         ]
         self.read(self.one([*aborted, *refused_here]), committed_only=True)
 
     def uncommitted_read(self) -> None:
         endings = [event for event in self.events if isinstance(event, Ending) and event.commit]
         ending = self.one(endings)
-        places = [
-            Read(*place, offset, log.records[offset])
-            for place, log in self.model.logs.items()
+        reads = [
+            Read(*partition, offset, log.records[offset])
+            for partition, log in self.model.logs.items()
             for offset in range(log.start, log.end)
             if log.transactions[offset] == ending.transaction
         ]
-        early = Polled("finder", 0.0, 0, (self.one(places),), True)
+        early = Polled("finder", 0.0, 0, (self.one(reads),), True)
         self.events.insert(self.events.index(ending), early)
 
     def internal_poll_skip(self) -> None:
@@ -408,7 +409,7 @@ class Plant:
         records = [self.fresh(name, 10**6 + number) for number, name in enumerate(names)]
         for number, name in enumerate(names):
             other = (number + 1) % length
-            read = Read(*self.place, end + other, records[other])
+            read = Read(*self.partition, end + other, records[other])
             self.late(Polled(name, 0.0, 0, (read,), True, 10**6 + number))
         self.late(*(Ended(name, 0.0, 10**6 + number, True, YES) for number, name in enumerate(names)))
 
@@ -428,7 +429,7 @@ class Plant:
             and self.model.decided[event.transaction]
         ]
         original = self.one([copy for copy in copies if copy is not None])
-        self.place, self.log = ("copies", 0), self.model.logs["copies", 0]
+        self.partition, self.log = ("copies", 0), self.model.logs["copies", 0]
         again = self.fresh("copier", 10**6, original)
         self.late(Ended("copier", 0.0, 10**6, True, YES))
         self.read((self.log.end + 3, again), committed_only=True)

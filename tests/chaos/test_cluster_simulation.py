@@ -23,7 +23,7 @@ from chaos.cluster.climate import ClusterShape, draw_climate
 from chaos.cluster.machines.nodes import NodeProcess
 from chaos.cluster.plan import Plan
 from chaos.cluster.simulation import TOPIC, ClusterHistory, run_plan
-from chaos.simulation.layers import leave_the_dead_alone, run_seeds
+from chaos.simulation.layers import ignore_finalizer_errors, run_seeds
 from chaos.simulation.planting import Mutant
 from kafkawire.errors import ErrorCode, KafkaError
 from kraft.controller.endpoints import ControllerEndpoints
@@ -113,7 +113,7 @@ def test_a_trace_ends_quietly_when_its_reader_has_enough() -> None:
 
 def in_a_child(function: Callable[..., Any], *args: object) -> Any:
     """Call a function in a forked process, which takes the garbage of dead nodes with it."""
-    with multiprocessing.get_context("fork").Pool(1, leave_the_dead_alone) as pool:
+    with multiprocessing.get_context("fork").Pool(1, ignore_finalizer_errors) as pool:
         return pool.apply(function, args)
 
 
@@ -129,8 +129,13 @@ def test_renewers_delete_and_recreate_their_topic() -> None:
 
 
 def test_a_member_whose_session_expired_cannot_commit_its_transaction() -> None:
-    """1. A copier polls and freezes. 2. Another member takes over and copies the same records. 3. The first
-    wakes up, and a heartbeat reports its expiry. 4. It sends its offsets, which must be rejected."""
+    """A zombie's offsets must be rejected.
+
+    1. A copier polls and freezes.
+    2. Another member takes over and copies the same records.
+    3. The first copier wakes up, and a heartbeat reports its expiry.
+    4. The first copier sends its offsets.
+    """
     outcomes = run_seeds("cluster", 0, 4, jobs=1, scenario=scenarios.ZOMBIES)
     assert [outcome.problem for outcome in outcomes] == [None] * 4
 
@@ -166,10 +171,10 @@ def fencings_after_resets() -> int:
     history = idle(controllers=1)
     fencings = 0
     for _ in range(RESETS):
-        history._pass(1.137)  # vary the time since the last heartbeat
+        history._run_for(1.137)  # vary the time since the last heartbeat
         before = history.image.brokers
         history._streams.reset(1, active_controller(history).node_id)
-        history._pass(1.0)
+        history._run_for(1.0)
         fencings += history.image.brokers is not before
     return fencings
 
@@ -188,37 +193,36 @@ def fencings_by_pauses(controllers: int) -> int:
     history = idle(controllers)
     fencings = 0
     for _ in range(PAUSES):
-        history._pass(1.137)
+        history._run_for(1.137)
         before = history.image.brokers
         active = active_controller(history)
         active.loop.pause()
-        history._pass(8.0)
+        history._run_for(8.0)
         active.loop.resume()
-        history._pass(2.0)
+        history._run_for(2.0)
         fencings += history.image.brokers is not before
     return fencings
 
 
 def records_missed_behind_a_controller_that_is_cut_off() -> int:
-    """Count the metadata records that a fully connected broker misses while one controller is cut off from
-    its peers."""
+    """Count the metadata records that a connected broker misses while a controller has lost its peers."""
     history = idle(controllers=3)
     active = active_controller(history).node_id
     missed = 0
     for cut_off in sorted({101, 102, 103} - {active}):
         history._streams.reset(1, active)  # the broker may pick any other controller
-        history._pass(2.0)
+        history._run_for(2.0)
         for other in sorted({101, 102, 103} - {cut_off}):
             history._streams.cut(cut_off, other)
             history._streams.cut(other, cut_off)
-        history._pass(2.0)
+        history._run_for(2.0)
         history._machines[2].process.loop.pause()  # type: ignore[union-attr]
-        history._pass(6.0)
+        history._run_for(6.0)
         broker = history._machines[1].process.broker  # type: ignore[union-attr]
         missed += history.image.offset - broker.metadata.image.offset  # type: ignore[union-attr]
         history._machines[2].process.loop.resume()  # type: ignore[union-attr]
-        history._streams.mend_all()
-        history._pass(5.0)
+        history._streams.heal_all()
+        history._run_for(5.0)
     return missed
 
 

@@ -16,7 +16,9 @@ pytestmark = pytest.mark.cluster
 
 
 @simulated(histories=5, faults=set(), controllers=3)
-async def test_the_first_to_ask_after_a_kill_is_told_of_the_next_leader(sim: ApplicationHistory) -> None:
+async def test_the_first_metadata_response_after_a_kill_names_the_next_leader(
+    sim: ApplicationHistory,
+) -> None:
     """A client that gets no leader retries on its own timer, up to a second later."""
     async with ClusterClient("localhost:9092") as client:
         await Admin(client).create_topic("t", partitions=1, replication_factor=3)

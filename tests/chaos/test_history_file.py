@@ -131,7 +131,7 @@ def test_another_file_is_no_history(tmp_path: Path, content: str) -> None:
 
 
 def test_what_is_no_event_is_not_written(tmp_path: Path) -> None:
-    with HistoryWriter(tmp_path / "history") as writer, pytest.raises(TypeError, match="does not belong"):
+    with HistoryWriter(tmp_path / "history") as writer, pytest.raises(TypeError, match="not a valid field"):
         writer.append(Sent("p", 0.0, object(), "t", 0, 0))
 
 

@@ -24,12 +24,12 @@ class ScriptedHistory(ReplicationHistory):
     """One partition on brokers 1, 2 and 3, with min.insync.replicas 2 and no random faults."""
 
     def replay(self, transcript: Callable[[ScriptedHistory], None]) -> None:
-        self._cluster.links.heal()
+        self._cluster.links.heal_all()
         self._start_cluster()
         self.produce()
         transcript(self)
         self.wait(1.0)
-        self._mend()
+        self._heal()
         self._converge()
 
     def wait(self, seconds: float) -> None:
@@ -56,8 +56,8 @@ class ScriptedHistory(ReplicationHistory):
         self._cluster.links.cut(LEADER, follower)
 
     def resume_fetches_of(self, follower: int) -> None:
-        self._cluster.links.mend(follower, LEADER)
-        self._cluster.links.mend(LEADER, follower)
+        self._cluster.links.heal(follower, LEADER)
+        self._cluster.links.heal(LEADER, follower)
 
     def withhold_metadata_from_leader(self) -> None:
         self._cluster.controller.lagging.add(LEADER)

@@ -1,4 +1,4 @@
-"""A run's report: whatever the run was like, a page and a picture that say whether the cluster held."""
+"""The report of any run has a page and a picture, which show the verdict."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def run(**how: object) -> RunRecord:
 
 
 def rich_run(**how: object) -> RunRecord:
-    """Ten minutes, a hundred faults of ten kinds, all of it measured."""
+    """A ten-minute run with a hundred faults of ten kinds, and all measurements."""
     faults = [
         FaultSpan(
             KINDS[n % 10],
@@ -154,7 +154,7 @@ def test_a_rich_run_that_held(tmp_path: Path) -> None:
         "0.1.0",
         "2026-11-22 21:00:00 UTC",
         "p99 of all",
-        "never mended",
+        "never healed",
     ):
         assert word in page.words
     assert "kill controller-101, 0.0 s to 0.0 s: <why>" in page.texts["title"], "a bar says what it is"
@@ -212,7 +212,7 @@ def test_verdicts(how: dict[str, object], verdict: Verdict) -> None:
     assert verdict_of(run(**how))[0] is verdict
 
 
-def test_a_verdict_says_what_nobody_looked_for() -> None:
+def test_a_verdict_counts_unchecked_records() -> None:
     totals = Totals(sent=9, acknowledged=9, read=7, unjudged=2)
     assert verdict_of(run(judgement=Judgement({}, totals, {})))[1] == (
         "9 records acknowledged through 0 faults: all there, once, in order. 2 were not checked."

@@ -12,25 +12,24 @@ FAULTS = ("kill#0", "pause#0", "pause#1", "cut#0")
 CLIENTS = ("writer-0", "reader-1")
 
 
-def came_to(plan: Plan, problem: str | None, length: float = 12.0) -> ClusterResult:
+def result_of(plan: Plan, problem: str | None, length: float = 12.0) -> ClusterResult:
     """A plan's result, with only its remaining faults and clients."""
     faults = tuple(each for each in FAULTS if plan.has(each) and plan.has(each.split("#")[0]))
     return ClusterResult(plan.seed, problem, 0, 0, 0, length, faults, tuple(filter(plan.has, CLIENTS)))
 
 
 def needing(*names: str, otherwise: str | None = None) -> tuple[Plan, ClusterResult]:
-    """Shrink a history that needs these parts to lose a write within twelve seconds, and otherwise has
-    another result."""
+    """Shrink a history that loses a write within twelve seconds, but only with these parts."""
 
     def run(plan: Plan) -> ClusterResult:
-        result = came_to(plan, None)
+        result = result_of(plan, None)
         there = all(name in (*result.faults, *result.clients) for name in names) and plan.length >= 12.0
         return result._replace(problem="anomalies: lost write: 1;   why" if there else otherwise)
 
     return shrink(Plan(1), run, lambda _: None)
 
 
-def test_what_it_does_not_need_is_left_out_and_it_stays_as_short_as_it_was_made() -> None:
+def test_shrinking_drops_needless_parts_and_keeps_the_shorter_length() -> None:
     plan, result = needing("pause#1", "writer-0")
     assert (result.faults, result.clients) == (("pause#1",), ("writer-0",))
     assert plan.length == 12.0 < LENGTH
@@ -45,4 +44,4 @@ def test_another_failure_is_not_the_same(other: str) -> None:
 
 def test_what_does_not_fail_cannot_be_shrunk() -> None:
     with pytest.raises(ValueError, match="seed 1 does not fail"):
-        shrink(Plan(1), lambda plan: came_to(plan, None), lambda _: None)
+        shrink(Plan(1), lambda plan: result_of(plan, None), lambda _: None)

@@ -42,8 +42,8 @@ def test_a_disk_is_emptied_and_its_directory_stays(tmp_path: Path) -> None:
 
 
 def test_a_lost_disk_and_a_late_controller_need_two_others() -> None:
-    assert NEMESES["replaced-disk"].refusal(3, 2) == "needs three brokers at least"
-    assert NEMESES["controller-behind"].refusal(1, 3) == "needs three controllers at least"
+    assert NEMESES["replaced-disk"].refusal(3, 2) == "needs at least three brokers"
+    assert NEMESES["controller-behind"].refusal(1, 3) == "needs at least three controllers"
     assert NEMESES["replaced-disk"].refusal(1, 3) is NEMESES["controller-behind"].refusal(3, 1) is None
 
 

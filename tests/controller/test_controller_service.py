@@ -219,7 +219,7 @@ async def test_a_deposed_controller_drops_what_it_had_decided() -> None:
     heartbeat = BrokerHeartbeat(1, successor.service.image.brokers[1].epoch, successor.service.image.offset)
     await quorum.reply_of(successor.service.execute(heartbeat))
     assert result_of(await quorum.reply_of(successor.service.execute(create("contested")))) is ErrorCode.NONE
-    quorum.network.mend_all()
+    quorum.network.heal_all()
     await quorum.until(lambda: node.service.image.next_offset == successor.service.image.next_offset)
     assert node.service.image == successor.service.image
     assert len(node.service.image.topics) == 1

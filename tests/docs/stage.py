@@ -56,7 +56,7 @@ class Stage:
         """The real address for each address that a line may name."""
 
     def prepare(self, need: str) -> None:
-        """Meet a need. Called from another thread."""
+        """Prepare one `# needs …`. Called from another thread."""
         asyncio.run_coroutine_threadsafe(PREPARATIONS[need](self), self._loop).result()
 
     async def start(self) -> None:

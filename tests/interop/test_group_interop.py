@@ -69,7 +69,7 @@ def wait_for(true: Callable[[], bool], timeout: float = TIMEOUT) -> float:
 
 
 class Confluent:
-    """A member of a group by librdkafka."""
+    """A group member that uses librdkafka."""
 
     def __init__(self, bootstrap: str, group: str, topic: str, **config: Any) -> None:
         from confluent_kafka import Consumer
@@ -105,7 +105,7 @@ class Confluent:
 
 
 class KafkaPython:
-    """A member of a group by kafka-python."""
+    """A group member that uses kafka-python."""
 
     def __init__(self, bootstrap: str, group: str, topic: str) -> None:
         from kafka import KafkaConsumer
@@ -264,10 +264,10 @@ async def test_no_acknowledged_commit_is_lost_when_the_coordinator_is_killed(
 
         offsets = [TopicPartition("t", partition, offset) for partition in range(PARTITIONS)]
         try:
-            answer = consumer.commit(offsets=offsets, asynchronous=False)
+            response = consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException:
             return  # an unacknowledged write may or may not exist
-        acknowledged.update({each.partition: each.offset for each in answer if each.error is None})
+        acknowledged.update({each.partition: each.offset for each in response if each.error is None})
 
     def committed(consumer: Any) -> dict[int, int]:
         from confluent_kafka import TopicPartition
@@ -301,8 +301,8 @@ async def coordinator_of(running: Running, group: str, dead: frozenset[int] = fr
                 request = request_class(ApiKey.FIND_COORDINATOR)(key_type=0, coordinator_keys=[group])
                 writer.write(encode_request(ApiKey.FIND_COORDINATOR, 4, 1, request))
                 size = int.from_bytes(await reader.readexactly(4), "big")
-                answer = decode_response(ApiKey.FIND_COORDINATOR, 4, await reader.readexactly(size))
-                (found,) = answer.coordinators
+                response = decode_response(ApiKey.FIND_COORDINATOR, 4, await reader.readexactly(size))
+                (found,) = response.coordinators
                 if found.error_code == ErrorCode.NONE:
                     return int(found.node_id)
     finally:

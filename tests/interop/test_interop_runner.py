@@ -12,7 +12,7 @@ import pytest
 from interop import __main__ as interop
 from interop import page
 from interop.clients import Client, FetchError, InstallError, every_client, load, prepare
-from interop.execution import Outcome, Report, TellingError, read_line, run
+from interop.execution import Outcome, OutputFormatError, Report, read_line, run
 from interop.judgement import Known, differences, known_differences
 from interop.recording import KAFKA, OURS, Recording
 from interop.steps import EXPECTED, OK
@@ -35,7 +35,7 @@ KNOWN = Known("*", "acls", "ok", "SECURITY_DISABLED", "because")
 def test_a_line_that_is_not_as_agreed_is_refused(line: bytes, complaint: str) -> None:
     report = Report("some")
     read_line(report, b'{"step": "consume", "outcome": "ok", "detail": "two\\nlines"}')
-    with pytest.raises(TellingError, match=complaint):
+    with pytest.raises(OutputFormatError, match=complaint):
         read_line(report, line)
     assert report.outcome("consume").detail == "two lines"
     assert report.outcome("produce").outcome == "missing"
@@ -56,7 +56,7 @@ def test_what_is_as_expected_is_no_difference() -> None:
     )
 
 
-def test_every_other_outcome_is_one() -> None:
+def test_an_unexpected_outcome_is_a_difference() -> None:
     assert judged({"produce": "failed"}) == [("produce", "failed", OK, "")]
     assert judged({"acls": OK}) == [("acls", OK, "SECURITY_DISABLED", "because")]
     assert judged({"acls": "failed"}) == [("acls", "failed", "SECURITY_DISABLED", "")]
@@ -118,7 +118,7 @@ def test_a_client_whose_needs_are_not_met_is_left_out(
         (("kcat", "java"), ("kcat",), 1),
     ],
 )
-def test_who_was_asked_for_and_is_left_out_has_not_passed(
+def test_skipping_a_named_client_fails_the_run(
     named: tuple[str, ...], there: tuple[str, ...], status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def prepared(client: Client) -> None:

@@ -1,6 +1,6 @@
 """Python clients, and kcat where it is installed, walk through every step of interop/README.md.
 
-They run side by side against one node; each step of each is a test of its own.
+The clients run concurrently against one node. Each step of each client is a separate test.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from interop.targets import Target, Unavailable
 pytestmark = [pytest.mark.xdist_group("interop")]
 
 
-def able() -> list[str]:
+def runnable_clients() -> list[str]:
     """Clients that need no downloads."""
     names = []
     for name, client in every_client().items():
@@ -33,7 +33,7 @@ def able() -> list[str]:
     return names
 
 
-CLIENTS = able()
+CLIENTS = runnable_clients()
 
 
 @pytest.fixture(scope="session")
@@ -54,13 +54,13 @@ def reports(bootstrap: str) -> Mapping[str, Report]:
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_walk_ends_well(reports: Mapping[str, Report], client: str) -> None:
     report = reports[client]
-    assert report.trouble == "", report.complaints[-2000:]
+    assert report.trouble == "", report.stderr[-2000:]
     assert report.version
 
 
 @pytest.mark.parametrize("step", EXPECTED)
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_step_comes_to_what_it_does_on_apache_kafka(
+def test_a_step_has_the_same_outcome_as_on_apache_kafka(
     reports: Mapping[str, Report], client: str, step: str
 ) -> None:
     found = reports[client].outcome(step)

@@ -69,7 +69,7 @@ def test_a_node_that_was_cut_off_does_not_disturb_when_it_returns(make_cluster):
     lost = cluster.others(leader)[0]
     cluster.isolate(lost.node_id)
     cluster.run(5.0)
-    cluster.network.mend_all()
+    cluster.network.heal_all()
     cluster.run(2.0)
     assert cluster.leader() is leader
     assert {node.log.term for node in cluster.nodes} == {term}
@@ -100,7 +100,7 @@ def test_a_node_behind_in_terms_catches_up_without_an_election(make_cluster):
     cluster.run(2.0)
     before = cluster.leader().log.leadership
     assert lost.log.leadership.term < before.term
-    cluster.network.mend_all()
+    cluster.network.heal_all()
     cluster.until(lambda: lost.log.leadership == before, bound=2.0)
     cluster.run(1.0)
     assert cluster.leader().log.leadership == before

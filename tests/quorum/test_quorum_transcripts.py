@@ -33,7 +33,7 @@ def successor_reaches_nobody(cluster):
     assert leader.log.resign()
     second = cluster.queue.time() + 1.0
     assert not all(cluster.queue.step(second) for _ in range(2000)), "a voter spins"
-    cluster.network.mend_all()
+    cluster.network.heal_all()
     cluster.run(2.0)
     cluster.commit([b"b"])
 

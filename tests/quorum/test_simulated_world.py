@@ -96,14 +96,14 @@ def test_messages_arrive_in_order(queue, net, ends):
     assert ends[1].seen == [(number, 1) for number in range(20)]
 
 
-def test_a_cut_holds_messages_until_it_is_mended(queue, net, ends):
+def test_a_cut_holds_messages_until_it_is_healed(queue, net, ends):
     net.cut(1, 2)
     assert net.send(1, 2, "held")
     assert net.send(2, 1, "the other way")
     drain(queue, 0.5)
     assert ends[1].seen == []
     assert ends[0].seen == [("the other way", 2)]
-    net.mend(1, 2)
+    net.heal(1, 2)
     drain(queue, 0.5)
     assert ends[1].seen == [("held", 1)]
 
@@ -123,7 +123,7 @@ def test_a_long_cut_closes_the_link_and_loses_what_it_held(queue, net, ends):
     assert not net.send(1, 2, "not sent")
     assert net.connected(1) == set()
     assert net.connected(2) == {1}
-    net.mend_all()
+    net.heal_all()
     drain(queue)
     assert ends[0].seen == [("disconnected", 2), ("connected", 2)]
     assert ends[1].seen == []

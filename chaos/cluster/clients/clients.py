@@ -42,9 +42,9 @@ BATCH_SIZES = (256 * 1024, 450)
 """Bytes: the usual batch size, and a size that splits a burst into several in-flight batches."""
 FETCH_WAIT = 1.5
 """Seconds that a fetch waits for records. Empty fetches waste simulation work."""
-SEEKS = 0.02
-"""Probability that a reader seeks back after a poll, by up to FARTHEST records."""
-FARTHEST = 200
+SEEK_CHANCE = 0.02
+"""Probability that a reader seeks back after a poll, by up to MAX_SEEK_BACK records."""
+MAX_SEEK_BACK = 200
 
 
 @dataclass(slots=True)
@@ -251,8 +251,8 @@ class SimulatedReader(SimulatedClient):
             while not self.stopping.is_set():
                 fetched = await consumer.poll(0.8)
                 self.note_poll(fetched)
-                if fetched and self.rng.random() < SEEKS:
-                    back = self.rng.randrange(FARTHEST)
+                if fetched and self.rng.random() < SEEK_CHANCE:
+                    back = self.rng.randrange(MAX_SEEK_BACK)
                     positions = consumer.positions
                     self.assign(consumer, {each: max(0, positions[each] - back) for each in partitions})
 

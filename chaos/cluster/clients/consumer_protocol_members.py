@@ -32,9 +32,9 @@ SETTINGS = {
     "group.consumer.min.heartbeat.interval.ms": "100",
     "group.consumer.heartbeat.interval.ms": str(round(INTERVAL * 1000)),
 }
-PATIENCE = 1.5
+REQUEST_TIMEOUT = 1.5
 """Heartbeat timeout in seconds."""
-LEAVES = 0.02
+LEAVE_CHANCE = 0.02
 """Probability that a member leaves after a heartbeat, explicitly or silently."""
 
 JOINING, LEAVING = 0, -1
@@ -60,60 +60,62 @@ class ConsumerProtocolMember(SimulatedClient):
         self._member_id = ""
         self._epoch = JOINING
         self._owned: Set[AssignedPartition] = frozenset()
-        self._heard: float | None = None
+        self._last_heartbeat: float | None = None
         """Time of the last heartbeat that the coordinator received in time and answered."""
 
     async def work(self, cluster: ClusterClient) -> None:
         coordinator = Coordinator(cluster, CoordinatorType.GROUP, GROUP)
         self._join_anew()
         while not self.stopping.is_set():
-            await self._beat(coordinator)
-            if self.rng.random() < LEAVES:
+            await self._heartbeat(coordinator)
+            if self.rng.random() < LEAVE_CHANCE:
                 if self.rng.random() < 0.5:
                     self._epoch = LEAVING
-                    await self._beat(coordinator)
+                    await self._heartbeat(coordinator)
                 self._join_anew()
                 await self.pause(1.0)
             await self.sleep_until(self.now + (INTERVAL if self._epoch > 0 else 0.3))
         coordinator.close()
 
     def _join_anew(self) -> None:
-        self._give_up(self._owned)
+        self._release(self._owned)
         self._lives += 1
         self._member_id = f"{self.name}-{self._lives}"
-        self._epoch, self._owned, self._heard = JOINING, frozenset(), None
+        self._epoch, self._owned, self._last_heartbeat = JOINING, frozenset(), None
 
-    async def _beat(self, coordinator: Coordinator) -> None:
-        asked = self.now
+    async def _heartbeat(self, coordinator: Coordinator) -> None:
+        sent_at = self.now
         try:
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(REQUEST_TIMEOUT):
                 connection = await coordinator.connection()
                 response = await connection.send(ApiKey.CONSUMER_GROUP_HEARTBEAT, self._request())
         except (KafkaError, *CONNECTION_FAILURES):
             coordinator.forget()
-            self._heard = None
+            self._last_heartbeat = None
             return
         code = ErrorCode(response.error_code)
         if code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH):
-            self._check_expiry(code, asked)
+            self._check_expiry(code, sent_at)
             self._join_anew()
         elif code is ErrorCode.NONE:
-            self._take(response, asked)
+            self._take(response, sent_at)
         elif code in MOVED and code is not ErrorCode.COORDINATOR_NOT_AVAILABLE:
             # The next coordinator got none of these heartbeats; it starts the session when it takes over.
             coordinator.forget()
-            self._heard = None
+            self._last_heartbeat = None
             return
-        self._heard = asked
+        self._last_heartbeat = sent_at
 
-    def _check_expiry(self, code: ErrorCode, asked: float) -> None:
-        """Check for early expiry: all earlier heartbeats were answered, the last within the session
-        timeout."""
-        if code is ErrorCode.UNKNOWN_MEMBER_ID and self._heard is not None and self._epoch > 0:
-            silence = self.now - self._heard
+    def _check_expiry(self, code: ErrorCode, sent_at: float) -> None:
+        """Check for an early expiry.
+
+        An expiry is early if all earlier heartbeats were answered, the last within the session timeout.
+        """
+        if code is ErrorCode.UNKNOWN_MEMBER_ID and self._last_heartbeat is not None and self._epoch > 0:
+            silence = self.now - self._last_heartbeat
             if silence < SESSION:
                 raise ViolationError(
-                    f"{self._member_id} was expired, though it asked {asked - self._heard:.1f} s before"
+                    f"{self._member_id} expired {sent_at - self._last_heartbeat:.1f} s after a heartbeat"
                 )
 
     def _request(self) -> Any:
@@ -140,7 +142,7 @@ class ConsumerProtocolMember(SimulatedClient):
             for topic_id, indices in by_topic.items()
         ]
 
-    def _take(self, response: Any, asked: float) -> None:
+    def _take(self, response: Any, sent_at: float) -> None:
         self._epoch = response.member_epoch
         if response.assignment is not None:
             assigned = {
@@ -148,18 +150,20 @@ class ConsumerProtocolMember(SimulatedClient):
                 for each in response.assignment.topic_partitions
                 for index in each.partitions
             }
-            self._give_up(self._owned - assigned)
+            self._release(self._owned - assigned)
             self._owned = frozenset(assigned)
-        for place in self._owned:
-            self._claim(place, _Claim(self._member_id, asked + SESSION))
+        for partition in self._owned:
+            self._claim(partition, _Claim(self._member_id, sent_at + SESSION))
 
-    def _claim(self, place: AssignedPartition, claim: _Claim) -> None:
-        other = self.owners.get(place)
+    def _claim(self, partition: AssignedPartition, claim: _Claim) -> None:
+        other = self.owners.get(partition)
         if other is not None and other.member_id != claim.member_id and other.until > self.now:
-            raise ViolationError(f"{claim.member_id} was given {place[1]}, which {other.member_id} has")
-        self.owners[place] = claim
+            raise ViolationError(
+                f"{claim.member_id} got partition {partition[1]}, which {other.member_id} owns"
+            )
+        self.owners[partition] = claim
 
-    def _give_up(self, places: Set[AssignedPartition]) -> None:
-        for place in places:
-            if self.owners.get(place, _Claim("", 0.0)).member_id == self._member_id:
-                del self.owners[place]
+    def _release(self, partitions: Set[AssignedPartition]) -> None:
+        for partition in partitions:
+            if self.owners.get(partition, _Claim("", 0.0)).member_id == self._member_id:
+                del self.owners[partition]

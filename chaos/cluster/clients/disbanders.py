@@ -1,5 +1,6 @@
-"""Clients that delete groups. A deleted group's offsets must stay deleted, and other groups' offsets must
-remain.
+"""Clients that delete groups.
+
+A deleted group's offsets must stay deleted, and other groups' offsets must remain.
 
 Group names are never reused, so a late request cannot affect another group. Commits are never retried: a
 retry could take effect after the deletion.
@@ -25,7 +26,7 @@ from kraft.client.coordinators import Coordinator, CoordinatorType
 
 EVERY = 8.0
 """Mean seconds between two groups."""
-PATIENCE = 8.0
+REQUEST_TIMEOUT = 8.0
 """Request timeout in seconds; after a timeout the group is abandoned."""
 
 
@@ -42,11 +43,11 @@ class Disbander(SimulatedClient):
             await self.sleep_until(self.now + self.rng.expovariate(1.0 / EVERY))
             self._groups += 1
             try:
-                await self._found_and_delete(cluster, f"passing-{self._groups}")
+                await self._commit_and_delete(cluster, f"passing-{self._groups}")
             except (KafkaError, *CONNECTION_FAILURES):
                 continue
 
-    async def _found_and_delete(self, cluster: ClusterClient, group: str) -> None:
+    async def _commit_and_delete(self, cluster: ClusterClient, group: str) -> None:
         """Raises KafkaError or CONNECTION_FAILURES if the group's state is unknown."""
         around = self.surroundings
         offsets = {
@@ -56,13 +57,13 @@ class Disbander(SimulatedClient):
         try:
             await commit_once(coordinator, group, offsets)
             if (found := await committed(cluster, group, list(offsets))) != offsets:
-                raise ViolationError(f"{group} committed {offsets} and was told of {found}")
+                raise ViolationError(f"{group} committed {offsets}, but OffsetFetch returned {found}")
             await self._delete(coordinator, group)
         finally:
             coordinator.close()
         self.deleted.append(group)
         if found := await committed(cluster, group, list(offsets)):
-            raise ViolationError(f"{group} was deleted and was told of {found}")
+            raise ViolationError(f"{group} was deleted, but OffsetFetch returned {found}")
 
     async def _delete(self, coordinator: Coordinator, group: str) -> None:
         """Delete the group. If it is already gone, an earlier attempt lost its response."""
@@ -72,7 +73,7 @@ class Disbander(SimulatedClient):
                 ApiKey.DELETE_GROUPS,
                 request,
                 lambda response: ErrorCode(response.results[0].error_code),
-                PATIENCE,
+                REQUEST_TIMEOUT,
             )
         except KafkaError as error:
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
@@ -91,7 +92,7 @@ class LastWitness(SimulatedClient):
         partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
         for group in self._groups:
             if found := await committed(cluster, group, partitions):
-                raise ViolationError(f"{group} has offsets of what was deleted: {found}")
+                raise ViolationError(f"{group} still has deleted offsets: {found}")
 
 
 async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[TopicPartition, int]) -> None:
@@ -99,9 +100,9 @@ async def commit_once(coordinator: Coordinator, group: str, offsets: Mapping[Top
     (topic,) = {each.topic for each in offsets}
     positions = [CommittedPartition(each.partition, offset, -1, None) for each, offset in offsets.items()]
     request = OffsetCommitRequest(group, -1, "", None, -1, [CommittedTopic(topic, None, positions)])
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(REQUEST_TIMEOUT):
         connection = await coordinator.connection()
-    response = await coordinator.answer(connection, ApiKey.OFFSET_COMMIT, request, PATIENCE)
+    response = await coordinator.answer(connection, ApiKey.OFFSET_COMMIT, request, REQUEST_TIMEOUT)
     for result in response.results:
         if result.error_code:
             raise KafkaError(ErrorCode(result.error_code), group)
@@ -111,7 +112,7 @@ async def committed(
     cluster: ClusterClient, group: str, partitions: list[TopicPartition]
 ) -> dict[TopicPartition, int]:
     """Fetch the group's committed offsets, omitting partitions that have none. Raises KafkaError."""
-    consumer = GroupConsumer(cluster, [], GroupOptions(group, commit_timeout=PATIENCE))
+    consumer = GroupConsumer(cluster, [], GroupOptions(group, commit_timeout=REQUEST_TIMEOUT))
     try:
         found = await consumer.committed(partitions)
     finally:

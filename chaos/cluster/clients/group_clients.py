@@ -29,14 +29,14 @@ from kraft.client.producing.transactions import TransactionalProducer, Transacti
 
 READERS = "readers"
 COPIERS = "copiers"
-LEAVES = 0.02
+LEAVE_CHANCE = 0.02
 """Probability that a member leaves after a poll, explicitly or silently."""
-ABORTS = 0.1
-DAWDLES = 0.2
+ABORT_CHANCE = 0.1
+LINGER_CHANCE = 0.2
 """Probability that a transaction stays open for a while after its last send."""
 FREEZE = 7.0
 """Seconds: long enough for another member to take over and copy the same records."""
-RIVALRIES = 0.5
+SHARED_ID_CHANCE = 0.5
 """Fraction of histories in which all copiers share one transactional id and fence each other."""
 
 
@@ -68,7 +68,7 @@ class GroupClient(SimulatedClient):
                 on_assigned=self._assigned,
             )
             try:
-                await self.belong(cluster, consumer)
+                await self.work_as_member(cluster, consumer)
             except FatalTransactionError:
                 await self.pause(2.5)
             except KafkaError:
@@ -76,7 +76,7 @@ class GroupClient(SimulatedClient):
             finally:
                 await consumer.close(leave=self.rng.random() < 0.5)
 
-    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
+    async def work_as_member(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
         """Work as a member until the client stops or leaves. After a KafkaError the client rejoins."""
         raise NotImplementedError
 
@@ -85,9 +85,9 @@ class GroupClient(SimulatedClient):
         named = tuple((each.topic, each.partition) for each in partitions)
         self.note(Assigned(self.name, self.now, self.assignment, named))
 
-    def goes_on(self) -> bool:
+    def stays(self) -> bool:
         """Whether the member stays for another poll."""
-        return not self.stopping.is_set() and self.rng.random() >= LEAVES
+        return not self.stopping.is_set() and self.rng.random() >= LEAVE_CHANCE
 
     def note_poll(self, fetched: list[Fetched], transaction: int | None = None) -> tuple[Read, ...]:
         """Record the result of a non-empty poll."""
@@ -96,7 +96,7 @@ class GroupClient(SimulatedClient):
             self.note(Polled(self.name, self.now, self.assignment, records, self.committed_only, transaction))
         return records
 
-    async def ask_for_offsets(self, consumer: GroupConsumer, partitions: Sequence[TopicPartition]) -> None:
+    async def fetch_offsets(self, consumer: GroupConsumer, partitions: Sequence[TopicPartition]) -> None:
         """Fetch and record the group's committed offsets."""
         began = self.now
         found = await consumer.committed(partitions)
@@ -108,16 +108,16 @@ class GroupClient(SimulatedClient):
 class SimulatedMember(GroupClient):
     """Consumes in a group and commits its position."""
 
-    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:  # noqa: ARG002
+    async def work_as_member(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:  # noqa: ARG002
         asked = self.assignment
-        while self.goes_on():
+        while self.stays():
             await self.pause(1.0)
             self.note_poll(await consumer.poll(0.5, max_records=self.rng.choice((5, 100))))
             if self.rng.random() < 0.3:
                 await self._commit(consumer)
             if self.assignment != asked or self.rng.random() < 0.25:
                 asked = self.assignment
-                await self.ask_for_offsets(consumer, consumer.assignment)
+                await self.fetch_offsets(consumer, consumer.assignment)
 
     async def _commit(self, consumer: GroupConsumer) -> None:
         offsets, began = consumer.positions, self.now
@@ -144,10 +144,10 @@ class Copier(GroupClient):
     def __init__(self, surroundings: ClientSurroundings, number: int) -> None:
         super().__init__(surroundings, number)
         self._unsettled: dict[int, deque[int]] = {index: deque() for index in range(surroundings.partitions)}
-        rivals = surroundings.chance(COPIERS).random() < RIVALRIES
+        rivals = surroundings.chance(COPIERS).random() < SHARED_ID_CHANCE
         self._transactional_id = COPIERS if rivals else self.name
 
-    async def belong(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
+    async def work_as_member(self, cluster: ClusterClient, consumer: GroupConsumer) -> None:
         producer = TransactionalProducer(
             cluster,
             self._transactional_id,
@@ -158,7 +158,7 @@ class Copier(GroupClient):
         )
         async with producer:
             await producer.init()
-            while self.goes_on():
+            while self.stays():
                 await self.pause(1.8)
                 fetched = await consumer.poll(0.5, max_records=self.rng.choice((20, 400)))
                 if fetched:
@@ -175,9 +175,9 @@ class Copier(GroupClient):
             for each, offset in offsets.items():
                 self.note(Committed(self.name, self.now, self.group, *each, offset, Outcome.UNKNOWN, number))
             await producer.send_offsets(offsets, consumer.group_metadata)
-            if self.rng.random() < DAWDLES:
+            if self.rng.random() < LINGER_CHANCE:
                 await self.pause(0.5)
-            await self._end(producer, number, commit=self.rng.random() >= ABORTS)
+            await self._end(producer, number, commit=self.rng.random() >= ABORT_CHANCE)
         except AbortableTransactionError:
             await self._end(producer, number, commit=False)
         finally:
@@ -247,5 +247,5 @@ class Inquirer(GroupClient):
         partitions = [TopicPartition(around.topic, index) for index in range(around.partitions)]
         for group in (READERS, COPIERS):
             consumer = GroupConsumer(cluster, [around.topic], GroupOptions(group, commit_timeout=20.0))
-            await self.ask_for_offsets(consumer, partitions)
+            await self.fetch_offsets(consumer, partitions)
             await consumer.close(leave=False)

@@ -57,14 +57,14 @@ class IncarnationCluster(ClusterClient):
     def connected(self, node_id: int, purpose: str = "") -> Connection | None:
         """See `ClusterClient`."""
         connection = super().connected(node_id, purpose)
-        return None if connection is None else _Interpreter(connection, self._incarnation)
+        return None if connection is None else _AliasConnection(connection, self._incarnation)
 
     async def connection(self, node_id: int, purpose: str = "") -> Connection:
         """See `ClusterClient`."""
-        return _Interpreter(await super().connection(node_id, purpose), self._incarnation)
+        return _AliasConnection(await super().connection(node_id, purpose), self._incarnation)
 
 
-class _Interpreter(Connection):
+class _AliasConnection(Connection):
     """A broker connection that translates the alias to the topic's real id or name."""
 
     def __init__(self, connection: Connection, incarnation: Incarnation) -> None:
@@ -87,15 +87,15 @@ class _Interpreter(Connection):
             raise DisconnectedError("the connection is closed")
         if key in BY_ID:
             # The real client, including its `send`, identifies topics by name.
-            reply = self._connection._send(key, BY_ID[key], self._with_id(request))
+            sent = self._connection._send(key, BY_ID[key], self._with_id(request))
         elif key in NAMED:
             self._rename(key, request, self._incarnation.topic)
-            reply = self._connection.send(key, request, newest)
+            sent = self._connection.send(key, request, newest)
         else:
             return self._connection.send(key, request, newest)
-        understood: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        reply.add_done_callback(partial(self._answered, key, understood))
-        return understood
+        translated: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        sent.add_done_callback(partial(self._translate, key, translated))
+        return translated
 
     def _with_id(self, request: Any) -> Any:
         """A Produce or a Fetch that names the topic by its id."""
@@ -107,17 +107,17 @@ class _Interpreter(Connection):
         for topic in message.topics:
             setattr(topic, NAMED[key], name)
 
-    def _answered(self, key: ApiKey, understood: asyncio.Future[Any], reply: asyncio.Future[Any]) -> None:
-        failure = reply.exception()
-        if understood.done():
+    def _translate(self, key: ApiKey, translated: asyncio.Future[Any], sent: asyncio.Future[Any]) -> None:
+        failure = sent.exception()
+        if translated.done():
             return
         if failure is not None:
-            understood.set_exception(failure)
-            understood.exception()  # suppress asyncio's warning if the caller has stopped waiting
+            translated.set_exception(failure)
+            translated.exception()  # suppress asyncio's warning if the caller has stopped waiting
             return
-        response, alias = reply.result(), self._incarnation.alias
+        response, alias = sent.result(), self._incarnation.alias
         if key in BY_ID:
             response = response._replace(results=[each._replace(topic=alias) for each in response.results])
         else:
             self._rename(key, response, alias)
-        understood.set_result(response)
+        translated.set_result(response)

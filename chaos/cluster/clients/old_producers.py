@@ -16,11 +16,11 @@ from kraft.client.connections import Connection
 SETTINGS = {"log.retention.check.interval.ms": "700"}
 """Brokers check for expired producers this often, so a check can fall between an append and its retry."""
 
-LOST_ANSWERS = 0.15
+DISCONNECT_CHANCE = 0.15
 """Probability that a connection breaks after a Produce."""
-ANSWER_TAKES = 0.004
+DISCONNECT_DELAY = 0.004
 """Seconds from request to disconnect: the records arrive, but the response usually does not."""
-ABSENCES = (0.0, 0.0, 1.0)
+RECONNECT_DELAYS = (0.0, 0.0, 1.0)
 """Seconds before reconnecting."""
 
 
@@ -38,7 +38,7 @@ class OldWriter(Writer):
             vars(connection)["send"] = partial(self._send_without_times, connection, connection.send)
             return connection
 
-        await asyncio.sleep(self.rng.choice(ABSENCES))
+        await asyncio.sleep(self.rng.choice(RECONNECT_DELAYS))
         await super().dial(make_old, name, port)
 
     def _send_without_times(
@@ -46,8 +46,8 @@ class OldWriter(Writer):
     ) -> Any:
         if key is not ApiKey.PRODUCE:
             return send(key, request, *options)
-        if self.rng.random() < LOST_ANSWERS:
-            self.surroundings.world.call_at(self.now + ANSWER_TAKES, connection.close)
+        if self.rng.random() < DISCONNECT_CHANCE:
+            self.surroundings.world.call_at(self.now + DISCONNECT_DELAY, connection.close)
         return send(key, _without_times(request), *options)
 
 

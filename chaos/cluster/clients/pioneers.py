@@ -23,7 +23,7 @@ PIONEERS = "pioneers"
 """The transactional id."""
 EVERY = 2.0
 """Mean seconds between two topics."""
-PATIENCE = 3.0
+REQUEST_TIMEOUT = 3.0
 """Topic creation timeout in seconds."""
 RECORDS = 3
 
@@ -46,7 +46,7 @@ class Pioneer(SimulatedClient):
                     await producer.init()
                     if self.before_creation is not None:
                         self.before_creation()
-                    await create_topic(Admin(cluster, PATIENCE), topic, 1)
+                    await create_topic(Admin(cluster, REQUEST_TIMEOUT), topic, 1)
                     self.topics.append(topic)
                     for _ in range(self.rng.choice((1, 1, 3))):
                         await self._transact(producer, topic)

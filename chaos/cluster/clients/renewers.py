@@ -31,11 +31,11 @@ from kraft.client.coordinators import Coordinator, CoordinatorType
 
 TOPIC = "renewed"
 REPLICAS = 3
-LIVES = (2.0, 5.0)
+LIFETIME = (2.0, 5.0)
 """Lifetime of an incarnation in seconds: the minimum, and the mean additional time."""
 FIRST_NUMBER = 200
 """First client number for the clients of incarnations."""
-PATIENCE = 3.0
+REQUEST_TIMEOUT = 3.0
 """Seconds before an admin request is retried."""
 SETTINGS = {
     "replica.high.watermark.checkpoint.interval.ms": "1500",
@@ -69,7 +69,7 @@ class Renewer(SimulatedClient):
 
     async def _create(self, cluster: ClusterClient) -> Incarnation | None:
         """Create the topic and return its current incarnation; None if unknown."""
-        admin = Admin(cluster, PATIENCE)
+        admin = Admin(cluster, REQUEST_TIMEOUT)
         try:
             await admin.create_topic(TOPIC, partitions=self._partitions, replication_factor=REPLICAS)
         except (KafkaError, *CONNECTION_FAILURES):
@@ -95,7 +95,7 @@ class Renewer(SimulatedClient):
         options = ClusterOptions(client_id=self.name)
         async with IncarnationCluster(self.addresses, options, self.dial, incarnation) as view:
             tasks = [asyncio.create_task(each.work(view)) for each in clients]
-            least, more = LIVES
+            least, more = LIFETIME
             await self.sleep_until(self.now + least + self.rng.expovariate(1.0 / more))
             if self.stopping.is_set():
                 for client in clients:
@@ -128,10 +128,10 @@ class Renewer(SimulatedClient):
     async def _delete(self, cluster: ClusterClient, incarnation: Incarnation) -> None:
         """Delete by topic id, so that a late request cannot delete the next incarnation."""
         state = DeleteTopicsRequest.DeleteTopicState(name=None, topic_id=UUID(bytes=incarnation.topic_id))
-        request = DeleteTopicsRequest(topics=[state], topic_names=[], timeout_ms=int(PATIENCE * 1000))
+        request = DeleteTopicsRequest(topics=[state], topic_names=[], timeout_ms=int(REQUEST_TIMEOUT * 1000))
         while True:
             try:
-                response = await cluster.call_any(ApiKey.DELETE_TOPICS, request, PATIENCE)
+                response = await cluster.call_any(ApiKey.DELETE_TOPICS, request, REQUEST_TIMEOUT)
             except CONNECTION_FAILURES:
                 await self.pause(0.2)
                 continue

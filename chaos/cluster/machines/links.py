@@ -35,8 +35,7 @@ class ProvenIdentity:
 
 
 class SimulatedSocket:
-    """Stands in for the aiohttp WebSocket, session and connector that `kraft.transport.client.connection`
-    sends with."""
+    """Replaces the aiohttp WebSocket, session and connector of `kraft.transport.client.connection`."""
 
     def __init__(self, end: StreamEnd) -> None:
         self._end = end
@@ -115,7 +114,7 @@ class SimulatedPeer(Peer):
                     self._introduction.node_id, self._address, self._introduction
                 )
         except (TimeoutError, OSError) as error:
-            raise PeerUnavailable(f"{self._address[0]}: {str(error) or 'no answer'}") from error
+            raise PeerUnavailable(f"{self._address[0]}: {str(error) or 'timed out'}") from error
         url = URL.build(scheme="http", host=self._address[0], port=self._address[1])
         return SimulatedConnection(end, url, Identity(self._peer_id, "simulated"))
 

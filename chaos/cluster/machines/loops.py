@@ -91,13 +91,12 @@ class World:
         self.began = start
         self.now = start
         self.ready: deque[Call] = deque()
-        self.things = 0
+        self.futures_created = 0
         """Number of futures and tasks created."""
-        self.turns = 0
+        self.callbacks_run = 0
         """Number of callbacks run."""
         self.dead: list[ProcessLoop] = []
-        """Dead loops, kept to the end: collecting them would run their `finally` blocks in another
-        process."""
+        """Dead loops, kept because collecting them would run their `finally` blocks in another process."""
         self._timers: list[tuple[float, int, Call]] = []
         self._order = 0
         self.host = ProcessLoop(self, "world")
@@ -106,7 +105,7 @@ class World:
         """Checks to run after the current callback. An exception from a check ends `run`."""
 
     def time(self) -> float:
-        """Seconds, virtual."""
+        """The virtual time in seconds."""
         return self.now
 
     def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> Call:
@@ -143,12 +142,12 @@ class World:
                         continue
                     loop = call._loop
                     if loop.life is not alive:
-                        loop.put_off(call)
+                        loop.defer(call)
                         continue
                     if loop is not running:
                         events._set_running_loop(loop._self)
                         running = loop
-                    self.turns += 1
+                    self.callbacks_run += 1
                     context = call._context
                     if context is None:
                         call._callback(*call._args)
@@ -191,7 +190,7 @@ class ProcessLoop:
         self.on_error: Callable[[BaseException], None] = _raise
         self._executor = executor
         self._self = cast(asyncio.AbstractEventLoop, self)
-        self._put_off: list[Call] = []
+        self._deferred: list[Call] = []
         self._tasks: list[asyncio.Task[Any]] = []
         """All pending tasks, and some finished tasks."""
         self._tasks_limit = 64
@@ -213,29 +212,29 @@ class ProcessLoop:
 
     def _worked(self) -> None:
         if self.life is Life.BUSY:
-            self._go_on()
+            self._run_deferred()
 
     def resume(self) -> None:
         """SIGCONT: run all deferred callbacks."""
         if self.life is Life.PAUSED:
-            self._go_on()
+            self._run_deferred()
 
-    def _go_on(self) -> None:
+    def _run_deferred(self) -> None:
         self.life = Life.RUNNING
-        self.world.ready.extend(self._put_off)
-        self._put_off.clear()
+        self.world.ready.extend(self._deferred)
+        self._deferred.clear()
 
     def kill(self) -> None:
         """SIGKILL."""
         self.life = Life.DEAD
-        self._put_off.clear()
+        self._deferred.clear()
         self.remains = self._tasks
         self.world.dead.append(self)
 
-    def put_off(self, call: Call) -> None:
+    def defer(self, call: Call) -> None:
         """Defer a call until the process runs again."""
         if self.life is not Life.DEAD:
-            self._put_off.append(call)
+            self._deferred.append(call)
 
     # -- asyncio ----------------------------------------------------------------------------------
 
@@ -265,7 +264,7 @@ class ProcessLoop:
     def create_future(self) -> asyncio.Future[Any]:
         world = self.world
         future = _NumberedFuture(loop=self._self)
-        future.number = world.things = world.things + 1
+        future.number = world.futures_created = world.futures_created + 1
         return future
 
     def create_task(
@@ -273,7 +272,7 @@ class ProcessLoop:
     ) -> asyncio.Task[Any]:
         task = _NumberedTask.__new__(_NumberedTask)
         # Set the number first: initialising a task adds it to asyncio's set of all tasks.
-        task.number = self.world.things = self.world.things + 1
+        task.number = self.world.futures_created = self.world.futures_created + 1
         task.__init__(coro, loop=self._self, name=name or "", context=context)  # type: ignore[misc]
         if len(self._tasks) >= self._tasks_limit:
             self._tasks = [each for each in self._tasks if not each.done()]
@@ -287,7 +286,7 @@ class ProcessLoop:
         func: Callable[..., Any],
         *args: Any,
     ) -> asyncio.Future[Any]:
-        assert self._executor is not None, "this process has nobody who works aside"
+        assert self._executor is not None, "this process has no executor"
         future = self.create_future()
 
         def finished(result: Any, error: BaseException | None) -> None:

@@ -117,7 +117,7 @@ class NodeProcess:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self.loop = ProcessLoop(machine.site.world, host(machine.node_id), self._work_aside)
+        self.loop = ProcessLoop(machine.site.world, host(machine.node_id), self._run_on_disk_thread)
         self.loop.on_error = self._fail
         self.member: QuorumMember | None = None
         self.broker: LateBroker | None = None
@@ -133,7 +133,7 @@ class NodeProcess:
 
     # -- the disk's thread ------------------------------------------------------------------------
 
-    def _work_aside(
+    def _run_on_disk_thread(
         self, work: Callable[[], Any], finished: Callable[[Any, BaseException | None], None]
     ) -> None:
         outcome: list[Any] = [None, None]
@@ -143,7 +143,7 @@ class NodeProcess:
                 outcome[0] = work()
             except PowerCutError:
                 raise
-            except BaseException as error:  # noqa: BLE001 - it is raised where the work was asked for
+            except BaseException as error:  # noqa: BLE001 - the caller gets the exception
                 outcome[1] = error
 
         def done(error: StorageError | None) -> None:
@@ -155,10 +155,10 @@ class NodeProcess:
     def run(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
 
-        def tell(error: StorageError | None) -> None:
+        def on_done(error: StorageError | None) -> None:
             self.loop.call_soon(done, error)
 
-        self.machine.disk.run(work, tell)
+        self.machine.disk.run(work, on_done)
 
     def compute(self, work: DiskJob, done: DiskWorkDone) -> None:
         """See `DiskWorker`."""
@@ -291,6 +291,6 @@ class NodeProcess:
         )
 
 
-def is_the_worlds(error: BaseException) -> bool:
+def justifies_exit(error: BaseException) -> bool:
     """Whether the error justifies an exit: the disk failed, or another process replaced the node."""
     return isinstance(error, StorageError | BrokerSupersededError)

@@ -155,10 +155,10 @@ class Streams:
         """Connect from the current process. Raises ConnectionRefusedError. May never return."""
         loop = current_process()
         established: asyncio.Future[StreamEnd] = loop.create_future()
-        self._later(self.world.host, self._knock, established, loop, machine, address, hello)
+        self._later(self.world.host, self._try_connect, established, loop, machine, address, hello)
         return await established
 
-    def _knock(
+    def _try_connect(
         self,
         caller: asyncio.Future[StreamEnd],
         loop: ProcessLoop,
@@ -171,7 +171,7 @@ class Streams:
         found = self._listening.get(address)
         if found is not None and self._is_cut(machine, found.machine):
             # The kernel retries until the caller gives up.
-            self.world.call_at(self.world.now + 0.1, self._knock, caller, loop, machine, address, hello)
+            self.world.call_at(self.world.now + 0.1, self._try_connect, caller, loop, machine, address, hello)
             return
         if found is None or found.loop.life is Life.DEAD:
             self._later(loop, _refuse, caller, address)
@@ -234,23 +234,23 @@ class Streams:
     # -- faults -----------------------------------------------------------------------------------
 
     def cut(self, sender: int, receiver: int) -> None:
-        """From now on nothing gets from one machine to the other."""
+        """Block traffic from one machine to the other."""
         self.cuts.add((sender, receiver))
         when = self.world.now + self.conditions.dead_after
         for end in self._between(sender, receiver):
             self.world.call_at(when, self._give_up, end)
 
-    def mend(self, sender: int, receiver: int) -> None:
+    def heal(self, sender: int, receiver: int) -> None:
         """Heal the cut and deliver the buffered data."""
         self.cuts.discard((sender, receiver))
         for end in self._between(sender, receiver):
             for data in end.take_held():
                 self.send(end, data)
 
-    def mend_all(self) -> None:
-        """Undo every cut."""
+    def heal_all(self) -> None:
+        """Heal every cut."""
         for direction in sorted(self.cuts):
-            self.mend(*direction)
+            self.heal(*direction)
 
     def reset(self, one: int, other: int) -> None:
         """Break every connection between two machines."""

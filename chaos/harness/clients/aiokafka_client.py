@@ -1,4 +1,4 @@
-"""aiokafka."""
+"""The client roles, implemented with aiokafka."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ REQUEST_TIMEOUT_MS = 30_000
 
 
 def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """Raises one of FAILURES."""
+    """Run the task. Raises one of FAILURES."""
     roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], Coroutine[Any, Any, None]]] = {
         ClientRole.PRODUCE: produce,
         ClientRole.READ: read,
@@ -80,8 +80,10 @@ async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
 async def _poll(consumer: AIOKafkaConsumer) -> list[Read]:
     found = await consumer.getmany(timeout_ms=POLL_MS, max_records=BATCH)
     return [
-        Read(place.topic, place.partition, message.offset, record_of(message.value, message.key or b""))
-        for place, messages in found.items()
+        Read(
+            partition.topic, partition.partition, message.offset, record_of(message.value, message.key or b"")
+        )
+        for partition, messages in found.items()
         for message in messages
     ]
 
@@ -97,10 +99,10 @@ async def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
     )
     await consumer.start()
     try:
-        places = [(topic, index) for topic, count in task.topics for index in range(count)]
-        consumer.assign([TopicPartition(*place) for place in places])
+        partitions = [(topic, index) for topic, count in task.topics for index in range(count)]
+        consumer.assign([TopicPartition(*partition) for partition in partitions])
         await consumer.seek_to_beginning()
-        journal.assigned(places)
+        journal.assigned(partitions)
         while not stop.asked:
             journal.polled(await _poll(consumer), committed_only=True)
     finally:
@@ -168,23 +170,23 @@ async def _commit(
         outcome = Outcome.UNKNOWN
         journal.note(f"commit: {failure!r}")
         assigned = consumer.assignment()
-        to_commit.update({place: offset for place, offset in wanted.items() if place in assigned})
-    for place, offset in wanted.items():
-        journal.committed((task.group, place.topic, place.partition), offset, outcome, began)
+        to_commit.update({partition: offset for partition, offset in wanted.items() if partition in assigned})
+    for partition, offset in wanted.items():
+        journal.committed((task.group, partition.topic, partition.partition), offset, outcome, began)
 
 
 async def _all_committed(task: Task, consumer: AIOKafkaConsumer, journal: ClientJournal) -> bool:
-    places = [TopicPartition(task.topic, index) for index in range(task.partitions)]
+    partitions = [TopicPartition(task.topic, index) for index in range(task.partitions)]
     try:
-        ends = await consumer.end_offsets(places)
+        ends = await consumer.end_offsets(partitions)
         done = True
-        for place in places:
+        for partition in partitions:
             began = time.monotonic()
-            offset = await consumer.committed(place)
+            offset = await consumer.committed(partition)
             journal.fetched(
-                (task.group, place.topic, place.partition), -1 if offset is None else offset, began
+                (task.group, partition.topic, partition.partition), -1 if offset is None else offset, began
             )
-            done &= (offset or 0) >= ends[place]
+            done &= (offset or 0) >= ends[partition]
     except (AiokafkaError, TimeoutError) as failure:
         journal.note(f"committed: {failure!r}")
         return False

@@ -23,8 +23,8 @@ class StuckError(Exception):
 
 FAILURES = (KafkaException, StuckError)
 
-PATIENCE = 30.0
-SHORT_PATIENCE = 10.0
+TIMEOUT = 30.0
+SHORT_TIMEOUT = 10.0
 POLL = 0.2
 BATCH = 500
 COMMIT_EVERY = 0.5
@@ -46,7 +46,7 @@ _FENCED = {
 
 
 def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """Raises one of FAILURES."""
+    """Run the task. Raises one of FAILURES."""
     roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], None]] = {
         ClientRole.PRODUCE: produce,
         ClientRole.READ: read,
@@ -127,9 +127,9 @@ def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
             "isolation.level": "read_committed",
         }
     )
-    places = [(topic, index) for topic, count in task.topics for index in range(count)]
-    consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for topic, index in places])
-    journal.assigned(places)
+    partitions = [(topic, index) for topic, count in task.topics for index in range(count)]
+    consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for topic, index in partitions])
+    journal.assigned(partitions)
     while not stop.asked:
         journal.polled(_reads(consumer.consume(BATCH, POLL), journal), committed_only=True)
     consumer.close()
@@ -184,14 +184,14 @@ class _Member:
         """Leave the group; abandon the consumer if it hangs."""
         leaving = threading.Thread(target=self.consumer.close, daemon=True)
         leaving.start()
-        leaving.join(SHORT_PATIENCE)
+        leaving.join(SHORT_TIMEOUT)
 
     def rewind(self) -> None:
         """Seek to the committed offsets; later records were not processed."""
         self.to_commit.clear()
-        places = self.consumer.assignment()
-        self._journal.assigned((each.topic, each.partition) for each in places)
-        for each in self.consumer.committed(places, PATIENCE):
+        partitions = self.consumer.assignment()
+        self._journal.assigned((each.topic, each.partition) for each in partitions)
+        for each in self.consumer.committed(partitions, TIMEOUT):
             each.offset = each.offset if each.offset >= 0 else OFFSET_BEGINNING
             self.consumer.seek(each)
 
@@ -200,10 +200,10 @@ class _Member:
         group, topic = self._task.group, self._task.topic
         every = [TopicPartition(topic, index) for index in range(self._task.partitions)]
         began = time.monotonic()
-        committed = self.consumer.committed(every, SHORT_PATIENCE)
+        committed = self.consumer.committed(every, SHORT_TIMEOUT)
         for each in committed:
             self._journal.fetched((group, topic, each.partition), max(each.offset, -1), began)
-        ends = [self.consumer.get_watermark_offsets(each, SHORT_PATIENCE)[1] for each in every]
+        ends = [self.consumer.get_watermark_offsets(each, SHORT_TIMEOUT)[1] for each in every]
         return all(each.offset >= end or end == 0 for each, end in zip(committed, ends, strict=True))
 
 
@@ -232,11 +232,11 @@ def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
     member.to_commit.clear()
     outcome = Outcome.ACKNOWLEDGED
     try:
-        answers = member.consumer.commit(
+        results = member.consumer.commit(
             offsets=[TopicPartition(task.topic, index, offset) for index, offset in wanted.items()],
             asynchronous=False,
         )
-        refused = {each.partition for each in answers or () if each.error is not None}
+        refused = {each.partition for each in results or () if each.error is not None}
     except KafkaException as failure:
         refused = set()
         fenced = failure.args[0].code() in _FENCED
@@ -245,8 +245,8 @@ def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
         if not fenced:
             member.to_commit = {**wanted, **member.to_commit}
     for index, offset in wanted.items():
-        told = Outcome.UNKNOWN if index in refused else outcome
-        journal.committed((task.group, task.topic, index), offset, told, began)
+        partition_outcome = Outcome.UNKNOWN if index in refused else outcome
+        journal.committed((task.group, task.topic, index), offset, partition_outcome, began)
 
 
 def copy(task: Task, journal: ClientJournal, stop: Stop) -> None:
@@ -259,7 +259,7 @@ def copy(task: Task, journal: ClientJournal, stop: Stop) -> None:
             "linger.ms": 1,
         }
     )
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(TIMEOUT)
     member = _Member(task, journal)
     copier = _Copier(task, journal, producer, member)
     while True:
@@ -302,20 +302,20 @@ class _Copier:
             self._producer.send_offsets_to_transaction(
                 [TopicPartition(task.topic, index, offset) for index, offset in offsets.items()],
                 self._member.consumer.consumer_group_metadata(),
-                PATIENCE,
+                TIMEOUT,
             )
             for index, offset in offsets.items():
-                place = (task.group, task.topic, index)
-                journal.committed(place, offset, Outcome.ACKNOWLEDGED, began, number)
+                partition = (task.group, task.topic, index)
+                journal.committed(partition, offset, Outcome.ACKNOWLEDGED, began, number)
             journal.committing(number, commit=True)
-            self._producer.commit_transaction(PATIENCE)
+            self._producer.commit_transaction(TIMEOUT)
             journal.ended(number, Outcome.ACKNOWLEDGED, commit=True)
         except KafkaException as failure:
             if not failure.args[0].txn_requires_abort():
                 raise
             journal.note(f"aborting: {failure}")
             journal.committing(number, commit=False)
-            self._producer.abort_transaction(PATIENCE)
+            self._producer.abort_transaction(TIMEOUT)
             journal.ended(number, Outcome.ACKNOWLEDGED, commit=False)
             self._member.rewind()
 

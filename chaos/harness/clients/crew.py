@@ -18,11 +18,11 @@ from chaos.harness.clients.tasks import ClientRole, Task, encode_task
 from chaos.launch import module_command
 from kraft.processes import ManagedProcess, StartError
 
-MOST_PROCESSES = 50
+MAX_PROCESSES = 50
 """Maximum number of successive processes per client."""
 
 RECORDS_PER_PROCESS = 10**8
-RECORDS_PER_CLIENT = MOST_PROCESSES * RECORDS_PER_PROCESS
+RECORDS_PER_CLIENT = MAX_PROCESSES * RECORDS_PER_PROCESS
 DRAIN_TIMEOUT = 150.0
 
 
@@ -68,7 +68,7 @@ class Crew:
 
     @property
     def journals(self) -> list[Path]:
-        """Every journal that was begun."""
+        """The journals of all processes started so far."""
         return [path for path in self._tails if path.exists()]
 
     async def start(self, tasks: Sequence[Task]) -> None:
@@ -86,13 +86,13 @@ class Crew:
         return ManagedProcess(task.name, arguments, self._directory / f"{task.name}.log")
 
     async def _watch(self, member: _Member) -> None:
-        """Supervise a client until it finishes. Raises ClientError if it cannot."""
+        """Supervise a client until it finishes. Raises CrewError if it cannot."""
         while (status := await member.process.wait()) != 0:
-            if status != GAVE_UP or member.number >= MOST_PROCESSES:
-                said = member.process.log_path.read_text(errors="replace").strip().splitlines()
-                words = said[-1] if said else "no output"
+            if status != GAVE_UP or member.number >= MAX_PROCESSES:
+                output = member.process.log_path.read_text(errors="replace").strip().splitlines()
+                words = output[-1] if output else "no output"
                 raise CrewError(f"client {member.process.name} ended with status {status}: {words}")
-            self.look()
+            self.read_journals()
             self.replaced += 1
             member.number += 1
             task = self._successor(member)
@@ -115,8 +115,8 @@ class Crew:
             records=max(0, task.records - sent),
         )
 
-    def look(self) -> None:
-        """Read new journal lines. Raises ClientError if a client has failed."""
+    def read_journals(self) -> None:
+        """Read new journal lines. Raises CrewError if a client has failed."""
         for path, tail in self._tails.items():
             for line in tail.lines():
                 self._observations.take(path.stem, line)
@@ -126,7 +126,7 @@ class Crew:
 
     def running(self, *roles: ClientRole) -> list[str]:
         """The running clients with these roles."""
-        return [member.task.name for member in self._of(roles) if not _over(member)]
+        return [member.task.name for member in self._of(roles) if not _has_ended(member)]
 
     def _of(self, roles: Sequence[ClientRole]) -> list[_Member]:
         return [member for member in self._members.values() if member.task.role in roles]
@@ -135,14 +135,14 @@ class Crew:
         """Wait until the clients of these roles have ended by themselves, or for `timeout` seconds."""
         waiting = [member.watch for member in self._of(roles) if member.watch is not None]
         await asyncio.wait(waiting, timeout=timeout)
-        self.look()
+        self.read_journals()
 
     async def finish(self, *roles: ClientRole, timeout: float = DRAIN_TIMEOUT) -> None:
-        """Ask the clients with these roles to finish, and wait for them. Raises ClientError."""
-        members = [member for member in self._of(roles) if not _over(member)]
+        """Ask the clients with these roles to finish, and wait for them. Raises CrewError."""
+        members = [member for member in self._of(roles) if not _has_ended(member)]
         try:
             async with asyncio.timeout(timeout):
-                while not all(map(_over, members)):
+                while not all(map(_has_ended, members)):
                     for member in members:
                         # Repeat the signal: a replacement process has not received it yet.
                         if member.is_ready:
@@ -150,10 +150,10 @@ class Crew:
                     waiting = [member.watch for member in members if member.watch is not None]
                     await asyncio.wait(waiting, timeout=1.0, return_when=asyncio.ALL_COMPLETED)
         except TimeoutError:
-            names = ", ".join(member.process.name for member in members if not _over(member))
+            names = ", ".join(member.process.name for member in members if not _has_ended(member))
             raise CrewError(f"not done {timeout:.0f} s after the last fault: {names}") from None
-        self.look()
+        self.read_journals()
 
 
-def _over(member: _Member) -> bool:
+def _has_ended(member: _Member) -> bool:
     return member.watch is None or member.watch.done()

@@ -129,18 +129,18 @@ class ClientJournal:
 
     def committed(
         self,
-        place: tuple[str, str, int],
+        group_partition: tuple[str, str, int],
         offset: int,
         outcome: Outcome,
         began: float,
         transaction: int = NONE,
     ) -> None:
-        """Log an offset commit for `place` (group, topic, partition) and its outcome."""
-        self._write("C", f"{began:.4f}", *place, offset, _LETTERS[outcome], transaction)
+        """Log an offset commit for `group_partition` (group, topic, partition) and its outcome."""
+        self._write("C", f"{began:.4f}", *group_partition, offset, _LETTERS[outcome], transaction)
 
-    def fetched(self, place: tuple[str, str, int], offset: int, began: float) -> None:
+    def fetched(self, group_partition: tuple[str, str, int], offset: int, began: float) -> None:
         """Log the committed offset that the coordinator returned for (group, topic, partition), or NONE."""
-        self._write("F", f"{began:.4f}", *place, offset)
+        self._write("F", f"{began:.4f}", *group_partition, offset)
 
     def read_back(self, topic: str, partition: int, end: int) -> None:
         """Log that a whole partition has been read, up to `end`."""

@@ -1,4 +1,4 @@
-"""Our own client."""
+"""The client roles, implemented with our own client."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FAILURES = (KafkaError, *CONNECTION_FAILURES)
 
 
 def run(task: Task, journal: ClientJournal, stop: Stop) -> None:
-    """Raises one of FAILURES."""
+    """Run the task. Raises one of FAILURES."""
     roles: dict[ClientRole, Callable[[Task, ClientJournal, Stop], Coroutine[Any, Any, None]]] = {
         ClientRole.PRODUCE: produce,
         ClientRole.READ: read,
@@ -76,24 +76,24 @@ async def produce(task: Task, journal: ClientJournal, stop: Stop) -> None:
 
 async def read(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """A consumer of all partitions, without a group."""
-    places = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
+    partitions = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
     async with connect(task) as cluster, Consumer(cluster, COMMITTED) as consumer:
-        consumer.assign(await consumer.offsets(places, EARLIEST))
-        journal.assigned(places)
+        consumer.assign(await consumer.offsets(partitions, EARLIEST))
+        journal.assigned(partitions)
         while not stop.asked:
             journal.polled(reads_of(await consumer.poll()), committed_only=True)
 
 
 async def read_back(task: Task, journal: ClientJournal, stop: Stop) -> None:
     """Read every partition from its start to its current end."""
-    places = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
+    partitions = [TopicPartition(topic, index) for topic, count in task.topics for index in range(count)]
     async with connect(task) as cluster, Consumer(cluster, COMMITTED) as consumer:
-        consumer.assign(await consumer.offsets(places, EARLIEST))
-        ends = await consumer.offsets(places, LATEST)
-        journal.assigned(places)
-        left = set(places)
+        consumer.assign(await consumer.offsets(partitions, EARLIEST))
+        ends = await consumer.offsets(partitions, LATEST)
+        journal.assigned(partitions)
+        left = set(partitions)
         while left and not stop.asked:
             journal.polled(reads_of(await consumer.poll()), committed_only=True)
-            for place in [each for each in left if consumer.positions[each] >= ends[each]]:
-                journal.read_back(*place, consumer.positions[place])
-                left.discard(place)
+            for partition in [each for each in left if consumer.positions[each] >= ends[each]]:
+                journal.read_back(*partition, consumer.positions[partition])
+                left.discard(partition)

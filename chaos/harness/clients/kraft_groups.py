@@ -33,7 +33,7 @@ class _Member:
     def __init__(self, task: Task, journal: ClientJournal, cluster: ClusterClient) -> None:
         self._task = task
         self._journal = journal
-        self._places = [TopicPartition(task.topic, index) for index in range(task.partitions)]
+        self._partitions = [TopicPartition(task.topic, index) for index in range(task.partitions)]
         self._ends = Consumer(cluster, COMMITTED)
         self.to_commit: dict[TopicPartition, int] = {}
         self.consumer = GroupConsumer(
@@ -65,28 +65,33 @@ class _Member:
 
     async def rewind(self) -> None:
         """Seek to the committed offsets; later records were not processed."""
-        places = self.consumer.assignment
-        committed = await self.consumer.committed(places)
-        starts = await self._ends.offsets([place for place in places if place not in committed], EARLIEST)
-        self._journal.assigned(places)
-        for place in places:
-            self.consumer.seek(place, committed[place].offset if place in committed else starts[place])
+        partitions = self.consumer.assignment
+        committed = await self.consumer.committed(partitions)
+        starts = await self._ends.offsets(
+            [partition for partition in partitions if partition not in committed], EARLIEST
+        )
+        self._journal.assigned(partitions)
+        for partition in partitions:
+            self.consumer.seek(
+                partition, committed[partition].offset if partition in committed else starts[partition]
+            )
 
     async def everything_is_committed(self) -> bool:
         """Whether the group has committed the end of every partition; False if unknown."""
         began = time.monotonic()
         try:
-            committed = await self.consumer.committed(self._places)
-            ends = await self._ends.offsets(self._places, LATEST)
+            committed = await self.consumer.committed(self._partitions)
+            ends = await self._ends.offsets(self._partitions, LATEST)
         except (KafkaError, *CONNECTION_FAILURES) as failure:
             self._journal.note(f"committed: {failure!r}")
             return False
-        for place in self._places:
-            offset = committed[place].offset if place in committed else NONE
-            self._journal.fetched((self._task.group, *place), offset, began)
+        for partition in self._partitions:
+            offset = committed[partition].offset if partition in committed else NONE
+            self._journal.fetched((self._task.group, *partition), offset, began)
         return all(
-            ends[place] == 0 or (place in committed and committed[place].offset >= ends[place])
-            for place in self._places
+            ends[partition] == 0
+            or (partition in committed and committed[partition].offset >= ends[partition])
+            for partition in self._partitions
         )
 
 
@@ -125,8 +130,8 @@ async def _commit(task: Task, member: _Member, journal: ClientJournal) -> None:
         outcome = Outcome.REFUSED
         member.to_commit.clear()  # this or another member will read the records again
         journal.note(f"commit: {failure!r}")
-    for place, offset in wanted.items():
-        journal.committed((task.group, *place), offset, outcome, began)
+    for partition, offset in wanted.items():
+        journal.committed((task.group, *partition), offset, outcome, began)
 
 
 async def copy(task: Task, journal: ClientJournal, stop: Stop) -> None:
@@ -189,9 +194,9 @@ class _Copier:
             await self._begin_again()
 
     def _write_offsets(self, offsets: Mapping[TopicPartition, int], began: float, number: int) -> None:
-        for place, offset in offsets.items():
-            group_place = (self._task.group, *place)
-            self._journal.committed(group_place, offset, Outcome.ACKNOWLEDGED, began, number)
+        for partition, offset in offsets.items():
+            group_partition = (self._task.group, *partition)
+            self._journal.committed(group_partition, offset, Outcome.ACKNOWLEDGED, began, number)
 
     async def _send(self, reads: list[Read], number: int, sent: dict[int, Delivery]) -> None:
         for read in reads:
@@ -225,8 +230,7 @@ class _Copier:
             await self._producer.init()
 
     async def _begin_again(self) -> None:
-        """Recover from an unanswered commit or abort: `init` resolves it, and the offsets show the
-        outcome."""
+        """Resolve an unanswered commit or abort with `init`. The offsets then show the outcome."""
         if isinstance(self._producer.state, Dead):
             raise self._producer.state.error
         await self._producer.init()

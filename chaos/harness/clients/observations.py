@@ -89,7 +89,7 @@ class Observations:
         return sum(each.read for each in self.clients.values())
 
     def take(self, client: str, line: JournalLine) -> None:
-        """One line of the journal `client`; `a#2` is the second process of `a`."""
+        """Process one line of the journal `client`; `a#2` is the second process of `a`."""
         counts = self.clients[client.partition("#")[0]]
         match line.kind:
             case "S":

@@ -35,8 +35,9 @@ class ClientRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One client's task. The client works on `topic`; a copier writes to `target`; the read-back reads
-    `topics`.
+    """One client's task.
+
+    The client works on `topic`; a copier writes to `target`; the read-back reads `topics`.
 
     A producer sends `records` at `rate` per second, numbered from `first_record`. `size` is the payload in
     bytes.
@@ -78,8 +79,7 @@ def decode_task(text: str) -> Task:
 
 
 class Pace:
-    """Paces a producer: `records` in total at `rate` per second, in round-robin bursts over the
-    partitions."""
+    """Paces a producer's `records` at `rate` per second, in round-robin bursts over the partitions."""
 
     def __init__(self, task: Task, now: float) -> None:
         self._task = task

@@ -19,7 +19,7 @@ LARGE_SIZE = 70_000_000
 LARGE_EVERY = 15.0
 """Seconds between two large records of one producer."""
 
-MOST_LARGE = 20
+MAX_LARGE_RECORDS = 20
 """Maximum large records per producer, regardless of run length: each is stored on three disks."""
 
 LARGE_CONFIGS = {"max.message.bytes": "80000000", "segment.bytes": "200000000"}
@@ -119,7 +119,7 @@ class _Casting:
 
     def large(self) -> None:
         """A producer of large records, and a reader."""
-        count = max(1, min(MOST_LARGE, int(self._options.duration / LARGE_EVERY)))
+        count = max(1, min(MAX_LARGE_RECORDS, int(self._options.duration / LARGE_EVERY)))
         for library in self._options.libraries:
             if library not in LARGE_LIBRARIES:
                 continue

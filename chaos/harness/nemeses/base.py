@@ -12,7 +12,7 @@ from chaos.harness.stage import Stage
 class Nemesis(ABC):
     """A fault that is injected once and healed once. Targets are drawn only from `rng` and stored in `hit`.
 
-    `hold` gives the seconds allowed between injecting and healing. The caller applies timeouts to both steps.
+    `hold` gives the seconds allowed between injecting and healing. The caller applies timeouts to both calls.
     """
 
     name: ClassVar[str]
@@ -41,9 +41,9 @@ class Nemesis(ABC):
 
 def needs_three_brokers(brokers: int) -> str | None:
     """`refusal` for nemeses that need a majority of brokers to survive."""
-    return None if brokers >= 3 else "needs three brokers at least"
+    return None if brokers >= 3 else "needs at least three brokers"
 
 
 def needs_two_nodes(controllers: int, brokers: int) -> str | None:
     """`refusal` for nemeses that act between two nodes."""
-    return "needs two nodes at least" if controllers == brokers == 1 else None
+    return "needs at least two nodes" if controllers == brokers == 1 else None

@@ -20,8 +20,10 @@ SNAPSHOT_BYTES = 200_000
 
 
 class ControllerBehind(Nemesis):
-    """A controller is away while thousands of records and a snapshot are written. As soon as it is started
-    again, the active controller is killed."""
+    """A controller is down while thousands of records and a snapshot are written.
+
+    The active controller is killed as soon as the lagging controller restarts.
+    """
 
     name = "controller-behind"
     hold = (0.5, 2.0)
@@ -30,7 +32,7 @@ class ControllerBehind(Nemesis):
     def refusal(cls, controllers: int, brokers: int) -> str | None:
         """Requires a majority while one controller is down."""
         del brokers
-        return None if controllers >= 3 else "needs three controllers at least"
+        return None if controllers >= 3 else "needs at least three controllers"
 
     async def inject(self) -> str:
         """Returns when the survivors, including the lagging controller, have elected an active controller."""

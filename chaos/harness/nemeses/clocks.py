@@ -5,7 +5,7 @@ from __future__ import annotations
 from chaos.harness.nemeses.base import Nemesis
 from chaos.harness.skewed_node import set_offset
 
-LEAST, MOST = 1.0, 1800.0
+MIN_SKEW, MAX_SKEW = 1.0, 1800.0
 """Skew in seconds. Beyond an hour, a broker rejects timestamps from clients with correct clocks."""
 
 
@@ -19,7 +19,7 @@ class ClockSkew(Nemesis):
         """Skew the clock."""
         victim, part = await self.stage.a_victim(self.rng)
         self.hit = [victim]
-        seconds = self.rng.choice([-1, 1]) * LEAST * (MOST / LEAST) ** self.rng.random()
+        seconds = self.rng.choice([-1, 1]) * MIN_SKEW * (MAX_SKEW / MIN_SKEW) ** self.rng.random()
         set_offset(self.stage.clock_file(victim), seconds)
         return f"node {victim}, {part}, by {seconds:+.0f} s"
 

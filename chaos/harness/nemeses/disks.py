@@ -11,7 +11,7 @@ from pathlib import Path
 
 from chaos.harness.nemeses.base import Nemesis, needs_three_brokers
 
-MOST_CUT = 64 * 1024
+MAX_CUT = 64 * 1024
 
 
 class FullDisk(Nemesis):
@@ -82,14 +82,14 @@ class BitFlip(_DamagedFile):
         """Flip the bit."""
         path = await (self.kill_one() if self.rng.random() < 0.5 else self.stop_one())
         if path is None:
-            return f"node {self.hit[0]}, which has nothing yet"
+            return f"node {self.hit[0]}, which has no records yet"
         position = self.rng.randrange(path.stat().st_size)
         flip_bit(path, position, self.rng.randrange(8))
         return f"node {self.hit[0]}, {path.parent.name}/{path.name} at {position:,}"
 
 
 class Truncation(_DamagedFile):
-    """The end of a segment is missing."""
+    """Cuts off the end of a segment."""
 
     name = "truncation"
 
@@ -97,8 +97,8 @@ class Truncation(_DamagedFile):
         """Truncate the segment."""
         path = await self.kill_one()
         if path is None:
-            return f"node {self.hit[0]}, which has nothing yet"
+            return f"node {self.hit[0]}, which has no records yet"
         size = path.stat().st_size
-        left = size - self.rng.randint(1, min(size, MOST_CUT))
+        left = size - self.rng.randint(1, min(size, MAX_CUT))
         os.truncate(path, left)
         return f"node {self.hit[0]}, {path.parent.name}/{path.name} from {size:,} to {left:,}"

@@ -61,9 +61,9 @@ class OneWayCut(_OnLinks):
         others = self.others(victim)
         if self.rng.random() < 0.5:
             await self.stage.network.cut((victim, other) for other in others)
-            return f"node {victim}, {part}, is not heard by {_names(others)}"
+            return f"node {victim}, {part}, cannot send to {_names(others)}"
         await self.stage.network.cut((other, victim) for other in others)
-        return f"node {victim}, {part}, hears nothing of {_names(others)}"
+        return f"node {victim}, {part}, cannot receive from {_names(others)}"
 
 
 class PartialCut(_OnLinks):
@@ -72,7 +72,7 @@ class PartialCut(_OnLinks):
     name = "partial-cut"
 
     async def inject(self) -> str:
-        """Cut about a third of all pairs, one at least."""
+        """Cut about a third of all pairs, and at least one pair."""
         pairs = list(combinations(self.stage.everybody, 2))
         cut = [pair for pair in pairs if self.rng.random() < 0.33] or [self.rng.choice(pairs)]
         self.hit = sorted({node for pair in cut for node in pair})
@@ -118,7 +118,7 @@ class IsolateCoordinator(_Isolate):
 
 
 class SlowLink(_OnLinks):
-    """Everything from and to one node arrives late."""
+    """Delays all traffic from and to one node."""
 
     name = "slow-link"
     hold = (3.0, 8.0)

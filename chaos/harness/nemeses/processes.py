@@ -62,7 +62,7 @@ class PauseNode(Nemesis):
 
 
 class RollingRestart(Nemesis):
-    """SIGTERM to one node after the other; each is back before the next one goes."""
+    """SIGTERM to one node after the other. Each node is back before the next node stops."""
 
     name = "rolling-restart"
     hold = (0.0, 0.0)
@@ -74,7 +74,7 @@ class RollingRestart(Nemesis):
         for node_id in order:
             await self.stage.faults.stop(node_id)
             await self.stage.faults.restart(node_id)
-            await self.stage.until_whole()
+            await self.stage.until_recovered()
         return "every node in turn"
 
     async def heal(self) -> None:

@@ -67,5 +67,5 @@ def choose(text: str | None, controllers: int, brokers: int) -> tuple[str, ...]:
 
 def refused(controllers: int, brokers: int) -> dict[str, str]:
     """Nemeses that cannot run here, with the reasons."""
-    told = {name: nemesis.refusal(controllers, brokers) for name, nemesis in NEMESES.items()}
-    return {name: reason for name, reason in told.items() if reason is not None}
+    reasons = {name: nemesis.refusal(controllers, brokers) for name, nemesis in NEMESES.items()}
+    return {name: reason for name, reason in reasons.items() if reason is not None}

@@ -16,7 +16,7 @@ ALONE = (0.5, 4.0)
 
 
 def empty(directory: Path) -> None:
-    """Remove all that is in a directory, which may be a mount point."""
+    """Remove the contents of a directory, which may be a mount point."""
     for path in directory.iterdir():
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)

@@ -31,7 +31,7 @@ class _Swap(Nemesis):
     def refusal(cls, controllers: int, brokers: int) -> str | None:
         """Requires three members, since two of them fail."""
         return (
-            None if controllers >= 3 or brokers >= 3 else "needs three controllers or three brokers at least"
+            None if controllers >= 3 or brokers >= 3 else "needs at least three controllers or three brokers"
         )
 
     async def inject(self) -> str:
@@ -47,7 +47,7 @@ class _Swap(Nemesis):
         await asyncio.sleep(self.rng.uniform(*APART))
         await self.bring_back(self._first)
         await self.start_away(self._second)
-        return f"{self._first} away, {self._second} killed, then the other way round"
+        return f"{self._first} unreachable, {self._second} killed, then the other way round"
 
     @abstractmethod
     async def send_away(self, members: list[int]) -> None:

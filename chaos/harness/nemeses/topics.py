@@ -9,17 +9,17 @@ from chaos.harness.stage import Stage
 from kafkawire.errors import ErrorCode, KafkaError
 
 PARTITIONS = 1000
-MOST_REPLICAS = 3
+MAX_REPLICAS = 3
 
 
 async def create_big_topic(stage: Stage, rng: Random) -> str:
     """Create a topic with PARTITIONS partitions and return its unique name."""
     topic = f"big-{rng.getrandbits(48):012x}"
-    replicas = min(MOST_REPLICAS, len(stage.brokers))
+    replicas = min(MAX_REPLICAS, len(stage.brokers))
     try:
         await stage.observer.admin.create_topic(topic, partitions=PARTITIONS, replication_factor=replicas)
     except KafkaError as error:
-        if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:  # the answer to the first try was lost
+        if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:  # an earlier response was lost
             raise
     return topic
 

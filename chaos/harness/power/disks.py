@@ -13,7 +13,7 @@ from chaos.launch import module_command
 from kraft.local_cluster import ClusterPlan
 from kraft.processes import ManagedProcess
 
-ANSWER_TIMEOUT = 30.0
+REPLY_TIMEOUT = 30.0
 
 
 class Disks:
@@ -74,7 +74,7 @@ class Disks:
             raise ValueError("the disks are not mounted")
         reader, writer = self._streams
         name = next(node.name for node in self._plan.nodes if node.node_id == node_id)
-        async with asyncio.timeout(ANSWER_TIMEOUT):
+        async with asyncio.timeout(REPLY_TIMEOUT):
             writer.write(f"{name} {seed}\n".encode())
             line = await reader.readline()
         if not line:

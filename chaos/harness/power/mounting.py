@@ -77,8 +77,8 @@ def refusal() -> str | None:
     )
     if tried.returncode == 0:
         return None
-    said = tried.stderr.strip().splitlines()
-    return f"needs FUSE mounts, which are not allowed here ({said[-1] if said else 'no reason given'})"
+    stderr = tried.stderr.strip().splitlines()
+    return f"needs FUSE mounts, which are not allowed here ({stderr[-1] if stderr else 'no reason given'})"
 
 
 def _try() -> int:

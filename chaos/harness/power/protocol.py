@@ -80,7 +80,7 @@ class FuseRequest(NamedTuple):
 
 
 def parse_request(data: memoryview) -> FuseRequest:
-    """A message as it was read from /dev/fuse."""
+    """Parse a message from /dev/fuse."""
     _, opcode, unique, node, *_ = IN_HEADER.unpack_from(data)
     return FuseRequest(opcode, unique, node, data[IN_HEADER.size :])
 
@@ -90,13 +90,13 @@ def names(data: memoryview) -> list[str]:
     return [part.decode(errors="surrogateescape") for part in bytes(data).split(b"\0")[:-1]]
 
 
-def answer(unique: int, *parts: bytes) -> bytes:
-    """A reply."""
+def success(unique: int, *parts: bytes) -> bytes:
+    """Encode a successful reply."""
     return b"".join((OUT_HEADER.pack(OUT_HEADER.size + sum(map(len, parts)), 0, unique), *parts))
 
 
 def failure(unique: int, number: int) -> bytes:
-    """An error reply."""
+    """Encode an error reply."""
     return OUT_HEADER.pack(OUT_HEADER.size, -number, unique)
 
 

@@ -19,7 +19,7 @@ from random import Random
 
 from chaos.harness.power import protocol
 from chaos.harness.power.mounting import mount_fuse
-from chaos.harness.power.protocol import FuseRequest, Opcode, answer, failure, parse_request
+from chaos.harness.power.protocol import FuseRequest, Opcode, failure, parse_request, success
 from chaos.harness.power.volume import Inode, Volume, VolumeError
 from kraft.process.parent_exit import die_with_parent
 from kraft.readiness import NodeAddresses, announce_ready
@@ -32,7 +32,7 @@ NONE = b""
 
 
 class FileServer:
-    """Answers the kernel's requests out of a volume."""
+    """Serves the kernel's requests from a volume."""
 
     def __init__(self, volume: Volume, clock: Callable[[], float] = time.time) -> None:
         self._volume = volume
@@ -72,7 +72,7 @@ class FileServer:
         if handler is None:
             return failure(request.unique, errno.ENOSYS)
         try:
-            return answer(request.unique, handler(request))
+            return success(request.unique, handler(request))
         except VolumeError as error:
             return failure(request.unique, error.number)
 
@@ -180,7 +180,7 @@ class FileServer:
         )
 
 
-def answer_kernel(descriptor: int, server: FileServer) -> None:
+def serve_kernel(descriptor: int, server: FileServer) -> None:
     """Serve pending requests. Exits the process when the file system is unmounted."""
     for _ in range(AT_ONCE):
         try:
@@ -200,11 +200,11 @@ def answer_kernel(descriptor: int, server: FileServer) -> None:
 
 
 async def serve(directory: Path, ready_fd: int) -> None:
-    """Mount and answer until the end of the process."""
+    """Mount the volume, and serve requests until the process ends."""
     volume = Volume(CAPACITY)
     server = FileServer(volume)
     descriptor = mount_fuse(directory)
-    asyncio.get_running_loop().add_reader(descriptor, answer_kernel, descriptor, server)
+    asyncio.get_running_loop().add_reader(descriptor, serve_kernel, descriptor, server)
 
     async def control(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():

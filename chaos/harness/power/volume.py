@@ -73,7 +73,7 @@ class Volume:
         return node
 
     def look_up(self, parent: int, name: str) -> Inode:
-        """A name in a directory; raises VolumeError(ENOENT)."""
+        """Look up a name in a directory. Raises VolumeError(ENOENT)."""
         number = self._directory(parent).names.get(name)
         if number is None:
             raise VolumeError(errno.ENOENT)
@@ -86,7 +86,7 @@ class Volume:
         return node
 
     def create(self, parent: int, name: str, mode: int, now: float, *, directory: bool = False) -> Inode:
-        """A new empty file or directory; raises VolumeError(EEXIST)."""
+        """Create an empty file or directory. Raises VolumeError(EEXIST)."""
         into = self._directory(parent)
         if name in into.names:
             raise VolumeError(errno.EEXIST)

@@ -99,7 +99,7 @@ def test_runs_are_the_same_reads(rows: list[tuple[str, int, int, int]]) -> None:
 
 @settings(max_examples=50)
 @given(st.lists(st.tuples(st.integers(0, 20), st.sampled_from(Outcome), st.integers(-1, 20)), max_size=30))
-def test_settlements_that_are_put_together_say_the_same(
+def test_merging_delivery_reports_keeps_their_outcomes(
     tmp_path_factory: object, rows: list[tuple[int, Outcome, int]]
 ) -> None:
     path = tmp_path_factory.mktemp("journal") / "one.journal"  # type: ignore[attr-defined]
@@ -124,8 +124,8 @@ def test_latencies_and_waits_are_taken_from_the_lines() -> None:
     counts = seen.clients["p"]
     assert (counts.sent, counts.unknown, counts.last_note) == (20, 5, "gave up")
     assert seen.seconds[10].latencies == [(0.5, 10)]
-    ((place, pause),) = seen.waits.longer_than(1.0)
-    assert place == "t-1"
+    ((partition, pause),) = seen.waits.longer_than(1.0)
+    assert partition == "t-1"
     assert (round(pause.start, 1), pause.end) == (10.1, 13.5)
     assert seen.waits.quiet_for(20.0) == 0.0
 

@@ -12,7 +12,7 @@ from chaos.harness.nemeses.registry import NEMESES, choose
 from chaos.harness.options import OptionError, parse_duration, parse_nodes, parse_seed
 
 
-def test_what_is_understood() -> None:
+def test_valid_options_are_parsed() -> None:
     assert parse_nodes("3+5") == (3, 5)
     assert [parse_duration(text) for text in ("90", "1.5s", "10m", "1h")] == [90, 1.5, 600, 3600]
     assert parse_seed("0") == 0
@@ -37,7 +37,7 @@ def test_all_means_what_can_be_done_here_and_the_default_no_more_than_that() -> 
     [
         (["--nemesis", "kil"], "--nemesis kil: is unknown. Choose from kill, kill-all, pause"),
         (["--nemesis", ","], "--nemesis: is empty"),
-        (["--nodes", "1+1", "--nemesis", "cut"], "--nemesis cut: needs two nodes at least"),
+        (["--nodes", "1+1", "--nemesis", "cut"], "--nemesis cut: needs at least two nodes"),
         (["--seed", "x1"], "--seed x1: is not a whole number"),
         (["--seed", "-1"], "--seed -1: is not a whole number"),
         (["--nodes", "3"], "--nodes 3: is not CONTROLLERS+BROKERS"),
@@ -64,7 +64,7 @@ def test_records_are_counted_from_one() -> None:
     assert done.exit_code == 2
 
 
-def test_a_place_that_cannot_be_written_to_is_one_line(tmp_path: Path) -> None:
+def test_an_unwritable_directory_is_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     done = CliRunner().invoke(app, ["run", "--out", str(tmp_path / "file" / "out")])
     assert done.exit_code == 2

@@ -15,7 +15,7 @@ from chaos.harness.command import RunText, parse_options
 from chaos.harness.interruptions import Interruptions
 from chaos.harness.picture import Scene, picture, status_line
 from chaos.harness.run import Run
-from chaos.harness.schedule import Injury, Schedule
+from chaos.harness.schedule import InjectedFault, Schedule
 from chaos.harness.trial import judge, keep_evidence
 from chaos.harness.verdict import failovers, held, verdict_lines
 from chaos.harness.watcher import CONTROLLER, ObservedElection, RunWatcher
@@ -45,9 +45,9 @@ def scene() -> Scene:
         ObservedElection(110.0, "t-0", 1, 2, 5),
     ]
     schedule = Schedule(cast(Any, None), ["kill"], seed=1, every=5.0)
-    schedule.injuries = [
-        Injury("kill", 100.9, "node 102, the active controller", [102], 103.0, 104.5),
-        Injury("pause", 105.0, "node 3, a leader", [3]),
+    schedule.faults = [
+        InjectedFault("kill", 100.9, "node 102, the active controller", [102], 103.0, 104.5),
+        InjectedFault("pause", 105.0, "node 3, a leader", [3]),
     ]
     schedule.present = "pause: node 3, a leader"
     return Scene(100.0, 20, observations, watcher, schedule, "hurting")
@@ -63,7 +63,7 @@ def test_the_picture_shows_what_is_broken_and_what_flows(scene: Scene) -> None:
         "acknowledged 10 of 20 at 10/s   read 10 at 10/s",
         "controller 101   leaders 2: 1   not in sync 1",
         "producer-kraft",
-        "0.9 s  kill: node 102, the active controller, undone after 2.1 s, in sync after 1.5 s more",
+        "0.9 s  kill: node 102, the active controller, healed after 2.1 s, in sync after 1.5 s more",
         "1.0 s  controller 102 → 101",
         "10.0 s  leader of t-0 1 → 2",
     ):
@@ -77,16 +77,16 @@ def test_without_a_terminal_it_is_a_line(scene: Scene) -> None:
 
 
 def test_a_fault_during_which_somebody_else_took_over_is_a_failover(scene: Scene) -> None:
-    scene.schedule.injuries[1].recovered = 107.5
+    scene.schedule.faults[1].recovered = 107.5
     assert failovers(scene) == 1
-    scene.schedule.injuries[1].recovered = 108.5
+    scene.schedule.faults[1].recovered = 108.5
     assert failovers(scene) == 2
 
 
 def test_the_figures_end_with_the_command_and_the_verdict(scene: Scene, tmp_path: Path) -> None:
     text = RunText("3+3", "kill,pause", "1m", "8s", "7", "produce", None)
     run = Run(parse_options(text, None, tmp_path / "out", keep=False), tmp_path, Console(), scene)
-    scene.schedule.injuries[1].recovered = 109.0
+    scene.schedule.faults[1].recovered = 109.0
     run.tracebacks = ["broker-1"]
     judgement = check(READ_BACK)
     *_, traceback, command, word = verdict_lines(run, judgement)
@@ -124,7 +124,7 @@ READ_BACK = [
         ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
     ],
 )
-def test_only_what_was_looked_at_held_in_the_report_as_in_the_last_line(
+def test_report_and_last_line_say_held_only_for_a_checked_run(
     how: dict[str, Any], events: list[Event], verdict: Verdict, said: str, tmp_path: Path
 ) -> None:
     text = RunText("3+3", "kill", "1m", "8s", "7", "produce", None)
@@ -135,7 +135,7 @@ def test_only_what_was_looked_at_held_in_the_report_as_in_the_last_line(
     assert held(run, judgement) == (verdict is Verdict.HELD)
 
 
-def test_what_shows_that_it_did_not_hold_is_kept(tmp_path: Path) -> None:
+def test_the_evidence_of_a_failed_run_is_kept(tmp_path: Path) -> None:
     clients, nodes = tmp_path / "data" / "clients", tmp_path / "data" / "nodes"
     clients.mkdir(parents=True)
     nodes.mkdir()

@@ -44,7 +44,9 @@ def content(volume: Volume, *path: str) -> bytes | None:
 )
 @example([("truncate", 45, b""), ("sync", 0, b""), ("write", 44, b"\x01\x00")], 0)  # torn, over the end
 @example([("write", 45, b"")], 0)
-def test_what_is_left_is_a_moment_since_the_last_sync(steps: list[tuple[str, int, bytes]], seed: int) -> None:
+def test_a_power_cut_leaves_a_state_since_the_last_sync(
+    steps: list[tuple[str, int, bytes]], seed: int
+) -> None:
     volume, directory = disk()
     node = volume.create(directory, "log", 0o644, 0.0)
     volume.node(directory).sync()

@@ -34,7 +34,7 @@ async def test_a_node_that_ended_by_itself_is_named_instead_of_being_waited_for(
         stage.check_that_all_run()
         await nodes.processes[102].kill()
         with pytest.raises(NodeEndedError, match="ended by itself: controller-102"):
-            await stage.until_whole()
+            await stage.until_recovered()
     finally:
         for process in nodes.processes.values():
             await process.kill()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kafkawire.errors import ErrorCode
 
-PATIENCE = 30.0
+TIMEOUT = 30.0
 """Timeout for any operation, in seconds."""
 
 
@@ -16,16 +16,16 @@ class Unsupported(Exception):  # noqa: N818 - a fact about the library, not an e
     """The library does not support the step; the message says why."""
 
 
-class Unexpected(Exception):  # noqa: N818 - what a step is there to find, not an error of the script's
+class Unexpected(Exception):  # noqa: N818 - a step's finding, not an error in the script
     """A check failed; the message says which."""
 
 
-def tell_library(name: str, version: str) -> None:
+def print_library(name: str, version: str) -> None:
     """Print the first line, which names the library."""
     print(json.dumps({"library": name, "version": version}), flush=True)
 
 
-def tell(step: str, do: Callable[[], str | None], code: Callable[[BaseException], int | None]) -> None:
+def run_step(step: str, do: Callable[[], str | None], code: Callable[[BaseException], int | None]) -> None:
     """Run a step and print its outcome. `code` extracts the Kafka error code from a library exception."""
     outcome, detail = _outcome(do, code)
     print(json.dumps({"step": step, "outcome": outcome, "detail": detail}), flush=True)
@@ -38,7 +38,7 @@ def _outcome(do: Callable[[], str | None], code: Callable[[BaseException], int |
         return "unsupported", str(reason)
     except Unexpected as what:
         return "failed", str(what)
-    except Exception as error:  # noqa: BLE001 - the root of every step; the next ones are to be run all the same
+    except Exception as error:  # noqa: BLE001 - the root of every step; later steps must still run
         found = code(error)
         if found is None:
             return "failed", f"{type(error).__name__}: {error}"
@@ -59,12 +59,12 @@ def refused(what: str) -> Unexpected:
 class Deadline:
     """Bounds a loop: `while deadline.left("members"): …`."""
 
-    def __init__(self, seconds: float = PATIENCE) -> None:
+    def __init__(self, seconds: float = TIMEOUT) -> None:
         self._end = time.monotonic() + seconds
         self._seconds = seconds
 
     def left(self, waiting_for: str) -> bool:
-        """True; raises Unexpected when the time is up."""
+        """Return True, or raise Unexpected after the deadline."""
         if time.monotonic() >= self._end:
-            raise Unexpected(f"{waiting_for}: not after {self._seconds:g} s")
+            raise Unexpected(f"{waiting_for}: timed out after {self._seconds:g} s")
         return True

@@ -12,11 +12,11 @@ from uuid import UUID
 from metadata.image import MetadataImage
 
 
-class Mourning:
-    """`image` is the committed metadata.
+class LossBudget:
+    """The data loss that a cluster can survive. A power cut spends the budget, and recovery restores it.
 
-    `running` gives each broker's incarnation, or None if it is down. `whole` reports whether all disk
-    corruption is repaired.
+    `image` is the committed metadata. `running` gives each broker's incarnation, or None if it is down.
+    `logs_are_intact` reports whether all disk corruption is repaired.
     """
 
     def __init__(
@@ -24,23 +24,23 @@ class Mourning:
         min_isr: int,
         image: Callable[[], MetadataImage],
         running: Callable[[], Mapping[int, UUID | None]],
-        whole: Callable[[], bool] = lambda: True,
+        logs_are_intact: Callable[[], bool] = lambda: True,
     ) -> None:
         self._min_isr = min_isr
         self._image = image
         self._running = running
-        self._whole = whole
-        self._goes_on = False
+        self._logs_are_intact = logs_are_intact
+        self._is_spent = False
 
-    def begin(self) -> None:
+    def spend(self) -> None:
         """Note that a power cut has used up the allowed loss."""
-        self._goes_on = True
+        self._is_spent = True
 
-    def goes_on(self) -> bool:
-        """Whether every broker has to be spared."""
-        if self._goes_on and self._all_registered() and self._all_in_sync() and self._whole():
-            self._goes_on = False
-        return self._goes_on
+    def is_spent(self) -> bool:
+        """Whether the cluster is still recovering, so that no broker may die."""
+        if self._is_spent and self._all_registered() and self._all_in_sync() and self._logs_are_intact():
+            self._is_spent = False
+        return self._is_spent
 
     def may_lose_power(self, victim: int) -> bool:
         """Whether min.insync.replicas exceeds 1 and other replicas cover what the victim may lose."""
