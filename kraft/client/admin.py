@@ -238,25 +238,25 @@ class Admin:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self.timeout
         backoff = Backoff()
-        answered: KafkaError | None = None
+        last_error: KafkaError | None = None
         while True:
-            patience = max(0.1, deadline - loop.time()) + (ANSWER_GRACE if answered is None else 0.0)
+            attempt_timeout = max(0.1, deadline - loop.time()) + (ANSWER_GRACE if last_error is None else 0.0)
             try:
                 # With ZooKeeper, one broker is the controller, and the others do not forward requests.
-                misdirected = answered is not None and answered.code is ErrorCode.NOT_CONTROLLER
+                misdirected = last_error is not None and last_error.code is ErrorCode.NOT_CONTROLLER
                 first = (await self.cluster.metadata(())).controller_id if misdirected else -1
-                response = await self.cluster.call_any(key, request, patience, first=first)
+                response = await self.cluster.call_any(key, request, attempt_timeout, first=first)
                 check(response)
             except CONNECTION_FAILURES as failure:
                 if loop.time() > deadline:
-                    if answered is not None:
-                        raise answered from failure
+                    if last_error is not None:
+                        raise last_error from failure
                     raise
-                answered = None
+                last_error = None
             except KafkaError as error:
                 if not error.code.retriable or _is_final(key, error.code) or loop.time() > deadline:
                     raise
-                answered = error
+                last_error = error
             else:
                 return response
             await backoff.pause()

@@ -32,7 +32,7 @@ class BrokerOrder:
         self._call = call
         self._preferred = -1
         self._due: float | None = None
-        self._turn = 0
+        self._rotation = 0
 
     def addresses(self, brokers: Iterable[_Broker], seeds: Iterable[_Address], first: int) -> list[_Address]:
         """All known addresses. Unless a broker comes `first`, recently unreachable addresses come last."""
@@ -50,8 +50,8 @@ class BrokerOrder:
         others = [(node_id, (host, port)) for node_id, host, port, _ in brokers if (host, port) != address]
         if now < self._due or not others:
             return
-        self._due, self._turn = now + _INTERVAL, self._turn + 1
-        node_id, other = others[self._turn % len(others)]
+        self._due, self._rotation = now + _INTERVAL, self._rotation + 1
+        node_id, other = others[self._rotation % len(others)]
         if node_id not in self.checks:
             self.checks[node_id] = asyncio.create_task(self._check(address, node_id, other))
             self.checks[node_id].add_done_callback(lambda _: self.checks.pop(node_id))

@@ -73,10 +73,10 @@ async def dial_tcp(make: Callable[[], Connection], host: str, port: int) -> None
     await asyncio.get_running_loop().create_connection(make, host, port)
 
 
-class _Unanswered(NamedTuple):
+class _InFlightRequest(NamedTuple):
     key: ApiKey
     version: int
-    reply: asyncio.Future[Any]
+    future: asyncio.Future[Any]
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -89,9 +89,9 @@ class Connection(asyncio.BufferedProtocol):
         self.features: Mapping[str, int] = {}
         self._client_id = client_id
         self._frames = FrameReader(MAX_RESPONSE_BYTES)
-        self._unanswered: dict[int, _Unanswered] = {}
+        self._in_flight: dict[int, _InFlightRequest] = {}
         self._transport: asyncio.Transport | None = None
-        self._lost_by: Exception | None = None
+        self._close_cause: Exception | None = None
         self._next_id = 0
         self._versions: Mapping[int, int] = {}
         self._session: SaslSession | None = None
@@ -102,12 +102,12 @@ class Connection(asyncio.BufferedProtocol):
     @property
     def idle_time(self) -> float:
         """Seconds since the last response; 0 while a request is pending."""
-        return 0.0 if self._unanswered else asyncio.get_running_loop().time() - self.answered_at
+        return 0.0 if self._in_flight else asyncio.get_running_loop().time() - self.answered_at
 
     @property
     def is_crowded(self) -> bool:
         """True while producers must wait for a `vacancy`, which leaves room for other requests."""
-        return (len(self._unanswered) >= _CROWDED or bool(self._vacancies)) and self.is_open
+        return (len(self._in_flight) >= _CROWDED or bool(self._vacancies)) and self.is_open
 
     def vacancy(self) -> asyncio.Future[None]:
         """A future that is done when a crowded connection has room again, or is closed."""
@@ -148,14 +148,14 @@ class Connection(asyncio.BufferedProtocol):
             self.renewal.cancel()
 
     def send(self, key: ApiKey, request: Any, newest: int | None = None) -> asyncio.Future[Any]:
-        """Send at once, in a version up to `newest`, and return the future of the reply.
+        """Send at once, in a version up to `newest`, and return the future of the response.
 
-        The future fails with DisconnectedError, or with KafkaError if the reply is malformed. Raises
+        The future fails with DisconnectedError, or with KafkaError if the response is malformed. Raises
         DisconnectedError if the connection is closed, KafkaError(UNSUPPORTED_VERSION) if the broker does not
         know the API.
         """
-        if len(self._unanswered) >= MAX_UNANSWERED:
-            raise DisconnectedError(f"{MAX_UNANSWERED} requests wait for an answer already")
+        if len(self._in_flight) >= MAX_UNANSWERED:
+            raise DisconnectedError(f"{MAX_UNANSWERED} requests are in flight already")
         return self._send(key, self.version(key, newest), request)
 
     def version(self, key: ApiKey, newest: int | None = None) -> int:
@@ -169,31 +169,31 @@ class Connection(asyncio.BufferedProtocol):
 
     def _open_transport(self) -> asyncio.Transport:
         if self._transport is None or self._transport.is_closing():
-            raise DisconnectedError("the connection is closed") from self._lost_by
+            raise DisconnectedError("the connection is closed") from self._close_cause
         return self._transport
 
     def _send(self, key: ApiKey, version: int, request: Any) -> asyncio.Future[Any]:
         transport = self._open_transport()
         number = self._next_id = (self._next_id + 1) & 0x7FFFFFFF
         frame = encode_client_request(key, version, number, request, self._client_id)
-        reply: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self._unanswered[number] = _Unanswered(key, version, reply)
+        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._in_flight[number] = _InFlightRequest(key, version, future)
         if self._session is None:
             transport.write(frame)
         else:
             self._session.write(key, frame)
-        return reply
+        return future
 
     async def call(self, key: ApiKey, request: Any, timeout: float, newest: int | None = None) -> Any:
-        """Send and wait for the reply; TimeoutError after `timeout` seconds, else as `send`.
+        """Send and wait for the response; TimeoutError after `timeout` seconds, else as `send`.
 
         A timeout closes the connection, unless the request was queued behind another that is still awaited.
         """
-        earlier = [each.reply for each in self._unanswered.values()]
+        earlier = [each.future for each in self._in_flight.values()]
         try:
             return await in_time(self.send(key, request, newest), timeout)
         except TimeoutError:
-            if all(reply.done() for reply in earlier):
+            if all(future.done() for future in earlier):
                 self.close()
             raise
 
@@ -244,73 +244,73 @@ class Connection(asyncio.BufferedProtocol):
         self._frames.received(nbytes)
         try:
             while (frame := self._frames.next_frame()) is not None:
-                self._answer(frame)
+                self._handle_response(frame)
         except FrameError:
             self.close()
-        if self._vacancies and len(self._unanswered) <= _CROWDED // 2:
+        if self._vacancies and len(self._in_flight) <= _CROWDED // 2:
             # The producers that have just got a response run first, and queue behind the waiting producers.
             asyncio.get_running_loop().call_soon(self._announce_vacancy)
 
-    def _answer(self, frame: memoryview) -> None:
+    def _handle_response(self, frame: memoryview) -> None:
         if len(frame) < 4:
             self.close()
             return
-        unanswered = self._unanswered.pop(int.from_bytes(frame[:4], "big"), None)
-        if unanswered is None:
+        in_flight = self._in_flight.pop(int.from_bytes(frame[:4], "big"), None)
+        if in_flight is None:
             self.close()
             return
-        self.answered_at = unanswered.reply.get_loop().time()
-        if unanswered.reply.done():
+        self.answered_at = in_flight.future.get_loop().time()
+        if in_flight.future.done():
             return
         try:
-            response = decode_client_response(unanswered.key, unanswered.version, frame)
+            response = decode_client_response(in_flight.key, in_flight.version, frame)
         except KafkaError as error:
-            unanswered.reply.set_exception(error)
+            in_flight.future.set_exception(error)
         else:
-            unanswered.reply.set_result(response)
+            in_flight.future.set_result(response)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Called by the event loop."""
-        self._transport, self._lost_by = None, exc
+        self._transport, self._close_cause = None, exc
         self.close()
         self._announce_vacancy()
-        unanswered, self._unanswered = self._unanswered, {}
-        for each in unanswered.values():
-            if not each.reply.done():
+        in_flight, self._in_flight = self._in_flight, {}
+        for each in in_flight.values():
+            if not each.future.done():
                 error = DisconnectedError(failure_reason(exc) if exc else "the broker closed the connection")
                 error.__cause__ = exc
-                each.reply.set_exception(error)
-                each.reply.exception()  # avoids asyncio's warning if the caller has stopped waiting
+                each.future.set_exception(error)
+                each.future.exception()  # avoids asyncio's warning if the caller has stopped waiting
 
 
 class StallTimer:
-    """Closes a connection when `patience` seconds pass in which nothing of the next reply arrives.
+    """Closes a connection when `patience` seconds pass in which nothing of the next response arrives.
 
-    A large reply may take as long as the network needs for its bytes.
+    A large response may take as long as the network needs for its bytes.
     """
 
-    __slots__ = ("_connection", "_patience", "_timer")
+    __slots__ = ("_connection", "_timeout", "_timer")
 
     def __init__(self, connection: Connection, patience: float) -> None:
         self._connection = connection
-        self._patience = patience
-        self._timer = asyncio.get_running_loop().call_later(patience, self._look, 0)
+        self._timeout = patience
+        self._timer = asyncio.get_running_loop().call_later(patience, self._check_progress, 0)
 
     def cancel(self) -> None:
         """Stop the timer: the response has arrived or was abandoned."""
         self._timer.cancel()
 
-    def _look(self, before: int) -> None:
+    def _check_progress(self, before: int) -> None:
         arrived = self._connection.arrived
         if arrived > before:
-            self._timer = asyncio.get_running_loop().call_later(self._patience, self._look, arrived)
+            self._timer = asyncio.get_running_loop().call_later(self._timeout, self._check_progress, arrived)
         else:
             self._connection.close()
 
 
 async def in_time(reply: asyncio.Future[Any], timeout: float) -> Any:
     """Await a response; raises TimeoutError after `timeout` seconds."""
-    timer = asyncio.get_running_loop().call_later(timeout, _give_up, reply)
+    timer = asyncio.get_running_loop().call_later(timeout, _time_out, reply)
     try:
         return await reply
     finally:
@@ -347,9 +347,9 @@ async def watched(
             task.cancel()
 
 
-def _give_up(reply: asyncio.Future[Any]) -> None:
-    if not reply.done():
-        reply.set_exception(TimeoutError())
+def _time_out(future: asyncio.Future[Any]) -> None:
+    if not future.done():
+        future.set_exception(TimeoutError())
 
 
 @lru_cache(64)

@@ -108,7 +108,7 @@ class Coordinator:
         asked = self._node_id
         pause = self._cluster.options.stall_check
 
-        async def look() -> BaseException | None:
+        async def check_stall() -> BaseException | None:
             if loop.time() >= deadline:
                 return TimeoutError()
             try:
@@ -117,7 +117,7 @@ class Coordinator:
                 return None
             return None if found in (None, asked) else DisconnectedError("there is another coordinator")
 
-        return await watched(connection.send(key, request, newest), min(pause, patience), look)
+        return await watched(connection.send(key, request, newest), min(pause, patience), check_stall)
 
     async def ask(
         self,
@@ -147,8 +147,8 @@ class Coordinator:
             except TimeoutError:
                 break
             try:
-                patience = max(0.0, min(deadline - loop.time(), most))
-                response = await self.answer(connection, key, request, patience, newest)
+                attempt_timeout = max(0.0, min(deadline - loop.time(), most))
+                response = await self.answer(connection, key, request, attempt_timeout, newest)
             except CONNECTION_FAILURES:
                 unknown = True
                 code = ErrorCode.NETWORK_EXCEPTION

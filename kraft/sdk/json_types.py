@@ -20,8 +20,8 @@ _Functions = tuple[Callable[[Any], bytes], Callable[[bytes], Any]]
 
 def wrong_type(expected: type, value: object, path: str = "") -> TypeError:
     """The error for a value of another type, in msgspec's words."""
-    place = f" - at `{path}`" if path else ""
-    return TypeError(f"Expected `{expected.__name__}`, got `{type(value).__name__}`{place}")
+    location = f" - at `{path}`" if path else ""
+    return TypeError(f"Expected `{expected.__name__}`, got `{type(value).__name__}`{location}")
 
 
 def json_functions(kind: Any) -> _Functions:

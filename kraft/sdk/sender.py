@@ -126,8 +126,8 @@ class RecordSender:
         if partition is None:
             partition = await self._outbox.partition_for(topic, key, size)
         fields = (wall_clock_ms() if timestamp is None else timestamp, key, value)
-        (place,) = self._outbox.extend(topic, partition, [(*fields, headers) if headers else fields], [size])
-        return partition, *place
+        (queued,) = self._outbox.extend(topic, partition, [(*fields, headers) if headers else fields], [size])
+        return partition, *queued
 
     async def _admit(self, topic: str, partition: int | None, size: int) -> int:
         """Wait until a record of `size` bytes may be queued, and return the number of partitions."""

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 FIRST_PAUSE = 0.001
 LAST_PAUSE = 0.05
-ANSWER_TIMEOUT = 2.0
+REQUEST_TIMEOUT = 2.0
 
 
 def _is_in_sync(topic: CachedTopic) -> bool:
@@ -41,9 +41,9 @@ class Observer:
         async with asyncio.timeout(self.timeout):
             while True:
                 with contextlib.suppress(KafkaError, *CONNECTION_FAILURES):
-                    answer = await condition()
-                    if answer:
-                        return answer
+                    result = await condition()
+                    if result:
+                        return result
                 await asyncio.sleep(pause)
                 pause = min(LAST_PAUSE, pause * 2)
 
@@ -55,7 +55,7 @@ class Observer:
             await self.client.metadata([])
         request = MetadataRequest(names)
         return await concurrently(
-            [self.client.call(broker, ApiKey.METADATA, request, ANSWER_TIMEOUT) for broker in brokers]
+            [self.client.call(broker, ApiKey.METADATA, request, REQUEST_TIMEOUT) for broker in brokers]
         )
 
     async def all_report_in_sync(self, brokers: Collection[int], min_topics: int = 0) -> bool:
@@ -112,10 +112,10 @@ class Observer:
 
         async def found() -> int | None:
             response = await self.client.call_any(ApiKey.FIND_COORDINATOR, request)
-            answer = response.coordinators[0] if response.coordinators else response
-            if answer.error_code:
-                raise KafkaError(ErrorCode(answer.error_code))
-            return int(answer.node_id)
+            result = response.coordinators[0] if response.coordinators else response
+            if result.error_code:
+                raise KafkaError(ErrorCode(result.error_code))
+            return int(result.node_id)
 
         return await self.until(found)
 

@@ -75,8 +75,8 @@ class FakePartition:
 class FakeCluster:
     """Some brokers that can fail.
 
-    `failures` are the next answers to produce and fetch requests; `silent` brokers read and never answer;
-    `swallow` produce requests are carried out, then the connection is dropped without a reply.
+    `failures` are the next answers to produce and fetch requests; `silent` brokers read and never respond;
+    `swallow` produce requests are carried out, then the connection is dropped without a response.
     """
 
     def __init__(self) -> None:
@@ -103,10 +103,10 @@ class FakeCluster:
             try:
                 while True:
                     size = int.from_bytes(await reader.readexactly(4), "big")
-                    reply = self.answer(node_id, await reader.readexactly(size))
-                    if reply is None:
+                    response = self.respond(node_id, await reader.readexactly(size))
+                    if response is None:
                         break
-                    writer.write(reply)
+                    writer.write(response)
             except (asyncio.IncompleteReadError, ConnectionError):
                 pass
             finally:
@@ -135,7 +135,7 @@ class FakeCluster:
         self.topic_id = uuid.UUID(int=self.topic_id.int + 1)
         self.partitions = [FakePartition(1), FakePartition(2)]
 
-    def answer(self, node_id: int, frame: bytes) -> bytes | None:
+    def respond(self, node_id: int, frame: bytes) -> bytes | None:
         """The response frame; b"" sends nothing, and None closes the connection."""
         header = parse_request_header(memoryview(frame))
         key = ApiKey(header.api_key)

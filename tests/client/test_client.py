@@ -69,7 +69,7 @@ async def test_what_a_retry_heals_is_retried(fake: Any, code: ErrorCode, after: 
     assert not fake.failures
 
 
-async def test_a_reply_that_is_lost_does_not_double_the_record(fake: Any) -> None:
+async def test_a_response_that_is_lost_does_not_double_the_record(fake: Any) -> None:
     fake.swallow = 3
     await produce(fake)
     assert fake.swallow == 0
@@ -170,7 +170,7 @@ async def test_everything_is_read_back_from_all_leaders(fake: Any) -> None:
     assert read == {index: [b"%d" % n for n in range(60) if n % 2 == index] for index in range(2)}
 
 
-async def test_partitions_take_turns_where_a_reply_has_no_room_for_all(fake: Any) -> None:
+async def test_partitions_take_turns_where_a_response_has_no_room_for_all(fake: Any) -> None:
     fake.move(1, leader=1)
     names = [TopicPartition(TOPIC, index) for index in range(2)]
     options = ConsumerOptions(max_wait=0.05, max_bytes=1)

@@ -15,19 +15,19 @@ from kraft.client.cluster import ClusterClient, ClusterOptions
 
 
 async def test_an_older_broker_is_asked_in_its_newest_version_of_api_versions(fake: Any) -> None:
-    answer, asked = fake.answer, []
+    respond, asked = fake.respond, []
     response = messages.response_class(ApiKey.API_VERSIONS)
     refusal = response(ErrorCode.UNSUPPORTED_VERSION, [response.ApiVersion(ApiKey.API_VERSIONS, 0, 3)])
 
-    def answer_as_kafka_2_8(node_id: int, frame: bytes) -> bytes | None:
+    def respond_as_kafka_2_8(node_id: int, frame: bytes) -> bytes | None:
         key, version, correlation_id = struct.unpack_from(">hhi", frame)
         if key == ApiKey.API_VERSIONS:
             asked.append(version)
             if version > 3:
                 return messages.encode_response(key, 0, correlation_id, refusal)
-        return answer(node_id, frame)
+        return respond(node_id, frame)
 
-    fake.answer = answer_as_kafka_2_8
+    fake.respond = respond_as_kafka_2_8
     async with ClusterClient(fake.bootstrap) as cluster:
         await cluster.refresh()
     assert asked == [4, 3]

@@ -99,7 +99,7 @@ async def test_a_partition_works_after_an_outage_beyond_the_delivery_timeout(fak
                 await k.topic("t").send(b"", partition=0)
 
 
-async def test_a_refusal_after_a_lost_reply_has_an_unknown_outcome(fake: Any) -> None:
+async def test_a_refusal_after_a_lost_response_has_an_unknown_outcome(fake: Any) -> None:
     def refuse_the_retry(node_id: int, key: ApiKey) -> None:
         if key is ApiKey.PRODUCE and not fake.swallow:
             fake.failures.append(ErrorCode.MESSAGE_TOO_LARGE)

@@ -36,8 +36,8 @@ def assign_ranges(members: Sequence[Subscriber], partitions: Mapping[str, int]) 
             continue
         each, more = divmod(count, len(readers))
         start = 0
-        for place, member_id in enumerate(readers):
-            end = start + each + (place < more)
+        for rank, member_id in enumerate(readers):
+            end = start + each + (rank < more)
             if end > start:
                 assigned[member_id][topic] = list(range(start, end))
             start = end

@@ -82,7 +82,7 @@ class Fetcher:
         self._leaders = LeaderCheck(cluster, bell)
         self._purpose = cluster.new_purpose("fetch")
         self._tracked: dict[TopicPartition, PartitionBuffer] = {}
-        self._on_its_way: set[int] = set()
+        self._in_flight: set[int] = set()
         self._opening: set[int] = set()
         self._refreshing: set[str] = set()
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, to keep simulations deterministic
@@ -188,7 +188,7 @@ class Fetcher:
                 self._ask(tracked, partial(self._reset, partition))
             elif leader.epoch != tracked.checked_epoch and tracked.ahead.epoch >= 0:
                 self._ask(tracked, partial(self._check_epoch, partition, tracked, leader.epoch))
-            elif leader.node_id not in self._on_its_way:
+            elif leader.node_id not in self._in_flight:
                 wanted.setdefault(leader.node_id, {})[partition] = (tracked, leader)
         if buffered <= self._options.buffer_bytes:
             for node_id, led in wanted.items():
@@ -243,12 +243,12 @@ class Fetcher:
                 self._spawn(self._open(node_id, led))
             return
         asked = {partition: tracked.ahead.offset for partition, (tracked, _) in led.items()}
-        reply = send_fetch(connection, led, self._options, max_wait)
-        self._on_its_way.add(node_id)
+        future = send_fetch(connection, led, self._options, max_wait)
+        self._in_flight.add(node_id)
         # A stalled response blocks all later responses, so its connection is closed.
-        patience = self._options.max_wait + self._options.stall
-        timer = StallTimer(connection, patience)
-        reply.add_done_callback(partial(self._answered, node_id, led, asked, timer))
+        timeout = self._options.max_wait + self._options.stall
+        timer = StallTimer(connection, timeout)
+        future.add_done_callback(partial(self._handle_response, node_id, led, asked, timer))
 
     async def _open(self, node_id: int, led: LedPartitions) -> None:
         try:
@@ -258,25 +258,25 @@ class Fetcher:
         finally:
             self._opening.discard(node_id)
 
-    def _answered(
+    def _handle_response(
         self,
         node_id: int,
         led: LedPartitions,
         asked: Mapping[TopicPartition, int],
         timer: StallTimer,
-        reply: asyncio.Future[FetchResponse],
+        future: asyncio.Future[FetchResponse],
     ) -> None:
         timer.cancel()
-        self._on_its_way.discard(node_id)
+        self._in_flight.discard(node_id)
         self._bell.ring()
-        failure = reply.exception()
+        failure = future.exception()
         if isinstance(failure, CONNECTION_FAILURES):
             mark_failed(led)
             return
         if failure is not None:
             self._failure = failure
             return
-        response = reply.result()
+        response = future.result()
         if response.error_code:
             code = ErrorCode(response.error_code)
             if code.retriable:

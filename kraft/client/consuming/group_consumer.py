@@ -90,7 +90,7 @@ class GroupConsumer:
         self.topics = WatchedTopics(cluster, topics, options.metadata_max_age, self._bell)
         self._protocols = options.protocols
         self._membership = self._new_membership()
-        self._beside_join = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
+        self._coordinator_during_join = Coordinator(cluster, CoordinatorType.GROUP, options.group_id)
         self._on_assigned = on_assigned
         self._on_revoked = on_revoked
         self._on_lost = on_lost or on_revoked
@@ -297,7 +297,7 @@ class GroupConsumer:
     def _coordinator(self) -> Coordinator:
         """The route for offsets. A pending JoinGroup blocks the membership's connection."""
         is_blocked = isinstance(self._membership.standing, Joining)
-        return self._beside_join if is_blocked else self._membership.coordinator
+        return self._coordinator_during_join if is_blocked else self._membership.coordinator
 
     async def committed(self, partitions: Iterable[TopicPartition]) -> Positions:
         """The group's committed offsets; partitions without an offset are omitted.
@@ -353,10 +353,10 @@ class GroupConsumer:
         response = OffsetCommitResponse([])
         clock, give_up_at = asyncio.get_running_loop().time, math.inf
 
-        def check(reply: OffsetCommitResponse) -> ErrorCode:
+        def check(received: OffsetCommitResponse) -> ErrorCode:
             nonlocal response, give_up_at
-            response = reply
-            code = ErrorCode(next((each.error_code for each in reply.results if each.error_code), 0))
+            response = received
+            code = ErrorCode(next((each.error_code for each in received.results if each.error_code), 0))
             if code in _UNKNOWN_TOPIC:
                 give_up_at = min(give_up_at, clock() + _TOPIC_LAG)
                 if clock() > give_up_at:
@@ -384,7 +384,7 @@ class GroupConsumer:
         self._bell.ring()
         leave = self.options.instance_id is None if leave is None else leave
         async with AsyncExitStack() as cleanup:  # runs from the last line up, also after a cancellation
-            cleanup.callback(self._beside_join.close)
+            cleanup.callback(self._coordinator_during_join.close)
             cleanup.push_async_callback(self.fetcher.close)
             cleanup.push_async_callback(self._membership.close, leave=leave)
             cleanup.push_async_callback(self.topics.close)

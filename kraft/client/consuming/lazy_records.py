@@ -84,7 +84,7 @@ class LazyRecords(Sequence[DecodedRecord]):
     def offset(self, index: int) -> int:
         """The offset of the record at `index`."""
         number = self._numbers[index]
-        batch = self._batches[self._place(number)]
+        batch = self._batches[self._batch_index(number)]
         return batch.offsets[number - batch.first]
 
     def columns(self) -> Iterator[Columns]:
@@ -92,7 +92,7 @@ class LazyRecords(Sequence[DecodedRecord]):
         start, stop = self._numbers.start, self._numbers.stop
         if start >= stop:
             return
-        for batch in self._batches[self._place(start) : self._place(stop - 1) + 1]:
+        for batch in self._batches[self._batch_index(start) : self._batch_index(stop - 1) + 1]:
             try:
                 columns = batch.columns()
             except KafkaError as error:
@@ -101,5 +101,5 @@ class LazyRecords(Sequence[DecodedRecord]):
                 columns = columns.part(slice(max(0, start - batch.first), stop - batch.first))
             yield columns
 
-    def _place(self, number: int) -> int:
+    def _batch_index(self, number: int) -> int:
         return bisect_right(self._batches, number, key=lambda batch: batch.first) - 1

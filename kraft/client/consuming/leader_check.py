@@ -26,7 +26,7 @@ class LeaderCheck:
         self._cluster = cluster
         self._bell = bell
         self._due: float | None = None
-        self._turn = 0
+        self._rotation = 0
         self._asking: dict[tuple[int, bool], asyncio.Task[None]] = {}
 
     def look(self) -> None:
@@ -35,8 +35,8 @@ class LeaderCheck:
         if self._due is None:
             self._due = now + _INTERVAL
         elif now > self._due and len(brokers) > 1:
-            self._due, self._turn = now + _INTERVAL, self._turn + 1
-            self._start(list(brokers)[self._turn % len(brokers)], routine=True)
+            self._due, self._rotation = now + _INTERVAL, self._rotation + 1
+            self._start(list(brokers)[self._rotation % len(brokers)], routine=True)
 
     async def ask_all(self) -> None:
         """Ask all brokers, and wait up to the connect timeout. Concurrent callers share the requests."""

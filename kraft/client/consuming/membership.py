@@ -136,7 +136,7 @@ class Membership:
         self._owned: tuple[TopicPartition, ...] = ()
         self._last_generation = NO_GENERATION
         self._interval = self._longest_interval = options.heartbeat_interval
-        self._pulse = Bell()
+        self._heartbeat_bell = Bell()
         self._failure: KafkaError | None = None
         self._heartbeats: asyncio.Task[None] | None = None
 
@@ -232,7 +232,7 @@ class Membership:
             except KafkaError as error:
                 if error.code is ErrorCode.UNKNOWN_MEMBER_ID:
                     member_id = ""
-                elif not _is_passing(error):
+                elif not _is_retriable(error):
                     self.standing = Fenced(error)
                     raise
                 if self._owned and (not member_id or error.code is ErrorCode.ILLEGAL_GENERATION):
@@ -290,7 +290,7 @@ class Membership:
     async def _beat(self, member_id: str, thread: HeartbeatThread) -> None:
         options, loop, pause = self._options, asyncio.get_running_loop(), self._interval
         while True:
-            await self._pulse.wait(loop.time() + pause)
+            await self._heartbeat_bell.wait(loop.time() + pause)
             if loop.time() - self.polled_at > options.rebalance_timeout:
                 self.standing = Outside()
                 self._bell.ring()
@@ -305,7 +305,7 @@ class Membership:
                 self.refused(code)
                 is_member = isinstance(self.standing, Member | Summoned)
                 error = KafkaError(code, f"a heartbeat of group {options.group_id!r} was refused")
-                if is_member and not _is_passing(error):
+                if is_member and not _is_retriable(error):
                     self._failure = self._failure or error
             if isinstance(self.standing, Outside | Fenced):
                 return
@@ -331,13 +331,13 @@ class Membership:
         if (code := top_error(response)) in MOVED:
             coordinator.forget()
         elif code is ErrorCode.NONE:
-            self._answered(response, coordinator)
+            self._handle_heartbeat(response, coordinator)
         return code
 
     def _heartbeat_request(self) -> object:
         return HeartbeatRequest(*self.metadata)
 
-    def _answered(self, response: object, coordinator: Coordinator) -> None:
+    def _handle_heartbeat(self, response: object, coordinator: Coordinator) -> None:
         """Take in a successful heartbeat's response, which is empty in the classic protocol."""
 
     async def _stop_heartbeats(self) -> None:
@@ -389,7 +389,7 @@ def assign(
     }
 
 
-def _is_passing(error: KafkaError) -> bool:
+def _is_retriable(error: KafkaError) -> bool:
     return error.code.retriable or error.code in (
         ErrorCode.REBALANCE_IN_PROGRESS,
         ErrorCode.ILLEGAL_GENERATION,

@@ -78,13 +78,13 @@ class OffsetLookup:
                 timeout_ms=int(self._timeout * 1000),
             )
 
-        def answers(response: ListOffsetsResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
+        def results(response: ListOffsetsResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
                 for each in topic.partitions:
                     found = Found(each.offset, each.leader_epoch)
                     yield TopicPartition(topic.name, each.partition_index), each.error_code, found
 
-        return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, answers)
+        return await self._ask(partitions, ApiKey.LIST_OFFSETS, request, results)
 
     async def starts(
         self, partitions: Sequence[TopicPartition], reset: int | None
@@ -123,20 +123,20 @@ class OffsetLookup:
                 topics=[topic_class(topic=name, partitions=each) for name, each in topics.items()],
             )
 
-        def answers(response: OffsetForLeaderEpochResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
+        def results(response: OffsetForLeaderEpochResponse) -> Iterable[tuple[TopicPartition, int, Found]]:
             for topic in response.topics:
                 for each in topic.partitions:
                     found = Found(each.end_offset, each.leader_epoch)
                     yield TopicPartition(topic.topic, each.partition), each.error_code, found
 
-        return await self._ask(epochs, ApiKey.OFFSET_FOR_LEADER_EPOCH, request, answers)
+        return await self._ask(epochs, ApiKey.OFFSET_FOR_LEADER_EPOCH, request, results)
 
     async def _ask(
         self,
         partitions: Iterable[TopicPartition],
         key: ApiKey,
         request: Callable[[Mapping[TopicPartition, Leader]], Message],
-        answers: Callable[[Any], Iterable[tuple[TopicPartition, int, Found]]],
+        results: Callable[[Any], Iterable[tuple[TopicPartition, int, Found]]],
     ) -> dict[TopicPartition, Found]:
         wanted = dict.fromkeys(partitions)
         found: dict[TopicPartition, Found] = {}
@@ -150,9 +150,9 @@ class OffsetLookup:
                 except CONNECTION_FAILURES:
                     failed.update(led)
                     continue
-                for partition, code, answer in answers(response):
+                for partition, code, result in results(response):
                     if code == ErrorCode.NONE:
-                        found[partition] = answer
+                        found[partition] = result
                         wanted.pop(partition, None)
                     elif not ErrorCode(code).retriable:
                         raise KafkaError(ErrorCode(code), f"{partition.topic}-{partition.partition}")

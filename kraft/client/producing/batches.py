@@ -156,11 +156,11 @@ class Delivery:
 
     def __await__(self) -> Generator[Any, None, int]:
         yield from self._batch.settled(range(self._index, self._index + 1)).__await__()
-        batch, index = self._place()
+        batch, index = self._locate()
         base = batch.acknowledged.result()
         return base + index if base >= 0 else -1
 
-    def _place(self) -> tuple[PendingBatch, int]:
+    def _locate(self) -> tuple[PendingBatch, int]:
         batch, index = self._batch, self._index
         while batch.parts:
             batch, (index,) = next(batch.parts_with(range(index, index + 1)))
@@ -174,7 +174,7 @@ class Delivery:
     @property
     def done(self) -> bool:
         """True once the record is acknowledged or has failed."""
-        return self._place()[0].acknowledged.done()
+        return self._locate()[0].acknowledged.done()
 
 
 def headers_size(headers: Headers) -> int:

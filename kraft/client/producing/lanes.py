@@ -156,20 +156,22 @@ class Lane:
             raise self._report(self._failure)
         if size > self.queue.room:
             self._waiting.append(PendingBatch())
-            self._revive()
+            self._restart_if_cancelled()
             if len(self._waiting) > 1:
                 self._due.set()
             elif self._linger is None:
                 loop, linger = asyncio.get_running_loop(), self._context.options.linger
-                self._linger = loop.call_later(linger, self._ripe) if linger else loop.call_soon(self._ripe)
+                self._linger = (
+                    loop.call_later(linger, self._end_linger) if linger else loop.call_soon(self._end_linger)
+                )
         return self._waiting[-1]
 
-    def _revive(self) -> None:
+    def _restart_if_cancelled(self) -> None:
         """Restart the task of an isolating lane: many programs cancel all tasks before they flush."""
         if self._context.isolating and self.task.cancelled() and not self.is_empty:
             self.task = self._start()
 
-    def _ripe(self) -> None:
+    def _end_linger(self) -> None:
         self._linger = None
         self._due.set()
 
@@ -232,7 +234,7 @@ class Lane:
         if self._failure is not None:
             return
         if task.cancelled() and self._context.isolating:
-            self._revive()
+            self._restart_if_cancelled()
             return
         mistake = None if task.cancelled() else task.exception()
         error = closed() if mistake is None else KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, repr(mistake))
@@ -294,24 +296,24 @@ class Lane:
         """Send batches to one leader and handle its responses, until the lane is empty or has a new epoch."""
         cluster, sealed, bumps = self._context.cluster, self._sealed, self._epoch_bumps
         connection = cluster.connected(leader.node_id) or await cluster.connection(leader.node_id)
-        replies: deque[asyncio.Future[Any]] = deque()
+        in_flight: deque[asyncio.Future[Any]] = deque()
         while not self.is_empty and bumps == self._epoch_bumps:
-            if not replies and connection.is_crowded:
-                await self._reply(connection, connection.vacancy(), leader)
+            if not in_flight and connection.is_crowded:
+                await self._await_response(connection, connection.vacancy(), leader)
                 continue
-            while len(replies) < self._window and not connection.is_crowded:
-                if len(replies) == len(sealed):
+            while len(in_flight) < self._window and not connection.is_crowded:
+                if len(in_flight) == len(sealed):
                     # A partial batch is sent only when nothing is in flight, so a busy lane fills batches.
-                    if len(self._waiting) <= bool(replies):
+                    if len(self._waiting) <= bool(in_flight):
                         break
                     self.queue.seal()
-                replies.append(self._send(connection, sealed[len(replies)]))
-            error = self._take(await self._reply(connection, replies.popleft(), leader))
+                in_flight.append(self._send(connection, sealed[len(in_flight)]))
+            error = self._handle_response(await self._await_response(connection, in_flight.popleft(), leader))
             if error is not None:
-                while replies and error.code in _BAD_RECORDS + _BAD_SEQUENCE:
-                    (result,) = (await self._reply(connection, replies.pop(), leader)).results
+                while in_flight and error.code in _BAD_RECORDS + _BAD_SEQUENCE:
+                    (result,) = (await self._await_response(connection, in_flight.pop(), leader)).results
                     if result.error_code in _BAD_RECORDS + _BAD_SEQUENCE:
-                        sealed[len(replies) + 1].attempts -= 1
+                        sealed[len(in_flight) + 1].attempts -= 1
                 self._recover(error)
 
     def _send(self, connection: Connection, batch: PendingBatch) -> asyncio.Future[Any]:
@@ -325,15 +327,15 @@ class Lane:
         )
         return connection.send(ApiKey.PRODUCE, request, context.newest)
 
-    async def _reply(
-        self, connection: Connection, reply: asyncio.Future[Any], leader: Leader
+    async def _await_response(
+        self, connection: Connection, future: asyncio.Future[Any], leader: Leader
     ) -> ProduceResponse:
         """Await a response. A leader change raises _RetryError; a timeout closes the connection."""
         cluster = self._context.cluster
         loop = asyncio.get_running_loop()
         began = loop.time()
 
-        async def look() -> _RetryError | None:
+        async def check_stall() -> _RetryError | None:
             # On a slow network, a request may wait long behind the requests of other lanes.
             if loop.time() > max(began, connection.answered_at) + cluster.options.request_timeout:
                 connection.close()
@@ -342,10 +344,10 @@ class Lane:
             is_moved = cluster.known_leader(self.topic, self.partition) != leader
             return _RetryError() if is_moved or self._is_late else None
 
-        response: ProduceResponse = await watched(reply, self._context.options.stall_check, look)
+        response: ProduceResponse = await watched(future, self._context.options.stall_check, check_stall)
         return response
 
-    def _take(self, response: ProduceResponse) -> KafkaError | None:
+    def _handle_response(self, response: ProduceResponse) -> KafkaError | None:
         """Handle the response to the oldest batch; raises _RetryError, or returns a final refusal."""
         (result,) = response.results
         if result.error_code not in (ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER):

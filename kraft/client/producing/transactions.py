@@ -146,7 +146,7 @@ class TransactionalProducer:
     async def init(self) -> None:
         """Take over the transactional id: fence its previous producer, and abort its open transaction."""
         if not isinstance(self.state, Uninitialized | Ready):
-            raise self._out_of_turn("init")
+            raise self._illegal_state("init")
         self.state = Uninitialized()
         await self._init(requests.NOBODY)
         self.state = Ready()
@@ -188,7 +188,7 @@ class TransactionalProducer:
         if isinstance(self.state, Dead):
             raise _fatal(self.state.error)
         if not isinstance(self.state, Ready):
-            raise self._out_of_turn("begin")
+            raise self._illegal_state("begin")
         self.state = Open()
         self._begun = False
         self._added.clear()
@@ -282,15 +282,15 @@ class TransactionalProducer:
         if isinstance(self.state, Dead):
             raise _fatal(self.state.error)
         if not isinstance(self.state, Open | Broken):
-            raise self._out_of_turn("abort")
+            raise self._illegal_state("abort")
         was_broken = isinstance(self.state, Broken)
         # With an epoch per transaction, brokers reject late records after the abort: no need to wait.
-        patience = 0.0 if self._implicit else self.cluster.options.request_timeout
+        grace = 0.0 if self._implicit else self.cluster.options.request_timeout
         aborted = KafkaError(ErrorCode.TRANSACTION_ABORTABLE, "the transaction is aborted")
         self._break(aborted, _FATAL)  # with records dropped, no commit may follow a cancelled abort
         sequences_lost = was_broken or not self._outbox.is_empty
         if sequences_lost or self._implicit:  # sequence numbers may restart only with a new epoch
-            await self._outbox.abandon(aborted, patience)
+            await self._outbox.abandon(aborted, grace)
         if self._begun:
             await self._end(commit=False)
         if sequences_lost and not self._implicit:
@@ -355,9 +355,9 @@ class TransactionalProducer:
             case Dead(error):
                 raise _fatal(error) from error
             case Uninitialized() | Ready():
-                raise self._out_of_turn("no transaction is open")
+                raise self._illegal_state("no transaction is open")
 
-    def _out_of_turn(self, what: str) -> ValueError:
+    def _illegal_state(self, what: str) -> ValueError:
         return ValueError(f"{what} (state: {self.state})")
 
 

@@ -28,7 +28,7 @@ from kraft.client.consuming.group_consumer import GroupConsumer
 from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.errors import OutcomeUnknownError
 from kraft.sdk.errors import ClientClosedError, explained
-from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_passing
+from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size, explain_failure, is_transient
 from kraft.sdk.outgoing import EncodedRecord
 
 _OUTPUT_INTERVAL = 0.1
@@ -66,20 +66,20 @@ class _Progress(msgspec.Struct):
 
 
 class ProgressCommitter:
-    """Commits every `interval` seconds, and gives up after `patience` seconds of failures.
+    """Commits every `interval` seconds, and gives up after `retry_timeout` seconds of failures.
 
     Without a `writer`, commits are plain and carry no output.
     """
 
     def __init__(
-        self, consumer: GroupConsumer, writer: TransactionWriter | None, interval: float, patience: float
+        self, consumer: GroupConsumer, writer: TransactionWriter | None, interval: float, retry_timeout: float
     ) -> None:
         self.written = 0
         """The number of committed output records."""
         self._consumer = consumer
         self._writer = writer
         self._interval = interval
-        self._patience = patience
+        self._retry_timeout = retry_timeout
         self._now = asyncio.get_running_loop().time
         self._stored: dict[TopicPartition, int] = {}
         self._collected = _Progress()
@@ -179,9 +179,9 @@ class ProgressCommitter:
                     is_certain = await self._attempt(progress)
                     break
             except KafkaError as error:
-                if not is_passing(error) or self._now() > deadline:
+                if not is_transient(error) or self._now() > deadline:
                     raise explain_failure(error, preface) from None
-                deadline = min(deadline, self._now() + self._patience)
+                deadline = min(deadline, self._now() + self._retry_timeout)
                 if error.code in _AFTER_DELETION:
                     await self._notice_deletions()
             self._attempted.set()

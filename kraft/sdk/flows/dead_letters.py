@@ -40,7 +40,7 @@ def dead_letter(
     return EncodedRecord(topic, record.raw_value, record.raw_key, headers)
 
 
-def revived(letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
+def original_record(letter: ConsumerRecord[K, V], target: str | None) -> EncodedRecord:
     """Restore the failed record for the `target` topic, or else for the partition in which it failed."""
     fields = (letter.raw_value, letter.raw_key, _own_headers(letter))
     if target is not None:

@@ -17,7 +17,7 @@ from kraft.sdk.runtime import ClientRuntime
 _CONFIG = {"cleanup.policy": "compact", "segment.ms": "3600000", "segment.bytes": str(128 * 1024 * 1024)}
 """Undelivered records never expire. Short segments let compaction remove delivered records soon."""
 
-_LEAD = 10.0
+_RELAY_LEAD_TIME = 10.0
 """Seconds before a record is due at which its sender starts a relay. A short-lived sender starts none."""
 
 
@@ -50,7 +50,7 @@ class DelayedSending:
             await runtime.lookup.partition_count(record.topic, record.partition, create=True)
             await runtime.part(SideTopics).ensure(name, record.topic, _CONFIG)
         runtime.check()
-        self._start_relay(record.topic, max(0, delay - _LEAD))
+        self._start_relay(record.topic, max(0, delay - _RELAY_LEAD_TIME))
         return wrapped(record, uuid.uuid4().bytes, due_ms)
 
     def _start_relay(self, topic: str, delay: float) -> None:

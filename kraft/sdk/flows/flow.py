@@ -55,11 +55,11 @@ class RecordFlow(Generic[K, V]):
         if transactional:
             prefix = settings.get("transactional_id", settings["group_id"])
             self._writer = TransactionWriter(runtime, unique_id(prefix), BURST_TIMEOUT_MS, copies=copies)
-        interval, patience = (
+        interval, retry_timeout = (
             settings["auto_commit_interval_ms"] / 1000,
             producer_options(settings).delivery_timeout,
         )
-        self._committer = ProgressCommitter(member.consumer, self._writer, interval, patience)
+        self._committer = ProgressCommitter(member.consumer, self._writer, interval, retry_timeout)
         member.auto_commit = False
         member.add_callbacks(None, self._revoked, self._lost)
 

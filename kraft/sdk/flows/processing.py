@@ -9,7 +9,7 @@ from typing import Generic, Self
 
 from kafkawire.errors import KafkaError
 from kraft.sdk.errors import BufferFullError, UsageError
-from kraft.sdk.flows.dead_letters import revived
+from kraft.sdk.flows.dead_letters import original_record
 from kraft.sdk.flows.flow import RecordFlow
 from kraft.sdk.flows.relay import relay_beside
 from kraft.sdk.flows.transactions import AsyncTransaction
@@ -159,7 +159,7 @@ async def replay(topic: TypedTopic[K, V], group: str, target: str | None) -> int
     )
     async with Processor(topic, options, until_end=True, copies=True) as processor:
         async for transaction in processor:
-            record = revived(transaction.record, target)
+            record = original_record(transaction.record, target)
             await topic.runtime.lookup.partition_count(record.topic, record.partition)
             await transaction._add(record)
     return processor._flow.written if processor._flow else 0

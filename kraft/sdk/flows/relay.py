@@ -28,7 +28,13 @@ from kraft.client.consuming.offset_lookup import TopicPartition
 from kraft.client.consuming.watched_topics import DELAY_PREFIX
 from kraft.sdk.errors import UnknownTopicError
 from kraft.sdk.flows.timetable import Timetable
-from kraft.sdk.flows.writer import BURST_BYTES, BURST_TIMEOUT_MS, TransactionWriter, encoded_size, is_passing
+from kraft.sdk.flows.writer import (
+    BURST_BYTES,
+    BURST_TIMEOUT_MS,
+    TransactionWriter,
+    encoded_size,
+    is_transient,
+)
 from kraft.sdk.outgoing import EncodedRecord
 from kraft.sdk.reading.feed import RecordFeed
 from kraft.sdk.reading.options import ReadOptions
@@ -214,7 +220,7 @@ async def relay(runtime: ClientRuntime, topic: str) -> None:
         try:
             await term.run()
         except KafkaError as error:
-            if not is_passing(error) or isinstance(error, UnknownTopicError):
+            if not is_transient(error) or isinstance(error, UnknownTopicError):
                 raise
             _log.info("the relay of %s starts over: %s", topic, error)
             await asyncio.sleep(_RETRY_PAUSE)

@@ -21,7 +21,7 @@ from kraft.sdk.errors import (
 )
 from kraft.sdk.flows.delays import DelayedSending
 from kraft.sdk.flows.durations import Duration
-from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_passing, unique_id
+from kraft.sdk.flows.writer import TransactionWriter, explain_failure, is_transient, unique_id
 from kraft.sdk.outgoing import EncodedRecord, HeadersLike
 from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.typed_topic import K, TypedTopic, V
@@ -91,7 +91,7 @@ class _PooledWriter(TransactionWriter):
             if error.code in _FENCED and "transactional_id" in self._runtime.settings:
                 self._is_fenced = True
                 raise ProducerFencedError(_FENCED_ADVICE) from error
-            if is_passing(error):
+            if is_transient(error):
                 advice = "Repeat the transaction, within transaction_timeout_ms."
                 raise TransactionAbortedError(f"The transaction is aborted: {error}. {advice}") from error
             raise explain_failure(error, "The transaction is aborted. ") from None
@@ -124,7 +124,7 @@ class TransactionPool:
     def __init__(self, runtime: ClientRuntime) -> None:
         self._runtime = runtime
         self._id = runtime.settings.get("transactional_id")
-        self._places = asyncio.Semaphore(MAX_OPEN if self._id is None else 1)
+        self._permits = asyncio.Semaphore(MAX_OPEN if self._id is None else 1)
         self._idle: list[_PooledWriter] = []
 
     @asynccontextmanager
@@ -157,7 +157,7 @@ class TransactionPool:
         runtime.check()
         try:
             async with asyncio.timeout(runtime.settings.get("max_block_ms", 60_000) / 1000):
-                await self._places.acquire()
+                await self._permits.acquire()
         except TimeoutError:
             raise UsageError(
                 f"No transaction ended within max_block_ms. A client can have {MAX_OPEN} open transactions, "
@@ -169,7 +169,7 @@ class TransactionPool:
             yield writer
         finally:
             self._idle.append(writer)
-            self._places.release()
+            self._permits.release()
 
     def _new_writer(self) -> _PooledWriter:
         name = self._id or unique_id(self._runtime.cluster.options.client_id)

@@ -34,7 +34,7 @@ _SLOW_BYTES_PER_MS = 10
 _LONGEST_TIMEOUT_MS = 900_000
 """The default of the brokers' `transaction.max.timeout.ms`."""
 
-_PASSING = frozenset(
+_TRANSIENT = frozenset(
     {
         ErrorCode.ILLEGAL_GENERATION,
         ErrorCode.UNKNOWN_MEMBER_ID,
@@ -56,9 +56,9 @@ def encoded_size(record: EncodedRecord) -> int:
     return record_size(record.key, record.value) + (headers_size(record.headers) if record.headers else 0)
 
 
-def is_passing(error: KafkaError) -> bool:
+def is_transient(error: KafkaError) -> bool:
     """Whether a new transaction may succeed, as after an outage, a rebalance or a transaction's timeout."""
-    return error.code.retriable or error.code in _PASSING
+    return error.code.retriable or error.code in _TRANSIENT
 
 
 def explain_failure(error: KafkaError, preface: str) -> KafkaError:

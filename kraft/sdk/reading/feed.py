@@ -35,7 +35,7 @@ _TURN = 0.01
 """Seconds for which ready records are handed out before the event loop and the group get a turn."""
 
 _SLOW_HANDLER = 0.25
-_BREATHER = 0.005
+_CATCH_UP_PAUSE = 0.005
 """Seconds that the event loop gets after a slow handler, which may have blocked a commit or a join."""
 
 _LONGEST_POLL = 1.0
@@ -179,7 +179,7 @@ class RecordFeed(Generic[K, V]):
         handout, self.is_filling = self.handout, True
         try:
             if time.monotonic() > self.turn_ends + _SLOW_HANDLER:
-                await asyncio.sleep(_BREATHER)
+                await asyncio.sleep(_CATCH_UP_PAUSE)
             if max_records and (handout.waiting or handout.ready):
                 max_wait, max_records = 0, 0
             await self._poll(min(max_wait, self._longest_poll), max_records)

@@ -47,19 +47,19 @@ class Direction:
             return
         self._queue.append((asyncio.get_running_loop().time(), data))
         self._queued += len(data)
-        self.look()
+        self.send_due()
 
     def ended(self) -> None:
         """Handle the source's close: the target is closed after all data is delivered."""
         self._ended = True
-        self.look()
+        self.send_due()
 
     def full(self, is_full: bool) -> None:
         """Apply or release backpressure from the target."""
         self._target_is_full = is_full
-        self.look()
+        self.send_due()
 
-    def look(self) -> None:
+    def send_due(self) -> None:
         """Send the data that is due under the current delay. Called again when the delay changes."""
         if self._timer is not None:
             self._timer.cancel()
@@ -71,10 +71,12 @@ class Direction:
             self._queued -= len(data)
             self._target.write(data)
         if self._queue and delay != CUT and not self._target_is_full:
-            self._timer = loop.call_at(self._queue[0][0] + delay, self.look)
+            self._timer = loop.call_at(self._queue[0][0] + delay, self.send_due)
         if self._ended and not self._queue and delay != CUT:
             self._target.end(lost=not self._source.is_open)
-        self._source.read_on(delay != CUT and not self._target_is_full and self._queued < MAX_QUEUED_BYTES)
+        self._source.set_reading(
+            delay != CUT and not self._target_is_full and self._queued < MAX_QUEUED_BYTES
+        )
 
 
 class End(asyncio.Protocol):
@@ -85,14 +87,14 @@ class End(asyncio.Protocol):
         self.into: Direction | None = None
         self._transport: asyncio.Transport | None = None
         self._reads = True
-        self._heard_end = False
-        self._said_end = False
+        self._eof_received = False
+        self._eof_sent = False
         self.is_open = False
         self.early: list[bytes] = []
         """Data received before the other end connected: Python 3.11.2 reads once even when paused."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Called by the event loop; nothing is read before `read_on`."""
+        """Called by the event loop; nothing is read before `set_reading`."""
         self._transport = cast(asyncio.Transport, transport)
         self.is_open = True
         self._reads = False
@@ -117,7 +119,7 @@ class End(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Called by the event loop; the other direction goes on."""
-        self._heard_end = True
+        self._eof_received = True
         if self.out is not None:
             self.out.ended()
         self._close_if_over()
@@ -135,9 +137,9 @@ class End(asyncio.Protocol):
         if self._transport is not None and self.is_open:
             self._transport.write(data)
 
-    def read_on(self, wanted: bool) -> None:
+    def set_reading(self, wanted: bool) -> None:
         """Resume reading, or pause and let the kernel's buffers fill."""
-        if self._transport is None or not self.is_open or self._heard_end or wanted == self._reads:
+        if self._transport is None or not self.is_open or self._eof_received or wanted == self._reads:
             return
         self._reads = wanted
         if wanted:
@@ -151,13 +153,13 @@ class End(asyncio.Protocol):
             return
         if lost:
             self._transport.close()
-        elif not self._said_end:
-            self._said_end = True
+        elif not self._eof_sent:
+            self._eof_sent = True
             self._transport.write_eof()
             self._close_if_over()
 
     def _close_if_over(self) -> None:
-        if self._heard_end and self._said_end and self._transport is not None:
+        if self._eof_received and self._eof_sent and self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
@@ -179,7 +181,7 @@ def join(one: End, other: End, there: CurrentDelay, back: CurrentDelay) -> tuple
             direction.received(data)
         end.early.clear()
         if end.is_open:
-            direction.look()
+            direction.send_due()
         else:
             direction.ended()
     return forth, home

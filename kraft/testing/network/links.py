@@ -17,7 +17,7 @@ from kraft.processes import ManagedProcess, reserve_port
 from kraft.testing.network.callers import CLIENT
 from kraft.testing.network.forwarding import CUT
 
-ANSWER_TIMEOUT = 10.0
+CONTROL_TIMEOUT = 10.0
 
 Way = tuple[int | str, int | str]
 """One direction of a link: (source, target)."""
@@ -56,7 +56,7 @@ class Network:
         )
         self._delays: dict[tuple[str, str], float] = {}
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
-        self._telling = asyncio.Lock()
+        self._control_lock = asyncio.Lock()
 
     async def __aenter__(self) -> Self:
         addresses = await self._process.start()
@@ -86,7 +86,7 @@ class Network:
     async def slow(self, ways: Iterable[Way], delay: float) -> None:
         """Deliver everything `delay` seconds late."""
         self._delays |= {(str(source), str(target)): delay for source, target in ways}
-        await self._tell()
+        await self._send_rules()
 
     async def heal(self) -> None:
         """Restore all links and deliver buffered data."""
@@ -95,13 +95,13 @@ class Network:
     async def replace(self, delays: Mapping[Way, float]) -> None:
         """Replace all rules at once. A delay is seconds or CUT."""
         self._delays = {(str(source), str(target)): delay for (source, target), delay in delays.items()}
-        await self._tell()
+        await self._send_rules()
 
-    async def _tell(self) -> None:
+    async def _send_rules(self) -> None:
         if self._streams is None:
             raise ValueError("the proxy has not been started")
         reader, writer = self._streams
-        async with self._telling, asyncio.timeout(ANSWER_TIMEOUT):
+        async with self._control_lock, asyncio.timeout(CONTROL_TIMEOUT):
             rules = [[source, target, delay] for (source, target), delay in self._delays.items()]
             writer.write(json.dumps(rules).encode() + b"\n")
             if not await reader.readline():

@@ -109,7 +109,7 @@ class Proxy:
                 self._delays = {(source, target): delay for source, target, delay in json.loads(line)}
                 self._identify_callers()
                 for direction in list(self._directions):
-                    direction.look()
+                    direction.send_due()
                 self._changed.set()
                 self._changed = asyncio.Event()
                 writer.write(b"done\n")

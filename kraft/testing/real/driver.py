@@ -27,7 +27,7 @@ class SupervisorThread:
         self._loop = asyncio.SelectorEventLoop()
         self._one_call = asyncio.Lock()
         started: concurrent.futures.Future[ClusterSupervisor] = concurrent.futures.Future()
-        self._life = self._loop.create_task(self._live(layout, started))
+        self._main_task = self._loop.create_task(self._supervise(layout, started))
         self._thread = threading.Thread(target=self._run, name="kraft-test-cluster", daemon=True)
         self._thread.start()
         try:
@@ -40,9 +40,9 @@ class SupervisorThread:
 
     def _run(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
-            runner.run(asyncio.wait([self._life]))
+            runner.run(asyncio.wait([self._main_task]))
 
-    async def _live(
+    async def _supervise(
         self, layout: ClusterLayout, started: concurrent.futures.Future[ClusterSupervisor]
     ) -> None:
         try:
@@ -58,7 +58,7 @@ class SupervisorThread:
         """Run `work` on the thread, and wait for the result. Raises ClusterError, which names `action`."""
         if os.getpid() != self._pid:
             raise ClusterError(f"cannot {action} in a forked process. Call from the process of the cluster.")
-        if self._life.done():
+        if self._main_task.done():
             raise ClusterError(f"cannot {action}: the cluster has stopped. Call inside the `with` block.")
 
         async def alone() -> T:
@@ -81,5 +81,5 @@ class SupervisorThread:
         """Kill the nodes and remove their files. Does nothing in a forked process."""
         if os.getpid() == self._pid:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._life.cancel)
+                self._loop.call_soon_threadsafe(self._main_task.cancel)
             self._thread.join()

@@ -245,14 +245,14 @@ class ClusterSupervisor:
 
     async def heal(self, node_ids: Collection[int]) -> None:
         """End the faults of these nodes. If no fault is left, wait until the cluster has recovered."""
-        await concurrently([self._revive(node_id) for node_id in node_ids])
+        await concurrently([self._heal_node(node_id) for node_id in node_ids])
         faulty = any(self._faults[each] or not process.running for each, process in self.processes.items())
         if self._disturbed and not faulty:
             await self._until_caught_up()
             await self.until_in_sync()
             self._disturbed = False
 
-    async def _revive(self, node_id: int) -> None:
+    async def _heal_node(self, node_id: int) -> None:
         process, faults = self.processes[node_id], self._faults[node_id]
         if self._delays.pop(node_id, None):
             await self._apply_delays()

@@ -18,12 +18,12 @@ CHALLENGE = b"r=" + BOTH_NONCES + b",s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
 VERIFIER = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
 
 
-async def messages(login, *replies: bytes) -> list[bytes]:
+async def messages(login, *responses: bytes) -> list[bytes]:
     sent = []
 
     async def exchange(message: bytes) -> bytes:
         sent.append(message)
-        return replies[len(sent) - 1]
+        return responses[len(sent) - 1]
 
     await login.prepare()
     await login.authenticate(exchange)
@@ -42,7 +42,7 @@ async def test_scram_follows_the_example_of_rfc_7677() -> None:
 
 
 @pytest.mark.parametrize(
-    ("replies", "message"),
+    ("responses", "message"),
     [
         ([CHALLENGE, VERIFIER.replace(b"6", b"7")], "did not prove"),
         ([CHALLENGE, b""], "did not prove"),
@@ -52,9 +52,9 @@ async def test_scram_follows_the_example_of_rfc_7677() -> None:
         ([CHALLENGE.replace(b"4096", b"65537")], "iterations"),
     ],
 )
-async def test_scram_distrusts_a_wrong_reply(replies, message: str) -> None:
+async def test_scram_distrusts_a_wrong_response(responses, message: str) -> None:
     with pytest.raises(SecurityError, match=message):
-        await messages(scram(), *replies)
+        await messages(scram(), *responses)
 
 
 class Issuer:

@@ -176,12 +176,12 @@ async def test_a_connection_outlives_its_sessions_and_keeps_the_order(
         await k.topic(name).create()
         for _ in range(2):
             await session_ends(connect(listener, settings), name)
-            replies = [connection.send(ApiKey.METADATA, MetadataRequest(())) for _ in range(5)]
+            futures = [connection.send(ApiKey.METADATA, MetadataRequest(())) for _ in range(5)]
             answered = []
-            for reply in replies:
-                reply.add_done_callback(answered.append)
-            await asyncio.gather(*replies)
-            assert answered == replies
+            for future in futures:
+                future.add_done_callback(answered.append)
+            await asyncio.gather(*futures)
+            assert answered == futures
         assert connection.is_open
 
 

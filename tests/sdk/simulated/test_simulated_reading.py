@@ -74,7 +74,7 @@ async def test_a_topic_that_goes_and_comes_again_is_read_from_its_start(
         await numbers.create(partitions=2)
         seen = start_members(sim, protocol, wait_for_topics=True)
         await send_slowly(sim, numbers, range(8))
-        with contextlib.suppress(kraft.UnknownTopicError):  # the answer to a first attempt may be lost
+        with contextlib.suppress(kraft.UnknownTopicError):  # the response to a first attempt may be lost
             await numbers.delete()
         await sim.elapse(random.choice((0, 2)))
         await create(sim, numbers, random.choice((1, 2, 3)))

@@ -68,7 +68,7 @@ async def test_a_sender_follows_a_topic_that_grows_goes_and_comes_again(sim: Sim
         await send_slowly(sim, numbers, range(1, 5))
         await grow(sim, numbers, 3)
         await sim.until(lambda: 2 in partitions)
-        with contextlib.suppress(kraft.UnknownTopicError):  # the answer to a first attempt may be lost
+        with contextlib.suppress(kraft.UnknownTopicError):  # the response to a first attempt may be lost
             await numbers.delete()
         await sim.elapse(random.choice((0, 2)))
         await create(sim, numbers, 2)

@@ -121,7 +121,7 @@ class ConsumerMembership(Membership):
     def _heartbeat_request(self) -> object:
         return self._request(self._last_generation)
 
-    def _answered(self, response: object, coordinator: Coordinator) -> None:
+    def _handle_heartbeat(self, response: object, coordinator: Coordinator) -> None:
         assert isinstance(response, ConsumerGroupHeartbeatResponse)
         self._last_generation = max(self._last_generation, response.member_epoch)
         if coordinator is self.coordinator:  # the heartbeat thread leaves the target to the event loop
@@ -142,7 +142,7 @@ class ConsumerMembership(Membership):
                 self._announce()
 
     def _announce(self) -> None:
-        self._pulse.ring()
+        self._heartbeat_bell.ring()
 
     async def _leave(self, member_id: str) -> None:  # noqa: ARG002
         await self._send_once(self._heartbeat_api, self._request(_LEAVE))

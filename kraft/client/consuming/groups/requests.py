@@ -61,8 +61,8 @@ async def join_group(
         protocols=[protocol],
         reason=None,
     )
-    patience = options.rebalance_timeout + _JOIN_GRACE
-    response: JoinGroupResponse = await coordinator.ask(ApiKey.JOIN_GROUP, request, _join_error, patience)
+    timeout = options.rebalance_timeout + _JOIN_GRACE
+    response: JoinGroupResponse = await coordinator.ask(ApiKey.JOIN_GROUP, request, _join_error, timeout)
     return response
 
 
@@ -90,8 +90,8 @@ async def sync_group(
             for member_id, assignment in assignments.items()
         ],
     )
-    patience = options.rebalance_timeout + _JOIN_GRACE
-    response = await coordinator.ask(ApiKey.SYNC_GROUP, request, top_error, patience)
+    timeout = options.rebalance_timeout + _JOIN_GRACE
+    response = await coordinator.ask(ApiKey.SYNC_GROUP, request, top_error, timeout)
     return bytes(response.assignment)
 
 

@@ -30,7 +30,7 @@ class Line(asyncio.Transport):
 
 
 @pytest.mark.parametrize("pieces", [0, 1, PIECES])
-def test_a_reply_is_waited_for_as_long_as_more_of_it_arrives(pieces: int) -> None:
+def test_a_response_is_waited_for_as_long_as_more_of_it_arrives(pieces: int) -> None:
     world = World()
     line, connection = Line(world), Connection("reader")
     connection.connection_made(line)
