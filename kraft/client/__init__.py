@@ -1,4 +1,4 @@
-"""The SDK: producers, consumers and an admin client, built on `kafkawire` alone."""
+"""The low-level client: producers, consumers and an admin client, built on `kafkawire` alone."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _Address = tuple[str, int]
 _Broker = tuple[int, str, int, str | None]
 
 _INTERVAL = 2.0
-"""Seconds between two checks, at least. Only a response to the client's own request starts a check."""
+"""Minimum seconds between two checks. Only a response to the client's own request starts a check."""
 
 
 class BrokerOrder:
@@ -35,14 +35,14 @@ class BrokerOrder:
         self._rotation = 0
 
     def addresses(self, brokers: Iterable[_Broker], seeds: Iterable[_Address], first: int) -> list[_Address]:
-        """All known addresses. Unless a broker comes `first`, recently unreachable addresses come last."""
+        """All known addresses. Unless `first` names a broker, recently unreachable addresses come last."""
         by_id = {node_id: (host, port) for node_id, host, port, _ in brokers}
         leading = [by_id[node_id] for node_id in (first, self._preferred) if node_id in by_id]
         known = dict.fromkeys([*leading, *by_id.values(), *seeds])
         return sorted(known, key=lambda address: address in self.unreachable and first < 0)
 
     def answered(self, address: _Address, brokers: Iterable[_Broker]) -> None:
-        """Note a response from `address`, and ask the next of the other brokers if a check is due."""
+        """Record a response from `address`. If a check is due, ask another broker for its broker list."""
         self.unreachable.discard(address)
         now = asyncio.get_running_loop().time()
         if self._due is None:

@@ -152,7 +152,10 @@ class ClusterClient:
         await self.close()
 
     async def close(self, refusal: Callable[[], KafkaError] | None = None) -> None:
-        """Close all connections and cancel pending work. Calls then raise `refusal()`, or else reconnect."""
+        """Close all connections and cancel pending work.
+
+        Later calls raise `refusal()`. Without `refusal`, later calls reconnect.
+        """
         self._refusal = refusal
         tasks = [*self._pool.opening.values(), *([self._refreshing] if self._refreshing else [])]
         tasks += self._order.checks.values()

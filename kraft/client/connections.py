@@ -44,7 +44,7 @@ _BY_NAME = {
 """The last versions that refer to topics by name."""
 
 WITH_TOPIC_IDS = 1 << 15
-"""As `newest`, also allows the versions that refer to topics by id (KIP-516)."""
+"""A value for `newest` that also allows the versions that refer to topics by id (KIP-516)."""
 
 _NEGOTIATION_VERSION = 4
 """The version of ApiVersions. Version 5 names the expected broker, and needs Kafka 4.4."""
@@ -57,7 +57,7 @@ class DisconnectedError(ConnectionError):
 
 
 def failure_reason(failure: BaseException) -> str:
-    """One of CONNECTION_FAILURES in a few words, never empty."""
+    """Describe one of CONNECTION_FAILURES in a few words. The text is never empty."""
     if isinstance(failure, TimeoutError):
         return "timed out"
     # For a host with several addresses, asyncio reports the error numbers only as text.
@@ -162,7 +162,9 @@ class Connection(asyncio.BufferedProtocol):
         """The version that `send` uses; raises KafkaError(UNSUPPORTED_VERSION)."""
         version = self._versions.get(key)
         if version is None:
-            raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker has no {key.name} that we know")
+            raise KafkaError(
+                ErrorCode.UNSUPPORTED_VERSION, f"no common version of {key.name} with the broker"
+            )
         if newest != WITH_TOPIC_IDS:
             version = min(version, _BY_NAME.get(key, version))
         return version if newest is None else min(version, newest)
@@ -187,7 +189,7 @@ class Connection(asyncio.BufferedProtocol):
     async def call(self, key: ApiKey, request: Any, timeout: float, newest: int | None = None) -> Any:
         """Send and wait for the response; TimeoutError after `timeout` seconds, else as `send`.
 
-        A timeout closes the connection, unless the request was queued behind another that is still awaited.
+        A timeout closes the connection, unless the request was queued behind a request that is still awaited.
         """
         earlier = [each.future for each in self._in_flight.values()]
         try:
@@ -207,7 +209,7 @@ class Connection(asyncio.BufferedProtocol):
                 ApiKey.API_VERSIONS, min(version, _NEGOTIATION_VERSION - 1), _SOFTWARE
             )
         if response.error_code:
-            raise KafkaError(ErrorCode(response.error_code), "the broker does not tell its versions")
+            raise KafkaError(ErrorCode(response.error_code), "the broker refused the ApiVersions request")
         self._versions = _newest_versions(response.versions)
         self.features = dict(response.features)
 
@@ -284,7 +286,7 @@ class Connection(asyncio.BufferedProtocol):
 
 
 class StallTimer:
-    """Closes a connection when `patience` seconds pass in which nothing of the next response arrives.
+    """Closes a connection when no byte of the next response arrives for `patience` seconds.
 
     A large response may take as long as the network needs for its bytes.
     """

@@ -149,7 +149,7 @@ def _refuse_altered(value: object, decoded: object, path: str) -> None:
 
 
 def _parts(value: object) -> dict[str, object]:
-    """The fields or items of a value, by their step in a path."""
+    """The fields or items of a value, keyed by their part of a path."""
     if isinstance(value, Mapping):
         return {f".{name}": part for name, part in value.items()}
     if isinstance(value, list | tuple):

@@ -1,4 +1,4 @@
-"""Records on their way out: checks of their arguments, their encoded forms, and their place in the log."""
+"""Outgoing records: checks of their arguments, their encoded forms, and their position in the log."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class EncodedChunk(NamedTuple):
 
 
 class RecordMetadata(NamedTuple):
-    """The place of an acknowledged record. `offset` is -1 if the broker has forgotten it after a retry."""
+    """The position of an acknowledged record. `offset` is -1 if the broker has forgotten it after a retry."""
 
     topic: str
     partition: int

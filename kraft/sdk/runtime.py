@@ -1,4 +1,4 @@
-"""The life of a client: its connections, its producer, and the event loop and process that own them."""
+"""A client's lifecycle: its connections, its producer, and the event loop and process that own them."""
 
 from __future__ import annotations
 
@@ -154,7 +154,7 @@ class ClientRuntime:
 
     async def _disconnect(self) -> None:
         await self.cluster.close(partial(ClientClosedError, CLOSED) if self._closed else None)
-        await asyncio.sleep(0)  # transports close their sockets in the loop's next turn
+        await asyncio.sleep(0)  # transports close their sockets in the loop's next pass
 
 
 _OPENED: WeakSet[ClientRuntime] = WeakSet()

@@ -32,7 +32,7 @@ from kraft.sdk.topic_lookup import TopicLookup
 _log = logging.getLogger(__name__)
 
 _STICKY_BYTES = 16 * 1024
-"""Bytes of a chunk without keys that stay in one partition at least: Java's default `batch.size`."""
+"""Minimum bytes of a chunk without keys that go to one partition: Java's default `batch.size`."""
 
 _TURN_MS = 4
 """Milliseconds for which a loop of `send_soon` may keep the event loop to itself."""
@@ -47,7 +47,7 @@ Pending = deque[tuple[PendingBatch, range]]
 async def _drop_settled(pending: Pending) -> None:
     """Free settled batches, and raise a failure among them.
 
-    A stuck partition must not keep the batches of other partitions in memory. Each call therefore looks past
+    A stuck partition must not keep the batches of other partitions in memory. Each call therefore skips
     a share of the unsettled batches.
     """
     for _ in range(len(pending) // 16 + 2):
@@ -86,7 +86,7 @@ class RecordSender:
             raise explain(error) from error.__cause__
 
     async def send_soon(self, record: EncodedRecord) -> None:
-        """Queue a record that nobody awaits. The loop gets a turn with each batch, and after `_TURN_MS`."""
+        """Queue a record that nobody awaits. Yields to the loop with each batch, and after `_TURN_MS`."""
         self._raise_lost("This record was not queued, because ")
         _, _, indexes = await self._queue(record)
         if indexes.start == 0 or wall_clock_ms() > self._turn_ends_ms:
@@ -207,7 +207,7 @@ class RecordSender:
         self._raise_lost()
 
     def _report_lost(self, error: KafkaError, count: int) -> None:
-        """Remember that `count` records have failed which nobody awaits."""
+        """Remember the failure of `count` records that nobody awaits."""
         first, earlier = self._lost or (error, 0)
         self._lost = first, earlier + count
 

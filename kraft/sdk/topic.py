@@ -46,7 +46,7 @@ class AsyncTopic(TypedTopic[K, V]):
         record is not stored.
 
         With `after`, a timedelta or seconds, the record waits that long in the topic's delay topic. The
-        result is then the record's place in the delay topic.
+        result is then the record's position in the delay topic.
         """
         record = await self.encode(value, key=key, headers=headers, partition=partition, timestamp=timestamp)
         if after is not None:

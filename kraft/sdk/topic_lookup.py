@@ -17,7 +17,7 @@ _PROPAGATION = 5.0
 
 
 class TopicLookup:
-    """Callers share one lookup for each topic, and continue in the order in which they came.
+    """Callers share one lookup for each topic, and continue in their order of arrival.
 
     A lookup waits up to `max_block` seconds for a broker. Without `may_create`, no lookup creates a topic.
     """

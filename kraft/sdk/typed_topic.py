@@ -97,7 +97,7 @@ class TypedTopic(Generic[K, V]):
         headers: HeadersLike | None,
         partition: int | None,
     ) -> Iterator[EncodedChunk]:
-        """Serialize values in chunks of about a batch. An exception follows the values before its cause."""
+        """Serialize values in chunks of about a batch. Earlier values are yielded before an error."""
         if isinstance(values, str | bytes | Mapping) or not isinstance(values, Iterable):
             raise UsageError(f"send_many got a single {type(values).__name__}. Pass a list, or call send.")
         if key is not None and not callable(key):

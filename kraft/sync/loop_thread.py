@@ -167,7 +167,7 @@ class LoopThread:
     def clean_up(
         self, function: Callable[P, Awaitable[object]], /, *args: P.args, **kwargs: P.kwargs
     ) -> None:
-        """Like `call`, for work that a closed client has done already, and a forked child must not do."""
+        """Like `call`, but does nothing in a closed client or in a forked child."""
         with suppress(ClientClosedError, JobInterruptedError):  # the caller already has the interruption
             self.call(function, *args, **kwargs)
 

@@ -1,4 +1,4 @@
-"""A cluster for clients: brokers with real sockets that keep records in memory and fail when told to."""
+"""A cluster for clients: brokers with real sockets that keep records in memory and fail on demand."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class FakePartition:
         self.next_sequence = 0
 
     def append(self, data: bytes) -> tuple[ErrorCode, int]:
-        """Error code and base offset, as a leader answers."""
+        """Error code and base offset, as in a leader's response."""
         ((_, header),) = headers(data)
         for sequence, offset in self.remembered:
             if sequence == header.base_sequence:
@@ -75,7 +75,7 @@ class FakePartition:
 class FakeCluster:
     """Some brokers that can fail.
 
-    `failures` are the next answers to produce and fetch requests; `silent` brokers read and never respond;
+    `failures` are the next errors of produce and fetch requests; `silent` brokers read and never respond;
     `swallow` produce requests are carried out, then the connection is dropped without a response.
     """
 

@@ -1,4 +1,4 @@
-"""The SDK against failing brokers: acknowledged records are stored once and in order."""
+"""`kraft.client` against failing brokers: acknowledged records are stored once and in order."""
 
 from __future__ import annotations
 

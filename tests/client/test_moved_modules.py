@@ -1,4 +1,4 @@
-"""Modules of the SDK under the names that they had before they were sorted into folders."""
+"""Modules of `kraft.client` stay importable under their released names."""
 
 from __future__ import annotations
 

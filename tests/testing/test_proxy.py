@@ -60,7 +60,7 @@ async def echo() -> AsyncIterator[int]:
 
 @pytest.fixture
 async def network(echo: int, tmp_path: Path) -> AsyncIterator[Network]:
-    """One "node" 7, the echo, behind a proxy."""
+    """The echo server as node 7, behind a proxy."""
     node = NodePlan(7, "controller", echo, None, (reserve_port(), 0))
     async with Network(ClusterPlan((node,), tmp_path), tmp_path / "proxy.log") as network:
         network.port = node.public_node_port  # type: ignore[attr-defined]

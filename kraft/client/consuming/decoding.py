@@ -30,7 +30,7 @@ MAX_DECOMPRESSED = 32 * 1024 * 1024
 """Bytes of one partition's response after which the remaining batches are left to the next fetch."""
 
 _SHARED_BATCH = 64 * 1024
-"""Bytes from which a batch stays in the response. A smaller batch is copied, which frees the response."""
+"""Batches below this many bytes are copied, so that they do not keep the whole response in memory."""
 
 
 class Decoded(NamedTuple):
@@ -80,7 +80,7 @@ def split_batches(
     committed_only: bool,
     lazy: bool,
 ) -> Decoded:
-    """Like `decode`, with `LazyRecords`. With `lazy`, a malformed record raises when it is looked at."""
+    """Like `decode`, with `LazyRecords`. With `lazy`, a malformed record raises when it is accessed."""
     first_offset, count, size = position, 0, 0
     begins = deque(sorted(aborted or (), key=lambda each: each[1])) if committed_only else deque()
     dropped: set[int] = set()

@@ -66,6 +66,6 @@ def send_fetch(
 
 
 def mark_failed(led: LedPartitions) -> None:
-    """Note that the leader of these partitions has failed."""
+    """Record that the leader of these partitions has failed."""
     for tracked, leader in led.values():
         tracked.failed = leader

@@ -74,7 +74,7 @@ class Fetcher:
         """Partitions that are neither fetched nor taken. Their buffered records are kept."""
         self._held: set[TopicPartition] = set()
         self.recreated: set[TopicPartition] = set()
-        """Partitions whose topic has another id than in `add`. They are not fetched."""
+        """Partitions whose topic was recreated after `add`. These partitions are not fetched."""
         self._cluster = cluster
         self._options = options
         self._bell = bell
@@ -118,7 +118,7 @@ class Fetcher:
     def add(
         self, positions: Mapping[TopicPartition, Found], topic_ids: Mapping[str, bytes] | None = None
     ) -> None:
-        """Read these partitions too, from these offsets. With `topic_ids`, never read a later namesake."""
+        """Read these partitions too, from these offsets. With `topic_ids`, never read a recreated topic."""
         for partition, found in positions.items():
             topic_id = self.topic_id(partition) if topic_ids is None else topic_ids[partition.topic]
             self._tracked[partition] = PartitionBuffer(found, found, topic_id)
@@ -230,7 +230,7 @@ class Fetcher:
         return fetched
 
     def take_reset(self, partition: TopicPartition) -> int | None:
-        """The offset to which the log's start or a truncation has newly moved a position, if any."""
+        """The new offset, if the log's start or a truncation has moved the position since the last call."""
         return self._tracked[partition].take_reset()
 
     # -- fetches ----------------------------------------------------------------------------------
@@ -327,7 +327,7 @@ class Fetcher:
             return
         tracked.add(decoded, result.high_watermark)
 
-    # -- where to go on ---------------------------------------------------------------------------
+    # -- positions --------------------------------------------------------------------------------
 
     def _ask(self, tracked: PartitionBuffer, how: Callable[[], Awaitable[Found]]) -> None:
         tracked.asking = self._spawn(self._asked(tracked, how))

@@ -56,7 +56,7 @@ _PROTOCOL_REFUSED = (
 
 _UNKNOWN_TOPIC = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 _TOPIC_LAG = 1.0
-"""Seconds of a commit in which the coordinator may not know a new topic yet."""
+"""Seconds for which a commit is retried while the coordinator does not know a new topic."""
 
 
 class GroupConsumer:
@@ -176,7 +176,7 @@ class GroupConsumer:
         return kind(self.cluster, options, self.topics.names, self._bell)
 
     async def _rebalance(self) -> bool:
-        """Take the next step of a rebalance; False if there is none. A step may change the standing."""
+        """Advance a rebalance, which may change the member's state. Returns False if nothing is to do."""
         membership = self._membership
         membership.check()
         membership.subscribe(self.topics.names)
@@ -295,7 +295,7 @@ class GroupConsumer:
 
     @property
     def _coordinator(self) -> Coordinator:
-        """The route for offsets. A pending JoinGroup blocks the membership's connection."""
+        """The coordinator for offset requests. A pending JoinGroup blocks the membership's connection."""
         is_blocked = isinstance(self._membership.standing, Joining)
         return self._coordinator_during_join if is_blocked else self._membership.coordinator
 
@@ -345,7 +345,7 @@ class GroupConsumer:
 
     async def _commit(self, member: GroupMetadata, topics: list[CommittedTopic]) -> None:
         if not member.member_id:
-            raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "not a member at the moment")
+            raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, "the consumer is not a member of the group")
         request = OffsetCommitRequest(
             *(member.group_id, member.generation, member.member_id, member.instance_id, -1), topics
         )
@@ -371,7 +371,7 @@ class GroupConsumer:
             )
         except KafkaError as error:
             if any(not each.error_code for each in response.results):
-                raise OutcomeUnknownError(error.code, "some offsets are noted, some are not") from error
+                raise OutcomeUnknownError(error.code, "only some offsets were committed") from error
             raise
 
     async def close(self, leave: bool | None = None) -> None:

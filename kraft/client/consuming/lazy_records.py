@@ -1,4 +1,4 @@
-"""A sequence of fetched records that decodes a batch when a record of that batch is looked at."""
+"""A sequence of fetched records that decodes a batch when a record of that batch is accessed."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def batch_error(header: BatchHeader, error: KafkaError) -> KafkaError:
 
 
 class LazyRecords(Sequence[DecodedRecord]):
-    """The records of `batches` that have the given `numbers`. Length, slices and offsets decode nothing."""
+    """The records of `batches` that have the given `numbers`. Length, parts and offsets decode nothing."""
 
     __slots__ = ("_batches", "_numbers")
 
@@ -78,7 +78,7 @@ class LazyRecords(Sequence[DecodedRecord]):
         return sum(len(batch.payload) for batch in self._batches)
 
     def part(self, start: int | None, stop: int | None = None) -> LazyRecords:
-        """The slice `[start:stop]`."""
+        """The records `[start:stop]`."""
         return LazyRecords(self._batches, self._numbers[start:stop])
 
     def offset(self, index: int) -> int:

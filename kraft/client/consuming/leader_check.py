@@ -20,7 +20,7 @@ _INTERVAL = 5.0
 
 
 class LeaderCheck:
-    """Takes over the metadata of a broker that knows a higher leader epoch, and then rings `bell`."""
+    """Adopts the metadata of a broker that knows a higher leader epoch, and then rings `bell`."""
 
     def __init__(self, cluster: ClusterClient, bell: Bell) -> None:
         self._cluster = cluster

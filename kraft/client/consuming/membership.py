@@ -127,7 +127,7 @@ class Membership:
         self.polled_at = 0.0
         """The loop's time of the last poll; infinite while a poll waits for records."""
         self.was_blocked = threading.Event()
-        """Set once the heartbeat thread has stood in for the event loop."""
+        """Set once the heartbeat thread has sent a heartbeat for the blocked event loop."""
         self.is_eager = options.protocols[0] == PROTOCOL
         self._cluster = cluster
         self._options = options
@@ -214,7 +214,7 @@ class Membership:
     async def join(self) -> tuple[TopicPartition, ...]:
         """Join with retries, and return the assigned partitions.
 
-        Call `set_out` first. Fatal errors raise KafkaError. An expelled owner of partitions ends `Outside`.
+        Call `set_out` first. Fatal errors raise KafkaError. Expulsion with partitions leads to `Outside`.
         """
         await self._stop_heartbeats()
         member_id = self._member_id
@@ -294,7 +294,7 @@ class Membership:
             if loop.time() - self.polled_at > options.rebalance_timeout:
                 self.standing = Outside()
                 self._bell.ring()
-                if options.instance_id is None:  # a static member keeps its place for its session (KIP-345)
+                if options.instance_id is None:  # a static member stays until its session expires (KIP-345)
                     await self._leave(member_id)
                 return
             thread.postpone()
@@ -338,7 +338,7 @@ class Membership:
         return HeartbeatRequest(*self.metadata)
 
     def _handle_heartbeat(self, response: object, coordinator: Coordinator) -> None:
-        """Take in a successful heartbeat's response, which is empty in the classic protocol."""
+        """Handle a successful heartbeat's response, which is empty in the classic protocol."""
 
     async def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:

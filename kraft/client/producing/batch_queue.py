@@ -59,7 +59,7 @@ class BatchQueue:
         return batch.encode(self._identity, sequence, self._compression, transactional=self._transactional)
 
     def unseal(self, sequence: int, error: KafkaError) -> None:
-        """Let the sealed batches wait again, and continue at `sequence`.
+        """Move the sealed batches back to `waiting`, and continue at `sequence`.
 
         A batch that may be stored fails instead: under another sequence number it could be stored twice.
         """

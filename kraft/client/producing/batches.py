@@ -88,7 +88,7 @@ class PendingBatch:
     async def settled(self, indexes: range) -> KafkaError | None:
         """Wait until these records are stored or have failed, and return the first error."""
         if not self.acknowledged.done():
-            # A future for each caller wakes one turn of the loop earlier than `asyncio.shield`.
+            # A future for each caller wakes one pass of the loop earlier than `asyncio.shield`.
             self._waiters.append(waiter := self.acknowledged.get_loop().create_future())
             await waiter
         error = self.error
@@ -185,5 +185,5 @@ def headers_size(headers: Headers) -> int:
 def record_size(key: bytes | None, value: bytes | None) -> int:
     """Estimate a record's bytes. Raises TypeError for `str`, whose encoding is unknown."""
     if isinstance(key, str) or isinstance(value, str):
-        raise TypeError("key and value of a record are bytes, not text")
+        raise TypeError("key and value of a record must be bytes, not text")
     return RECORD_OVERHEAD + len(key or b"") + len(value or b"")

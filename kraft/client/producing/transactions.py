@@ -110,7 +110,7 @@ class TransactionalProducer:
         self._groups: dict[str, Coordinator] = {}
         self._producer = requests.NOBODY
         self._implicit = False
-        """Whether brokers add partitions as they are written to, and each transaction has its own epoch."""
+        """Whether brokers add partitions implicitly, and each transaction has its own epoch."""
         self._begun = False
         """Whether the coordinator may know of the open transaction."""
         self._added: set[TopicPartition] = set()

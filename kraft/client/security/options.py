@@ -21,7 +21,7 @@ class SaslMechanism(Protocol):
     name: str
 
     async def prepare(self) -> None:
-        """Obtain credentials. This step does not count towards the timeout of a new connection."""
+        """Obtain credentials. This call does not count towards the timeout of a new connection."""
 
     async def authenticate(self, exchange: SaslExchange) -> None:
         """Prove the client's identity; raises SecurityError."""

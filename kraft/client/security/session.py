@@ -55,7 +55,7 @@ class SaslSession:
             await self._mechanism.prepare()
             await self.authenticate()
         except (OSError, KafkaError):
-            self._transport.abort()  # the next connection reports a lasting failure
+            self._transport.abort()  # the next connection reports a permanent failure
             return
         held, self._held, self.renewal = self._held, [], None
         if not self._transport.is_closing():

@@ -32,7 +32,7 @@ from kraft.sdk.flows.writer import BURST_BYTES, TransactionWriter, encoded_size,
 from kraft.sdk.outgoing import EncodedRecord
 
 _OUTPUT_INTERVAL = 0.1
-"""Seconds between transactions with output, at most: the `commit.interval.ms` of Kafka Streams."""
+"""Maximum seconds between transactions with output: the `commit.interval.ms` of Kafka Streams."""
 
 _RETRY_PAUSE = 0.1
 _OVERDUE = 1.0
@@ -47,7 +47,7 @@ _AFTER_DELETION = (
 """Errors of a commit for a deleted topic. A transaction retries its offsets until a timeout."""
 
 _UNDECIDED = (
-    "A commit got no answer, and no offset tells the outcome: the input topic was deleted, or a seek back "
+    "A commit got no response, and its outcome is unknown: the input topic was deleted, or a seek back "
     "led to the stored offsets again. Check whether the output of the last records is stored."
 )
 
@@ -97,7 +97,7 @@ class ProgressCommitter:
         return is_overdue or self._collected.size > BURST_BYTES
 
     def add(self, partition: TopicPartition, offset: int, output: Sequence[EncodedRecord]) -> None:
-        """Collect a partition's next offset to read, and the output of the records newly before it."""
+        """Collect a partition's next offset to read, and the output of the newly finished records."""
         if self._task is None:
             self._task = asyncio.create_task(self._run())
             self._task.add_done_callback(lambda _: self._attempted.set())
@@ -110,7 +110,7 @@ class ProgressCommitter:
             collected.size += sum(map(encoded_size, output))
 
     def check(self) -> None:
-        """Raise the error with which committing has failed for good."""
+        """Raise the error if committing has failed permanently."""
         if self._task is not None and self._task.done():
             if self._task.cancelled():
                 raise ClientClosedError("The client's own tasks were cancelled. Connect again.")
@@ -199,7 +199,7 @@ class ProgressCommitter:
                 await topics.refresh()
 
     async def _attempt(self, progress: _Progress) -> bool:
-        """Commit, unless an earlier attempt has. Returns False if no offset is left to tell that."""
+        """Commit, unless an earlier attempt succeeded. Returns False if no offset can show its outcome."""
         if self._writer is not None:
             await self._writer.prepare()
         ids = {each.topic: self._consumer.fetcher.topic_id(each) for each in progress.offsets}
@@ -227,7 +227,7 @@ class ProgressCommitter:
         return True
 
     async def _moved(self, offsets: Mapping[TopicPartition, int]) -> set[TopicPartition]:
-        """The partitions with another stored offset. After a seek back, the stored offset comes again."""
+        """The partitions whose stored offset would change. After a seek back, an offset may be unchanged."""
         if unknown := [each for each in offsets if each not in self._stored]:
             self._stored |= {
                 each: at.offset for each, at in (await self._consumer.committed(unknown)).items()

@@ -18,7 +18,7 @@ _CONFIG = {"cleanup.policy": "compact", "segment.ms": "3600000", "segment.bytes"
 """Undelivered records never expire. Short segments let compaction remove delivered records soon."""
 
 _RELAY_LEAD_TIME = 10.0
-"""Seconds before a record is due at which its sender starts a relay. A short-lived sender starts none."""
+"""A sender starts a relay this many seconds before a record is due. A short-lived sender starts no relay."""
 
 
 class DelayedSending:
@@ -72,7 +72,7 @@ class DelayedSending:
 
 
 async def deliver_delayed(runtime: ClientRuntime, topic: str) -> None:
-    """Run a relay until the task is cancelled; raises lasting failures, and ClientClosedError."""
+    """Run a relay until the task is cancelled; raises permanent failures and ClientClosedError."""
     await runtime.partition_count(topic)
     await runtime.part(SideTopics).ensure(delay_topic(topic), topic, _CONFIG)
     task = asyncio.create_task(relay(runtime, topic))

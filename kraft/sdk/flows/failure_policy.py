@@ -30,7 +30,7 @@ class FailurePolicy:
         if group is None:
             raise UsageError("A dead letter is committed together with a group's offset. Pass group=.")
         if topics.fullmatch(name) if isinstance(topics, re.Pattern) else name in topics:
-            raise UsageError(f"The reader would read its own dead letters. Use another name than {name!r}.")
+            raise UsageError(f"The reader would read its own dead letters. Use a name other than {name!r}.")
 
     def pause(self, attempts: int) -> float:
         """Seconds between the failure of attempt number `attempts` and the next attempt."""

@@ -93,7 +93,7 @@ class RecordFlow(Generic[K, V]):
         return {partition: each.offset for partition, each in found.items()}
 
     async def _renew_ends(self, ends: dict[TopicPartition, int]) -> None:
-        """Drop the ends of deleted topics, which are never reached. A recreated topic gets new ends."""
+        """Drop the unreachable end offsets of deleted topics. A recreated topic gets new end offsets."""
         topics = self._feed.consumer.topics
         recreated = [name for name, now in topics.ids(ends).items() if now not in (b"", self._end_ids[name])]
         renewed = await self._find_ends(recreated) if recreated else {}
@@ -101,7 +101,7 @@ class RecordFlow(Generic[K, V]):
         self._ends = {each: end for each, end in ends.items() if each.topic in kept} | renewed
 
     async def fill(self, busy: Container[TopicPartition] = ()) -> bool:
-        """Serve the group, and wait briefly for records. Returns False once the flow has ended.
+        """Handle rebalances, and wait briefly for records. Returns False once the flow has ended.
 
         The `busy` partitions have records that were taken and are not finished.
         """

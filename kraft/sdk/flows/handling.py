@@ -1,7 +1,7 @@
 """`Reader.handle`: calls a function for each record, concurrently, in the order of each key.
 
 Each attempt is a task. `key_queues` decides which record runs. A dead letter is committed in the same
-transaction as the offset that passes its record, so a crash neither loses nor doubles the dead letter.
+transaction as the offset that passes its record, so a crash neither loses nor duplicates the dead letter.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from kraft.sdk.typed_topic import K, V
 _log = logging.getLogger(__name__)
 
 _JOB_BYTES = 1024
-"""Memory of a queued record beside its content."""
+"""Bytes of overhead for each queued record."""
 
 _WIND_DOWN = 10.0
 """Seconds for which a revocation or an orderly end waits for started records."""
@@ -178,7 +178,7 @@ class KeyedHandling(RecordFlow[K, V]):
     def _expire(self, task: asyncio.Task[None], attempt: _Attempt[K, V]) -> None:
         problem = f"The handler has not finished {attempt.job.record!r} within {self._timeout:g} s"
         if attempt.timeout is None:
-            attempt.timeout = HandlerTimeoutError(f"{problem}. Mend the handler, or raise timeout=.")
+            attempt.timeout = HandlerTimeoutError(f"{problem}. Fix the handler, or raise timeout=.")
             attempt.deadline = self._loop.time() + GRACE
             task.cancel()
         else:  # a retry beside the running attempt would break the key's order
@@ -230,7 +230,7 @@ class KeyedHandling(RecordFlow[K, V]):
         else:
             raise HandlerError(
                 f"{job.record!r} failed in attempt {job.attempts} with {error!r}, and is not committed. "
-                "Mend the cause, or pass retries= or dead_letter= to read()."
+                "Fix the cause, or pass retries= or dead_letter= to read()."
             ) from error
 
     def _fail(self, error: BaseException) -> None:

@@ -123,7 +123,10 @@ class KeyQueues(Generic[R, L]):
         heapq.heappush(self._retries, (at, job.arrival, job))
 
     def finish(self, job: KeyedJob[R], dead_letter: L | None = None) -> tuple[int, list[L]]:
-        """End a started record; return the partition's offset to commit, and the dead letters newly below."""
+        """Finish a started record.
+
+        Returns the partition's offset to commit, and the dead letters that this offset has just passed.
+        """
         window = self._windows[job.partition]
         del window.unfinished[job.offset]
         if dead_letter is None:

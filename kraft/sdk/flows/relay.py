@@ -50,7 +50,7 @@ _SCHEDULE, _KEY = "kraft.delay.schedule", "kraft.delay.key"
 """The first two headers of a delayed record. The record's own headers follow."""
 
 _ENTRY_BYTES = 512
-"""Memory of a record in the timetable beside its content."""
+"""Bytes of overhead for each record in the timetable."""
 
 _BATCH = 1000
 """Records of one transaction, and of one poll."""
@@ -60,7 +60,7 @@ _LOOKUP_INTERVAL = 5.0
 
 _RETRY_PAUSE = 1.0
 _LASTING_PAUSE = 60.0
-"""Seconds for which a relay leaves the work to other relays after a lasting failure."""
+"""Seconds for which a relay leaves the work to other relays after a permanent failure."""
 
 _REFUSALS = (
     ErrorCode.MESSAGE_TOO_LARGE,
@@ -187,7 +187,7 @@ class _Term:
             self._timetable.add(name, stored.offset, due_ms, size, _Delayed(name, stored.offset, record))
 
     async def _deliver(self, due: Sequence[_Delayed]) -> None:
-        """Deliver records. Halving finds a record that the topic refuses, which waits for the next term."""
+        """Deliver records. A refused record is isolated by bisection, and waits for the next term."""
         lookup = self._runtime.lookup
         await lookup.partition_count(self._topic)
         try:
@@ -212,7 +212,7 @@ class _Term:
 
 
 async def relay(runtime: ClientRuntime, topic: str) -> None:
-    """Deliver a topic's delayed records, term after term. Raises lasting failures and UnknownTopicError."""
+    """Deliver a topic's delayed records, term after term. Raises permanent errors and UnknownTopicError."""
     extra_ms = 0
     while True:
         term = _Term(runtime, topic)

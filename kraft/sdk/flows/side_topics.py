@@ -68,7 +68,7 @@ class SideTopics:
 async def _create(
     runtime: ClientRuntime, name: str, served: str, config: Mapping[str, str], extra_bytes: int
 ) -> None:
-    """Create a missing topic with one partition, and as durable as the `served` topic.
+    """Create a missing topic that has one partition and is as durable as the `served` topic.
 
     The new topic accepts records that are `extra_bytes` larger.
     """

@@ -77,7 +77,7 @@ class _PooledWriter(TransactionWriter):
 
     @contextmanager
     def explained(self) -> Iterator[None]:
-        """Turn the failures of a step into the SDK's exceptions."""
+        """Turn the failures inside the block into the SDK's exceptions."""
         if self.is_closed:
             raise ClientClosedError(CLOSED)
         if self._is_fenced:

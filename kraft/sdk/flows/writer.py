@@ -1,4 +1,4 @@
-"""Writes encoded records in transactions, and tells passing failures from lasting failures."""
+"""Writes encoded records in transactions, and classifies failures as transient or permanent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from kraft.sdk.runtime import ClientRuntime
 from kraft.sdk.settings.options import producer_options
 
 GRACE = 5.0
-"""Seconds for which one step of cleaning up may delay an exception or a cancellation."""
+"""Seconds for which one clean-up call may delay an exception or a cancellation."""
 
 BURST_TIMEOUT_MS = 10_000
 """The default timeout of transactions that never wait for the application, as in Kafka Streams."""
@@ -29,7 +29,7 @@ BURST_BYTES = 1024 * 1024
 """Bytes after which such a transaction takes no more records."""
 
 _SLOW_BYTES_PER_MS = 10
-"""The speed of the slowest line for which a timeout is extended."""
+"""The speed of the slowest network for which a timeout is extended."""
 
 _LONGEST_TIMEOUT_MS = 900_000
 """The default of the brokers' `transaction.max.timeout.ms`."""
@@ -62,7 +62,7 @@ def is_transient(error: KafkaError) -> bool:
 
 
 def explain_failure(error: KafkaError, preface: str) -> KafkaError:
-    """The SDK's exception for the lasting failure of a transaction."""
+    """The SDK's exception for the permanent failure of a transaction."""
     if isinstance(error.__cause__, KafkaError) and isinstance(
         error, AbortableTransactionError | FatalTransactionError
     ):

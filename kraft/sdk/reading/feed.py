@@ -107,7 +107,7 @@ class RecordFeed(Generic[K, V]):
 
     @property
     def has_ended(self) -> bool:
-        """Whether the application has closed the reader. Raises ClientClosedError if the client has."""
+        """Whether the application has closed the reader. A closed client raises ClientClosedError."""
         if self._closed_by_client:
             raise ClientClosedError(CLOSED)
         return self._state in (_State.CLOSING, _State.CLOSED)
@@ -167,7 +167,7 @@ class RecordFeed(Generic[K, V]):
         await self.close(failing=True)
 
     async def fill(self, max_wait: float, max_records: int) -> bool:
-        """Serve the group, and poll once if the handout is empty. Returns False if the reader has ended.
+        """Handle rebalances, and poll once if the handout is empty. Returns False if the reader has ended.
 
         May return before `max_wait` without records. A cancellation loses no record.
         """

@@ -60,7 +60,7 @@ class Handout(Generic[K, V]):
         self.ready = deque(each for each in self.ready if each.topic_partition not in partitions)
 
     def put_back(self, partitions: Collection[TopicPartition]) -> None:
-        """Make the fetcher read the partitions' records again that were not handed out."""
+        """Rewind the fetcher to each partition's first record that was not handed out."""
         fetched = self._fetcher.positions
         for partition, offset in self.positions().items():
             if partition in partitions and offset != fetched[partition]:

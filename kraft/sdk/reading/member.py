@@ -25,7 +25,7 @@ _LAST_COMMIT_TIMEOUT = 5.0
 """Seconds that the last commit may delay an exception or a cancellation."""
 
 _SHORTEST_INTERVAL = 0.01
-"""Seconds between automatic commits, at least."""
+"""Minimum seconds between automatic commits."""
 
 _NOT_OWNER = (
     ErrorCode.UNKNOWN_MEMBER_ID,

@@ -86,7 +86,7 @@ class TopicReader(Generic[K, V]):
         return record
 
     def _take_ready(self) -> ConsumerRecord[K, V] | None:
-        """The shortcut of `kraft.sync`: the next record, if that needs no turn of the event loop."""
+        """The shortcut of `kraft.sync`: the next record, if that needs no pass of the event loop."""
         ready = self._handout.ready
         if monotonic() > self._feed.turn_ends or not ready or self._handling is not None:
             return None

@@ -1,4 +1,4 @@
-"""Records as a reader hands them out. Keys and values are deserialized when they are looked at."""
+"""Records as a reader hands them out. Keys and values are deserialized on access."""
 
 from __future__ import annotations
 

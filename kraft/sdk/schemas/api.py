@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 MAX_RESPONSE_BYTES = 16 << 20
 _PAUSES = (0.0, 0.1, 0.2, 0.4, 0.8)
-"""The most seconds before each round through the addresses. Chance separates clients that collide."""
+"""Maximum backoff in seconds before each round through the addresses. Jitter separates colliding clients."""
 _MEDIA_TYPE = "application/vnd.schemaregistry.v1+json"
 _NOT_FOUND = (40401, 40402, 40403)
 """The error codes for a missing subject, version and schema. A plain 404 means a wrong address."""

@@ -77,7 +77,7 @@ class AvroFormat(SchemaFormat[T]):
             kind, (*_NATIVE, Decimal) if '"decimal"' in (text or "") else _NATIVE
         )
         self._writers: dict[int, ParsedAvro | str] = {}
-        """Schemas by id, least recently used first. An unusable schema has the reason in its place."""
+        """Schemas by id, least recently used first. The entry of an unusable schema is the reason."""
 
     def schema(self) -> SchemaText:
         """The given or derived schema."""
@@ -120,7 +120,7 @@ class AvroFormat(SchemaFormat[T]):
 
 
 async def fetch_writer(api: RegistryApi, schema_id: int) -> ParsedAvro | str | None:
-    """Fetch a schema with its references. An unusable schema gives the reason, a missing schema None."""
+    """Fetch a schema with its references. Returns the reason if unusable, and None if missing."""
     named: dict[str, Any] = {}
     seen: set[SchemaReference] = set()
 

@@ -46,7 +46,7 @@ class ProtobufFormat(SchemaFormat[T]):
 
 
 def split_indexes(body: bytes) -> tuple[list[int], bytes]:
-    """The indexes of a message's type, and the encoded message. No indexes stand for the first type."""
+    """The indexes of a message's type, and the encoded message. An empty list means the first type."""
     count, position = read_varint(body, 0)
     if not 0 <= count <= len(body):
         raise ValueError("Expected the indexes of a Protobuf message after the schema id")

@@ -1,4 +1,4 @@
-"""The SDK's settings: keywords with Kafka's words, other clients' dictionaries, and properties files."""
+"""The SDK's settings: keywords with Kafka's names, other clients' dictionaries, and properties files."""
 
 from kraft.sdk.settings.keywords import ClientSettings, ConsumerSettings
 from kraft.sdk.settings.options import cluster_options

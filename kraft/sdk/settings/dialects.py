@@ -99,7 +99,7 @@ ADVICE: Final = {
         "If that suits, remove the setting. Otherwise use read(group=None, partitions=…)"
     ),
     r"schema_registry_.*|basic_auth_.*": "Pass the registry's settings to kraft.SchemaRegistry",
-    r"sasl_(oauthbearer|login)_.*": "Pass a function that brings tokens as sasl_oauth_token_provider",
+    r"sasl_(oauthbearer|login)_.*": "Pass a function that returns tokens as sasl_oauth_token_provider",
     r"sasl_kerberos_.*": "Use PLAIN, SCRAM or OAUTHBEARER",
     r"enable_ssl_.*|ssl_(crl|cipher|protocol|enabled).*": "Pass your own ssl.SSLContext as ssl_context",
 }

@@ -76,7 +76,7 @@ def _checked(given: Mapping[str, object]) -> dict[str, object]:
 
 
 def _check_foreign(written: str, name: str, value: object) -> None:
-    """Raise SettingsError for a name that is no keyword, unless the setting can be ignored safely."""
+    """Raise SettingsError for a name that is not a keyword, unless the setting can be ignored safely."""
     if name in dialects.WITHOUT_EFFECT:
         return
     if name in dialects.FIXED and re.fullmatch(dialects.FIXED[name], str(value).lower()):

@@ -2,7 +2,7 @@
 
 Each node listener has a proxy port, which the node advertises. `kraft.testing.network.callers` identifies the
 caller, so each direction of each link can be cut or delayed. A control connection sends the full rule set as
-one JSON line. A reply line confirms that the rules apply.
+one JSON line. The proxy confirms with one line that the rules apply.
 
 Identifying a caller takes milliseconds, so callers are identified only while there are rules.
 """

@@ -3,7 +3,7 @@
 Imports take four fifths of a node's start. The standard input is a socket to `kraft.testing.real.forking`:
 
 1. A request is one byte with three descriptors: a channel, the node's log, and the readiness pipe.
-2. The channel brings one JSON line with the node's arguments and environment.
+2. The channel carries one JSON line with the node's arguments and environment.
 3. The server writes two lines to the channel: the process id at once, and the exit status at the end.
 """
 

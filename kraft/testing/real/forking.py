@@ -18,7 +18,7 @@ from kraft.processes import StartError
 
 
 class ForkedChild:
-    """A child of the fork server. `channel` brings its exit status."""
+    """A child of the fork server. `channel` carries its exit status."""
 
     def __init__(self, pid: int, channel: IO[bytes]) -> None:
         self.pid = pid

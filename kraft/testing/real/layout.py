@@ -34,7 +34,7 @@ class ClusterLayout(NamedTuple):
 
 
 def checked_layout(brokers: int, controllers: int, config: ConfigValues | None, host: str) -> ClusterLayout:
-    """Raises ValueError. The nodes check the keys and values of `config` when they start."""
+    """Check the arguments; raises ValueError. The nodes check the content of `config` when they start."""
     for name, count in (("brokers", brokers), ("controllers", controllers)):
         if not isinstance(count, int) or not 1 <= count <= MAX_NODES:
             raise ValueError(f"{name}={count!r} is not allowed. Pass a number from 1 to {MAX_NODES}.")

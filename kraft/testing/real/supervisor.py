@@ -91,7 +91,7 @@ class ClusterSupervisor:
         await dial_tcp(make, HOST, node.kafka_port)
 
     async def disconnect(self) -> None:
-        """Close the supervisor's own connections. The next question opens new connections."""
+        """Close the supervisor's own connections. The next request opens new connections."""
         observer, self._observer = self._observer, self._new_observer()
         await observer.client.close()
 

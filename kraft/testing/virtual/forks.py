@@ -1,4 +1,4 @@
-"""Runs a function in a forked process, which takes all side effects on memory with it."""
+"""Runs a function in a forked process, so that the caller's memory stays unchanged."""
 
 from __future__ import annotations
 

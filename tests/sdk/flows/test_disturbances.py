@@ -1,4 +1,4 @@
-"""Flows beside deleted topics, slow lines, and the application's own pauses and seeks."""
+"""Flows with deleted topics, slow networks, and the application's own pauses and seeks."""
 
 from __future__ import annotations
 

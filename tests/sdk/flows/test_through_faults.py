@@ -1,4 +1,4 @@
-"""Nothing is lost, doubled or early while brokers and applications crash, pause and lose their network."""
+"""Nothing is lost, duplicated or early while brokers and applications crash, pause and disconnect."""
 
 from __future__ import annotations
 

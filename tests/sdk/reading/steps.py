@@ -1,4 +1,4 @@
-"""Steps that the tests of readers share."""
+"""Helpers that the tests of readers share."""
 
 from __future__ import annotations
 

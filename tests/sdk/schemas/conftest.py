@@ -1,4 +1,4 @@
-"""A small registry that fails when told to. Tests with the marker `apache` use a real registry."""
+"""A small registry that fails on demand. Tests with the marker `apache` use a real registry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Types for the tests of schemas, and the steps that a topic takes with a serializer."""
+"""Types for the tests of schemas, and the calls that a topic makes to a serializer."""
 
 from __future__ import annotations
 

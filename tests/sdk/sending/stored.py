@@ -1,4 +1,4 @@
-"""Reads a topic's raw records with the engine's consumer."""
+"""Reads a topic's raw records with the consumer of `kraft.client`."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Group membership by the consumer protocol (KIP-848): the coordinator assigns, and heartbeats carry all.
+"""Group membership by the consumer protocol (KIP-848): the coordinator assigns through heartbeats.
 
 Each heartbeat has the member's whole state, and each response has the whole target assignment. A lost
 response therefore needs no special care.

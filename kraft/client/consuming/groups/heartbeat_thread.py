@@ -41,7 +41,7 @@ class HeartbeatThread:
             self._thread.start()
 
     def postpone(self) -> None:
-        """Note that the event loop has sent a heartbeat."""
+        """Record that the event loop has sent a heartbeat."""
         self._alive_at = time.monotonic()
 
     def stop(self) -> None:

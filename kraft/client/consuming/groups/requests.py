@@ -106,7 +106,7 @@ def leave_request(options: SessionOptions, member_id: str) -> LeaveGroupRequest:
 def committed_topics(
     positions: Mapping[TopicPartition, Found], topic_id: Callable[[TopicPartition], bytes | None]
 ) -> list[CommittedTopic]:
-    """The topics of an OffsetCommit request. The ids keep the offsets from a later topic of the same name."""
+    """The topics of an OffsetCommit request. The topic ids prevent a commit to a recreated topic."""
     topics: dict[tuple[str, bytes], list[CommittedPartition]] = {}
     for each, found in positions.items():
         committed = CommittedPartition(each.partition, found.offset, found.epoch, "")
