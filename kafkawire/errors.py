@@ -1,5 +1,7 @@
 """Kafka's error codes, and the exception that carries them.
-Names, numbers and the `retriable` property follow `org.apache.kafka.common.protocol.Errors`."""
+
+Names, numbers and the `retriable` property follow `org.apache.kafka.common.protocol.Errors`.
+"""
 
 from __future__ import annotations
 

@@ -37,6 +37,7 @@ class RequestHeader(NamedTuple):
 
 def parse_request_header(frame: memoryview) -> RequestHeader:
     """Parse the request header in `frame` (the payload, without its size).
+
     For an unknown API or version, only the fields common to all versions are read, and `body` points to their
     end. Raises KafkaError(INVALID_REQUEST) if the frame is too short or has an invalid length. As in Kafka, a
     client id with invalid UTF-8 is accepted, and its bad bytes are replaced.

@@ -16,8 +16,7 @@ else:  # importing `importlib.abc` takes 15 ms, and the import system needs no b
 
 
 def keep_importable(moved: Mapping[str, str]) -> None:
-    """Keep each module in `moved` importable under its old name.
-    Both names give the same module object."""
+    """Keep each module in `moved` importable under its old name. Both names give the same module."""
     sys.meta_path.append(_MovedModules(moved))
 
 

@@ -89,7 +89,7 @@ def claim_directories(storage: Storage, config: NodeConfig) -> DirectoryIds:
 
 @contextmanager
 def deriving_cluster_id(config: NodeConfig) -> Iterator[None]:
-    """Within this context, a thread derives the id that `claim_directories` needs at a node's first start."""
+    """Derive the cluster id on a thread during this context, for `claim_directories` at a first start."""
     is_formatted = any(os.path.exists(f"{each}/{META_PROPERTIES}") for each in directories_of(config))
     with ThreadPoolExecutor(1) as thread:
         if config.cluster.cluster_id is None and not is_formatted:

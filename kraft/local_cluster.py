@@ -71,7 +71,7 @@ class ClusterPlan(msgspec.Struct, frozen=True):
     nodes: tuple[NodePlan, ...]
     directory: Path
     client_host: str = HOST
-    """The advertised host of the Kafka ports. Another host than HOST needs a proxy."""
+    """The advertised host of the Kafka ports. Any host but HOST needs a proxy."""
 
     @property
     def bootstrap(self) -> str:
@@ -86,6 +86,7 @@ class ClusterPlan(msgspec.Struct, frozen=True):
 
 def plan_cluster(controllers: int, brokers: int, directory: Path, port: int | None = None) -> ClusterPlan:
     """Plan nodes: brokers are 1, 2, …, controllers 101, 102, …
+
     A single controller and a single broker share one combined node. Broker ports count up from `port`;
     without `port`, free ports are picked. Raises ValueError for a count out of range.
     """

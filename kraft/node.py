@@ -49,11 +49,11 @@ MAX_METADATA_BATCH = 3 * 1024 * 1024
 
 
 class NodeFailureError(Exception):
-    """The node cannot start or go on. The message is one line for people."""
+    """The node cannot start or continue. The message is one line for the operator."""
 
 
 class Node:
-    """One node. `run` returns after a controlled shutdown and raises when the node cannot go on."""
+    """One node. `run` returns after a controlled shutdown and raises when the node cannot continue."""
 
     def __init__(
         self,
@@ -330,7 +330,7 @@ def main(config: NodeConfig) -> int:
 
 
 def _advice(failure: NodeFailureError | FormatError) -> str:
-    """The remedy for a failure that the operating system reported. Other messages include their own."""
+    """The remedy for an operating system error. The messages of other failures include their remedy."""
     cause = failure.__cause__
     while isinstance(cause, BaseExceptionGroup):
         cause = cause.exceptions[0]
@@ -345,8 +345,10 @@ def _advice(failure: NodeFailureError | FormatError) -> str:
 
 
 def _run(work: Coroutine[Any, Any, None]) -> None:
-    """Run on uvloop if installed, else on asyncio's own loop. uvloop saves a third of a small request's
-    CPU."""
+    """Run on uvloop if installed, else on asyncio's own loop.
+
+    uvloop saves a third of a small request's CPU.
+    """
     try:
         from uvloop import new_event_loop
     except ImportError:

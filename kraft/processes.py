@@ -91,6 +91,7 @@ def spawn_program(
 
 class ManagedProcess:
     """A program, its log file, and its running process, if any.
+
     Restarts reuse the command line, so a node keeps its ports and data. `environment`, if given, replaces the
     inherited environment.
     The thread that starts the child must outlive the child: the kernel ties `die_with_parent` to that thread.
@@ -159,7 +160,7 @@ class ManagedProcess:
             raise
 
     def _spawn(self) -> tuple[ChildProcess, int]:
-        """The child and the end of the pipe that its readiness is read from."""
+        """Start the child. Returns the child and the read end of its readiness pipe."""
         read_end, write_end = os.pipe()
         try:
             with open(self.log_path, "ab") as log:

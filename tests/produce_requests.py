@@ -32,7 +32,7 @@ CLOCK = SystemClock()
 
 
 class RecordingConnection:
-    """A connection that notes the answer to its latest request."""
+    """A connection that records the response to its latest request."""
 
     closed = False
     listener = "PLAINTEXT"
@@ -62,8 +62,10 @@ class RecordingConnection:
 
 
 class OwnHandler:
-    """Asks the handler of broker 1, which has these partitions. `verification` asks a coordinator whether
-    they are part of a transaction."""
+    """Sends requests to the Produce handler of broker 1, which has these partitions.
+
+    `verification` asks a coordinator whether a partition is part of a transaction.
+    """
 
     def __init__(
         self, *partitions: LocalReplica, verification: TransactionVerification | None = None

@@ -36,7 +36,7 @@ def batches_of(log: Log) -> list[bytes]:
 
 
 class Replica:
-    """A log in a storage of its own, and how to open it again."""
+    """A log that has its own storage and can be reopened."""
 
     def __init__(self, config: LogConfig = SMALL, storage: MemoryStorage | None = None) -> None:
         self.storage = storage or MemoryStorage(random.Random(3))

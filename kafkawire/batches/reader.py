@@ -29,11 +29,12 @@ def records(
     header: BatchHeader | None = None,
     limit: int = DEFAULT_LIMIT,
 ) -> Iterator[DecodedRecord]:
-    """The records of the batch at `position`, decompressed to at most `limit` bytes. Pass the batch's
-    `header` if it is already parsed.
-    Does not verify the checksum. Raises KafkaError: CORRUPT_MESSAGE (truncated, or does not decompress),
-    UNSUPPORTED_COMPRESSION_TYPE, UNSUPPORTED_FOR_MESSAGE_FORMAT, MESSAGE_TOO_LARGE (past `limit`),
-    INVALID_RECORD (inconsistent lengths or counts).
+    """The records of the batch at `position`, decompressed to at most `limit` bytes.
+
+    Pass the batch's `header` if it is already parsed. Does not verify the checksum. Raises KafkaError:
+    CORRUPT_MESSAGE (truncated, or does not decompress), UNSUPPORTED_COMPRESSION_TYPE,
+    UNSUPPORTED_FOR_MESSAGE_FORMAT, MESSAGE_TOO_LARGE (past `limit`), INVALID_RECORD (inconsistent lengths or
+    counts).
     """
     if header is None:
         header = read_header(buffer, position)

@@ -49,8 +49,9 @@ class RawRecord(NamedTuple):
 
 
 def raw_records(header: BatchHeader, payload: bytes | memoryview) -> Iterator[RawRecord]:
-    """The records of a batch whose records section decompresses to `payload`. Keys and records are pieces of
-    `payload`, and of its type.
+    """The records of a batch whose records section decompresses to `payload`.
+
+    Keys and records are pieces of `payload`, and of its type.
 
     Raises KafkaError(INVALID_RECORD) for lengths, counts or offsets that do not fit the batch.
     """

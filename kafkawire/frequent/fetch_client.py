@@ -116,7 +116,9 @@ def _count(compact: bool, count: int) -> bytes:
 
 def decode_fetch_response(version: int, payload: memoryview) -> FetchResponse:
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
+
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
+    """
     try:
         return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):

@@ -91,7 +91,9 @@ def encode_metadata_request(
 
 def decode_metadata_response(version: int, payload: memoryview) -> MetadataResponse:
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
+
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
+    """
     try:
         return _read(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):

@@ -68,7 +68,9 @@ def _count(compact: bool, count: int) -> bytes:
 
 def decode_produce_response(version: int, payload: memoryview) -> ProduceResponse:
     """Decode a response from a frame's payload: correlation id (int32, ignored), header, body.
-    Raises KafkaError(INVALID_REQUEST) for malformed bytes."""
+
+    Raises KafkaError(INVALID_REQUEST) for malformed bytes.
+    """
     try:
         return _read_response(version, FieldReader(payload, compact=_API.is_flexible(version), position=4))
     except (IndexError, struct_error):

@@ -39,6 +39,7 @@ class ProcessConfig(msgspec.Struct, frozen=True):
 
 class NodeConfig(msgspec.Struct, frozen=True):
     """A node's configuration.
+
     `settings` has every key of the table, typed. `static` has the text of explicitly set, non-secret keys,
     for `metadata.configs.keys.ConfigLayers`. `ignored` lists Kafka's keys with no effect here.
     """

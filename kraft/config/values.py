@@ -1,5 +1,7 @@
 """Types and syntax of a node's roles, addresses, listeners, voters and secret.
-Every `parse_…` takes a value's text, and raises ValueError with the reason if the text is invalid."""
+
+Every `parse_…` takes a value's text, and raises ValueError with the reason if the text is invalid.
+"""
 
 from __future__ import annotations
 

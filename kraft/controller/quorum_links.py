@@ -36,8 +36,10 @@ def _ignore_message(peer_id: int, message: RaftMessage) -> None:
 
 
 class TransportLinks:
-    """Implements `QuorumLinks`. `peers` are the other voters; wire `opened` and `closed` to their
-    callbacks."""
+    """Implements `QuorumLinks`.
+
+    `peers` are the other voters; wire `opened` and `closed` to their callbacks.
+    """
 
     def __init__(self) -> None:
         self.on_connected: Callable[[int], None] = _ignore_peer

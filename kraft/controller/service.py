@@ -1,7 +1,7 @@
 """Runs the controller: takes commands, proposes their records, and replies after the commit.
 
 On the quorum leader, a `Controller` decides on a speculative image: the committed image plus all in-flight
-records. So a command need not wait for earlier commits. Decisions from one event loop turn share a proposal.
+records. So a command need not wait for earlier commits. Decisions from one event loop pass share a proposal.
 A proposal is valid only in the term and at the offset that it names.
 """
 
@@ -260,7 +260,7 @@ class ControllerService:
         self._decide_step(state, DecidedCommand(type(command).__name__, deciding, future, urgent))
 
     def _schedule_step(self, state: _Active, command: DecidedCommand) -> None:
-        """Schedule the command's next step for a later turn of the event loop."""
+        """Schedule the command's next step for a later pass of the event loop."""
         step = partial(self._decide_step, state, command)
         asyncio.get_running_loop().call_soon(step if command.urgent else partial(state.steps.run, step))
 
@@ -277,7 +277,7 @@ class ControllerService:
             decided = self._encode_step(command, records)
             if records:
                 state.speculative = replay(state.speculative, records, state.speculative.next_offset)
-        except Exception as error:  # noqa: BLE001 - the root of every decision: a mistake fails its command alone
+        except Exception as error:  # noqa: BLE001 - the root of every decision: a bug fails only its command
             self._abort(command, error)
             return
         if records or decided.reply is not None:
@@ -344,7 +344,7 @@ class ControllerService:
     # -- time -------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Let the controller act when its deadlines come, until cancelled."""
+        """Run the controller's tick at each of its deadlines, until cancelled."""
         due = math.inf
         while True:
             self._wake.clear()

@@ -1,4 +1,4 @@
-"""Limits the time that decisions take from one turn of the event loop.
+"""Limits the time that decisions take from one pass of the event loop.
 
 One step is short, but the steps of a hundred concurrent commands together would cost the quorum its leader.
 """
@@ -14,7 +14,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 TURN_BUDGET = 0.005
-"""Seconds of steps in one turn, after which further steps wait for the next turn."""
+"""Seconds of steps in one turn, after which further steps wait for the event loop's next pass."""
 
 
 class StepQueue:

@@ -42,7 +42,7 @@ def label(name: str, value: str) -> str:
 
 
 class ScrapePace:
-    """Cuts work into steps. With the shortest steps, the scrape of a saturated node would time out."""
+    """Cuts work into steps. Steps grow on a saturated node, where the scrape would otherwise time out."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now

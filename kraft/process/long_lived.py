@@ -39,7 +39,7 @@ class LongLived:
         gc.callbacks.append(self.collected)
 
     def collected(self, phase: str, info: Mapping[str, Any]) -> None:
-        """The collector has begun or ended a collection (see `gc.callbacks`)."""
+        """Time each full collection, and freeze the survivors of a long collection (see `gc.callbacks`)."""
         if info["generation"] != FULL:
             return
         if phase == "start":

@@ -1,7 +1,7 @@
 """Resolves host names in threads that block neither other work nor process exit.
 
 A lookup may outlast a connection attempt: glibc waits five seconds for a silent first nameserver. So the
-lookup continues, and the next attempt reuses it. Each question has one lookup at a time, in its own thread.
+lookup continues, and the next attempt reuses it. Equal queries share one lookup, which has its own thread.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _LookupArguments = tuple[bytes | str | None, bytes | str | int | None, int, int,
 class _Lookup(NamedTuple):
     addresses: Future[_Addresses]
     ended_at: list[float]
-    """The monotonic time, once there is a result."""
+    """The monotonic time of the result; empty while the lookup runs."""
 
 
 _LOOKUPS: Final[dict[_LookupArguments, _Lookup]] = {}

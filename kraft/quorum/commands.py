@@ -46,7 +46,7 @@ def encode_batch(term: int, expected_offset: int, records: Sequence[bytes]) -> b
 def decode_batch(command: bytes) -> ProposedBatch | None:
     """The batch in an entry; None for a no-op and for anything that is not exactly a batch.
 
-    The answer depends on the bytes alone, so that all nodes skip the same entries.
+    The result depends on the bytes alone, so that all nodes skip the same entries.
     """
     if len(command) < _BATCH.size or command[0] != CommandKind.BATCH:
         return None

@@ -42,9 +42,9 @@ class QuorumConfig(msgspec.Struct, frozen=True):
     """Limit of uncommitted proposals. Further proposals are rejected."""
     max_pending_bytes: int = 16 * MIB
     snapshot_interval_records: int = 10_000
-    """A snapshot is taken after so many records ..."""
+    """Records after which a snapshot is taken."""
     snapshot_interval_bytes: int = 20 * MIB
-    """... or bytes: `metadata.log.max.record.bytes.between.snapshots`."""
+    """Bytes after which a snapshot is taken: `metadata.log.max.record.bytes.between.snapshots`."""
     max_snapshot_bytes: int = 256 * MIB
     snapshot_piece_bytes: int = 256 * 1024
     snapshot_pieces_per_round: int = 8

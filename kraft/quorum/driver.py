@@ -168,7 +168,7 @@ class QuorumDriver:
 
     @property
     def next_deadline(self) -> float:
-        """When to call `tick` next; a time that has passed means at once."""
+        """The time for the next `tick`; a past time means at once."""
         if self._stopped or not self._may_tick():
             return math.inf
         if self._notices or self._proposals.has_queued:
@@ -203,7 +203,7 @@ class QuorumDriver:
         self._handle(partial(self._link_closed, peer))
 
     def resign(self) -> bool:
-        """Transfer leadership to a caught-up follower. False if there is none, or this is no leader."""
+        """Transfer leadership to a caught-up follower. False if there is none, or this node does not lead."""
         return not self._stopped and self._raft.hand_over()
 
     def status(self) -> QuorumStatus:
@@ -245,7 +245,7 @@ class QuorumDriver:
                 finally:
                     ambient.leave()
                 self._report()
-        except Exception as error:  # noqa: BLE001 - the root of all events: whoever brings one cannot mend it
+        except Exception as error:  # noqa: BLE001 - the root of all events: their callers cannot recover
             self._fail(error)
         finally:
             self._inside = False
@@ -284,7 +284,7 @@ class QuorumDriver:
     # After each event.
 
     def _may_tick(self) -> bool:
-        """A quorum of one waits for its disk before the tick that commits."""
+        """Whether Raft may tick. A lone voter waits for its disk, because its tick commits."""
         return bool(self._peers) or guard.may_commit_alone(self._journal.written, self._journal.synced)
 
     def _disk_stalled(self, now: float) -> bool:

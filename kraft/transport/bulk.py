@@ -1,4 +1,4 @@
-"""Sends bulk response bodies straight from files, and reassembles them at the receiver."""
+"""Sends the payloads of bulk replies straight from files, and reassembles them at the receiver."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BYTES_PER_PASS: Final = 1 << 20
 """Sent bytes after which the event loop serves others."""
 READ_SIZE: Final = 1 << 18
 READ_BUFFER: Final = 1 << 20
-"""aiohttp's read buffer for bulk answers: with its default of 64 KiB reading stops and starts too often."""
+"""aiohttp's read buffer for bulk replies. The default of 64 KiB pauses reading too often."""
 
 
 async def write_payload(

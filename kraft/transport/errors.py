@@ -8,7 +8,7 @@ class PeerError(Exception):
 
 
 class PeerUnavailable(PeerError):  # noqa: N818 - it names a state of the peer
-    """There is no connection to the peer, or it was lost before the answer came."""
+    """There is no link to the peer, or the link was lost before the reply arrived."""
 
 
 class PeerTimeout(PeerError):  # noqa: N818 - as TimeoutError's short form

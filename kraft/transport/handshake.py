@@ -184,7 +184,7 @@ class PeerSession(msgspec.Struct):
 
 
 def parse_authorization(text: str) -> tuple[bytes, int, bytes]:
-    """Session id, counter and signature of an Authorization header; AuthenticationError if it is not ours."""
+    """The session id, counter and signature of an Authorization header. Raises AuthenticationError."""
     found = AUTHORIZATION.fullmatch(text)
     if found is None:
         raise AuthenticationError("a request without a valid Authorization header")
@@ -229,7 +229,7 @@ class ServerHandshake:
         return challenge, None
 
     def prove(self, body: bytes, now: float) -> bytes:
-        """Answer step 2; the session waits for its link. AuthenticationError, ProtocolError."""
+        """Answer step 2; the session waits for its link. Raises AuthenticationError, ProtocolError."""
         match decode_value(body):
             case [bytes(server_nonce), bytes(proof)]:
                 pass
@@ -349,7 +349,7 @@ class ClientHandshake:
             case [bytes(session_id), bytes(proof)] if len(session_id) == SESSION_ID_SIZE:
                 pass
             case _:
-                raise ProtocolError("an answer to a proof that is not [session id, proof]")
+                raise ProtocolError("a response to a proof that is not [session id, proof]")
         if not hmac.compare_digest(transcript.server_proof(self._secret, session_id), proof):
             raise AuthenticationError(
                 f"{transcript.server} does not hold this cluster's secret. {SAME_SECRET}"
@@ -358,7 +358,7 @@ class ClientHandshake:
 
 
 class Signer:
-    """The client's side of a session: signs each request with the next counter and checks answers."""
+    """The client's side of a session: signs each request with the next counter and checks replies."""
 
     __slots__ = ("_counter", "_key", "_session_id")
 
@@ -374,7 +374,7 @@ class Signer:
         return counter, sign_request(self._session_id, self._key, path, counter, body)
 
     def check_reply(self, counter: int, header: Buffer, proof: str) -> None:
-        """AuthenticationError unless the answer to request `counter` comes from the server."""
+        """Raise AuthenticationError unless the reply to request `counter` comes from the server."""
         expected = reply_proof(self._key, counter, header).hex()
         if not hmac.compare_digest(expected.encode(), proof.encode("ascii", "replace")):
-            raise AuthenticationError("an answer to a bulk call whose signature is wrong")
+            raise AuthenticationError("the reply to a bulk call has a wrong signature")

@@ -1,7 +1,7 @@
 """Detects dead links.
 
 Every received byte counts as a sign of life, even within a large message on a slow network. Each side sends a
-pong when it has sent nothing for a while: a pong needs no answer (RFC 6455, 5.5.3). A silent peer gets a ping
+pong when it has sent nothing for a while: a pong needs no reply (RFC 6455, 5.5.3). A silent peer gets a ping
 instead, since nodes of the first release send nothing by themselves while they receive.
 
 The kernel tracks the last send and receive times (TCP_INFO), so there is no cost per message. Checks fall on
@@ -27,7 +27,7 @@ _TCP_INFO: Final = Struct("<44xI4xI")
 
 
 class Silence(NamedTuple):
-    """Seconds since the last byte was sent, and since the last one came."""
+    """Seconds since the last byte was sent, and since the last byte was received."""
 
     sent: float
     received: float

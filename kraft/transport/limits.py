@@ -14,8 +14,9 @@ WITHOUT_PARTS = 4 + 80 * MIB
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Sizes are bytes, times are seconds. Both sides of a connection are expected to run with the same
-    limits.
+    """The limits of a link. Sizes are bytes, times are seconds.
+
+    Both sides of a link are expected to have the same limits.
     """
 
     max_header: int = INT_MAX
@@ -61,7 +62,7 @@ class Limits(msgspec.Struct, frozen=True):
     """
 
     dead_after: float = 3.0
-    """Silence after which a link is closed. Bytes that arrive are a sign of life, whole messages or not."""
+    """Silence after which a link is closed. Any received byte ends the silence, even within a message."""
 
     def whole_for(self, incarnation: str) -> int:
         """`whole` for a peer. An empty incarnation means a release that does not support parts."""

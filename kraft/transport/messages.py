@@ -3,7 +3,7 @@
     message = header length (4 bytes, big-endian) · header (CBOR) · payload (the rest)
     header  = [kind, id, name or status, value]
 
-The header is for what programs decide on, the payload for record batches that nobody decodes on the way. A
+The header holds the values that nodes act on. The payload holds record batches, which travel undecoded. A
 message is the body of one binary WebSocket message, or of one HTTP response to a bulk call.
 
     kind     id       name or status   value                 from
@@ -15,7 +15,7 @@ message is the body of one binary WebSocket message, or of one HTTP response to 
     CREDIT   stream   bytes consumed   None                  client
     CANCEL   call or stream   0        None                  client
     NOTIFY   0        method           argument              client
-    PART     call     size of it all   None                  both     + a part (see `parts`)
+    PART     call     the total size   None                  both     + a part (see `parts`)
 
 Calls and streams of one link share one space of ids, chosen by the client. An error code is Kafka's; 0 is
 success.

@@ -81,7 +81,7 @@ class SendQueue:
                 data = self._queue.popleft()
                 self._queued -= len(data)
                 await self._send(data)
-            # The done callback runs a turn later: a message queued until then would never be sent.
+            # The done callback runs one pass later: a message queued meanwhile would never be sent.
             self._draining = None
         except ConnectionError:
             self.close()
@@ -99,7 +99,7 @@ def _resume(sending: Coroutine[Any, Any, None], waiting_for: Any) -> Generator[A
     while True:
         try:
             received = yield waiting_for
-        except BaseException as error:  # noqa: BLE001 - thrown on into the coroutine, which is where it belongs
+        except BaseException as error:  # noqa: BLE001 - thrown into the coroutine
             step = functools.partial(sending.throw, error)
         else:
             step = functools.partial(sending.send, received)

@@ -1,12 +1,11 @@
-"""Messages that are too large to be sent in one go.
+"""Splits large messages into parts, and reassembles them.
 
 A call or reply larger than `Limits.whole` travels as parts of `Limits.part` bytes, each its own message:
 
     [PART, call, size of the whole message, None] · the next bytes of the message
 
 Other messages go between the parts, so that a heartbeat does not wait for a record of 100 MB. Records are
-read from their file part by part. The receiver puts the parts together and takes the whole as if it had come
-at once.
+read from their file part by part. The receiver reassembles the message, then handles it like any other.
 """
 
 from __future__ import annotations
@@ -108,7 +107,7 @@ class PartsSender:
                 if not self._outbox.post(data):
                     return
                 await asyncio.sleep(0)
-        except Exception as error:  # noqa: BLE001 - the disk's, or a mistake: the message stays incomplete
+        except Exception as error:  # noqa: BLE001 - a disk error or a bug: the message stays incomplete
             self._on_failure(error)
         finally:
             self._sending = None

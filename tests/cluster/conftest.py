@@ -49,7 +49,7 @@ class World(Observer):
         return self.nodes.plan.bootstrap
 
     async def create_topic(self, partitions: int, **configs: str) -> str:
-        """A topic with three replicas, two of them in sync at least."""
+        """Create a topic with three replicas and min.insync.replicas=2."""
         name = f"cluster-{next(_names)}"
         await self.admin.create_topic(
             name, partitions=partitions, replication_factor=3, configs={"min.insync.replicas": "2"} | configs
@@ -58,7 +58,7 @@ class World(Observer):
         return name
 
     async def elect(self, topic: str, kind: int) -> ErrorCode:
-        """Ask for an election of partition 0's leader: the preferred one (0) or an unclean one (1)."""
+        """Request a preferred (0) or unclean (1) leader election for partition 0."""
         make = request_class(ApiKey.ELECT_LEADERS)
         wanted = make.TopicPartitions(topic=topic, partitions=[0])
         request = make(election_type=kind, topic_partitions=[wanted], timeout_ms=30_000)
@@ -129,7 +129,7 @@ class Load:
                     self._task.result()
 
     async def stop(self) -> None:
-        """Send no more, and wait until all is acknowledged."""
+        """Stop sending, and wait until all records are acknowledged."""
         self._stopping = True
         async with asyncio.timeout(TIMEOUT):
             await self._task

@@ -1,7 +1,6 @@
-"""Every client produces and reads back while nodes are killed and restarted; all values and offsets are
-checked.
+"""Every client produces and reads back while nodes are killed and restarted.
 
-`CLIENT_RECORDS=100000` makes it as many records for each client.
+All values and offsets are checked. `CLIENT_RECORDS=100000` sets the number of records for each client.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ class Rounds:
         self._begun[index].set()
 
     async def shares(self, sender: Callable[[range], Any]) -> None:
-        """Call `sender` with the numbers of each share as its time comes."""
+        """Call `sender` with the numbers of each share when its round begins."""
         size = RECORDS // ROUNDS
         for index, begun in enumerate(self._begun):
             await begun.wait()

@@ -209,7 +209,7 @@ async def knows_topic(world: Any, broker: int, name: str) -> bool:
 
 
 async def test_the_wrong_broker_names_the_right_one(world: Any) -> None:
-    """KIP-951: so that the client need not ask for metadata first."""
+    """The response names the leader (KIP-951), so that the client need not ask for metadata first."""
     topic = await world.create_topic(1)
     leader = await world.leader(topic)
     partition = (await world.topic(topic)).partitions[0]

@@ -1,5 +1,7 @@
-"""Twenty SIGKILLs in random order of leaders, followers and controllers, under load from idempotent
-producers; then everything is stopped and started again, and read."""
+"""Twenty SIGKILLs of random leaders, followers and controllers, under load from idempotent producers.
+
+Afterwards the whole cluster is restarted, and all records are read.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ async def in_sync(plan: ClusterPlan) -> None:
 
 
 async def back_up(nodes: LocalCluster, target: Path, topic: str) -> None:
-    """Copy one node after the other while the others go on: the brokers first, the controllers last."""
+    """Copy one node after the other while the others run: the brokers first, the controllers last."""
     target.mkdir()
     for node in sorted(nodes.plan.nodes, key=lambda node: node.votes):
         process = nodes.processes[node.node_id]
@@ -95,7 +95,7 @@ async def test_a_backup_of_a_running_cluster_runs_beside_it(read_back, tmp_path)
 
 
 def contents(directory: Path) -> dict[str, bytes]:
-    """Every file below a directory, but for the lock."""
+    """Every file below a directory, except the lock."""
     return {
         str(path.relative_to(directory)): path.read_bytes()
         for path in directory.rglob("*")
@@ -141,7 +141,7 @@ async def test_controllers_without_their_directories_are_refused_and_older_ones_
     assert "metadata.restored" in output
     assert "log.damaged" not in output
 
-    # With the newest directory the younger topic is there again.
+    # With the newest directory the newer topic is there again.
     shutil.rmtree(controller)
     newest.rename(controller)
     async with running(plan, secret):

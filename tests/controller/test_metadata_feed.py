@@ -31,7 +31,7 @@ ITEM = 1500
 
 @pytest.fixture(autouse=True)
 def small_items(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Thousands of partitions fit into an item of the usual size."""
+    """Shrink the feed's items: thousands of partitions fit into an item of the usual size."""
     monkeypatch.setattr(endpoints, "FEED_ITEM", ITEM)
 
 

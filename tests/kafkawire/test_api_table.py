@@ -1,4 +1,4 @@
-"""The API table, the page that is made of it, and the error codes, against kio's copy of Kafka's schemas."""
+"""The API table, its generated page, and the error codes, against kio's copy of Kafka's schemas."""
 
 from __future__ import annotations
 

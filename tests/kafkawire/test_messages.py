@@ -1,4 +1,4 @@
-"""Every API of the table, in every version, against kio; and what malformed bodies do."""
+"""Every API of the table, in every version, against kio; and malformed bodies."""
 
 from __future__ import annotations
 

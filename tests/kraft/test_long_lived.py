@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kraft.process.long_lived import LONG, MOST_EXEMPTIONS, LongLived
+from kraft.process.long_lived import LONG_COLLECTION, MOST_EXEMPTIONS, LongLived
 
 
 @pytest.fixture(autouse=True)
@@ -25,14 +25,14 @@ def collect(spared: LongLived, generation: int = 2) -> None:
 
 
 def test_what_survives_a_long_collection_is_left_out_of_the_next() -> None:
-    times = iter([0.0, LONG])
+    times = iter([0.0, LONG_COLLECTION])
     gc.unfreeze()
     collect(LongLived(lambda: next(times)))
     assert gc.get_freeze_count() > 0
 
 
 def test_short_and_partial_collections_exempt_nothing() -> None:
-    times = iter([0.0, LONG / 2])
+    times = iter([0.0, LONG_COLLECTION / 2])
     gc.unfreeze()
     spared = LongLived(lambda: next(times))
     collect(spared)
@@ -45,7 +45,7 @@ def test_cycles_are_looked_for_everywhere_once_in_a_while() -> None:
 
     def later() -> float:
         nonlocal now
-        now += LONG * 2
+        now += LONG_COLLECTION * 2
         return now
 
     gc.unfreeze()

@@ -24,7 +24,7 @@ from metadata.serde import MalformedError
 
 
 class LoopbackLinks:
-    """Every voter of the process is connected; messages arrive in the loop's next round."""
+    """Every voter of the process is connected; messages arrive in the loop's next pass."""
 
     def __init__(self, node_id, everybody):
         self._node_id = node_id

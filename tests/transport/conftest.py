@@ -24,7 +24,7 @@ TIMEOUT = 60.0
 
 
 class Loopback:
-    """Starts servers and peers and remembers to close them."""
+    """Starts servers and peers, and closes them after the test."""
 
     secret, cluster, server_id, client_id, timeout = SECRET, CLUSTER, SERVER_ID, CLIENT_ID, TIMEOUT
 

@@ -1,4 +1,4 @@
-"""Bulk responses: file ranges, memory, and missing bytes."""
+"""Bulk replies: file ranges, memory, and missing bytes."""
 
 from __future__ import annotations
 
@@ -214,7 +214,7 @@ async def test_a_link_lost_during_the_reply_leaves_no_descriptor_in_the_loop(
 
 @pytest.mark.parametrize("bulk", [False, True], ids=["parts", "bulk"])
 async def test_small_slices_share_a_pass_of_the_loop(loopback: Any, tmp_path: Path, bulk: bool) -> None:
-    """Each pass takes milliseconds on a busy leader, and producers wait for the whole response."""
+    """Each pass takes milliseconds on a busy leader, and producers wait for the whole reply."""
     server, passes, used_in = loopback.server(), 0, set[int]()
     file: Any = WatchedFile(real_file(tmp_path), lambda: used_in.add(passes))
     slices = [Slice(file, start, 6000) for start in range(0, 1_200_000, 6000)]

@@ -17,7 +17,7 @@ from metadata.delta import MetadataDelta
 
 MOST_LIBRARIES: Final = 100
 LONGEST_LIBRARY: Final = 100
-"""Bounds of the names that clients give their software: the series, and the characters of a label."""
+"""Limits on client software names: the number of series, and the characters of a label."""
 DISK_TIMEOUT: Final = 1.0
 """Seconds to wait for the free space. A hanging disk must not hide the other metrics."""
 _PROCESSOR: Final = 0

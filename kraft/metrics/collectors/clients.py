@@ -1,6 +1,6 @@
 """Collects the metrics that clients have pushed (KIP-714).
 
-Clients choose the names. A prefix of their own keeps clients from forging a node's metrics.
+Clients choose the names. A reserved prefix keeps clients from forging a node's metrics.
 """
 
 from __future__ import annotations

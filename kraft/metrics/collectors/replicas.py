@@ -64,9 +64,9 @@ def _leader_values(replica: LocalReplica, role: LeaderRole, topics: TopicsImage)
 
 
 def _health(replica: LocalReplica, role: LeaderRole, topics: TopicsImage) -> tuple[int, int, bool]:
-    """The missing in-sync replicas, those above min.insync.replicas, and whether a reassignment runs.
+    """The ISR's missing replicas, its surplus over min.insync.replicas, and whether a reassignment runs.
 
-    As in Kafka, the replicas that a reassignment adds are not missing.
+    As in Kafka, the replicas that a reassignment adds do not count as missing.
     """
     image = topics.partition(replica.topic, replica.index)
     adding, removing = ((), ()) if image is None else (image.adding, image.removing)

@@ -1,9 +1,9 @@
 """The only module that patches pysyncobj's globals.
 
-`pysyncobj.syncobj` uses globals to read the time, draw election timeouts and open its journal. They are
-replaced once, by proxies for the driver that is currently calling pysyncobj. So drivers in one process each
-have their own clock and randomness, and a run can be replayed. Outside a driver's call, the proxies behave
-like the originals.
+`pysyncobj.syncobj` uses globals to read the time, draw election timeouts and open its journal. These globals
+are replaced once, by proxies for the driver that is currently calling pysyncobj. So drivers in one process
+each have their own clock and randomness, and a run can be replayed. Outside a driver's call, the proxies
+behave like the originals.
 
 All drivers must share one thread. A driver never yields during a call into pysyncobj.
 """

@@ -54,7 +54,10 @@ class Elections:
         self._pre_vote.abandon()
 
     def renew_leader(self, peer: int, now: float) -> bool:
-        """Restart the election timeout. Returns False, without effect, unless `peer` leads and stays."""
+        """Restart the election timeout.
+
+        Returns False, without effect, if `peer` is not the leader or is transferring leadership to this node.
+        """
         if peer != self._raft.leader_id or self._raft.is_transfer_target:
             return False
         self.note_leader_contact(now)
@@ -122,7 +125,7 @@ class Elections:
         self._transport.send_when_durable(peer, reply)
 
     def on_pre_vote_reply(self, peer: int, message: RaftMessage) -> None:
-        """Handle a pre-vote response from `peer`."""
+        """Handle a pre-vote reply from `peer`."""
         if message["term"] > self._raft.term:
             self._pre_vote.abandon()
             self._raft.adopt_term(message["term"])

@@ -154,6 +154,6 @@ def admit_snapshot(log: LogView, committed: int, index: int, term: int) -> bool:
 
 
 def as_bare_heartbeat(message: RaftMessage, committed: int) -> RaftMessage:
-    """Whether an append_entries only asserts leadership, without entries or pieces."""
+    """Reduce an append_entries to a claim of leadership: no snapshot piece, and the local commit index."""
     alive = {"type": message["type"], "term": message["term"], "commit_index": committed}
     return alive | {"serialized": None}

@@ -37,7 +37,7 @@ class QuorumHeartbeats:
         self._last_event = now
 
     def allow_for_own_pause(self, now: float) -> None:
-        """After a pause of the leader, give follower responses time to arrive before counting them."""
+        """After a pause of the leader, give the followers' replies time to arrive before counting them."""
         absence = now - self._last_event
         self._last_event = now
         if absence > 2 * self._interval and self._raft.is_leader:

@@ -1,7 +1,7 @@
 """Pre-vote: ask whether an election could be won before starting one (§9.6 of Ongaro's thesis, KIP-996).
 
-Without it a node that was cut off raises its term with every attempt, and unseats a healthy leader when it
-returns.
+Without pre-vote, an isolated node raises its term with every attempt. When the node reconnects, its term
+deposes a healthy leader.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class PreVote:
 
     @property
     def is_open(self) -> bool:
-        """Whether answers are awaited."""
+        """Whether a round awaits replies."""
         return self._granted is not None
 
     def begin(self, own_id: int) -> int:

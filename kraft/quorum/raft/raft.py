@@ -93,7 +93,7 @@ class Raft(SyncObj):  # type: ignore[misc]
             self._SyncObj__setCurrentTerm(self.term, None)
 
     def __dir__(self) -> list[str]:
-        """SyncObj looks through its attributes for replicated methods; there are none."""
+        """SyncObj searches its attributes for replicated methods; there are none."""
         return []
 
     # Overrides of SyncObj.
@@ -182,7 +182,7 @@ class Raft(SyncObj):  # type: ignore[misc]
 
     @property
     def election_deadline(self) -> float:
-        """When a follower stops waiting for a leader."""
+        """The time at which a follower stops waiting for a leader."""
         return float(self._SyncObj__raftElectionDeadline)
 
     @election_deadline.setter
@@ -196,7 +196,7 @@ class Raft(SyncObj):  # type: ignore[misc]
 
     @property
     def heartbeat_due(self) -> float:
-        """When a leader sends the next heartbeat."""
+        """The time of a leader's next heartbeat."""
         return float(self._SyncObj__newAppendEntriesTime)
 
     @property
@@ -260,11 +260,11 @@ class Raft(SyncObj):  # type: ignore[misc]
         return int(self._SyncObj__raftNextIndex.get(self._by_id[peer], 0))
 
     def last_response(self, peer: int) -> float:
-        """For a leader: when `peer` answered last."""
+        """For a leader: the time of the last reply from `peer`."""
         return float(self._SyncObj__lastResponseTime.get(self._by_id[peer], 0.0))
 
     def renew_follower(self, peer: int, last_index: int, now: float) -> bool:
-        """For a leader: note the response of a peer that is known to have all entries up to `last_index`.
+        """For a leader: note the reply of a peer that is known to have all entries up to `last_index`.
 
         Returns False, without effect, for any other peer, or if `tick` has a deadline to handle.
         """
@@ -280,7 +280,7 @@ class Raft(SyncObj):  # type: ignore[misc]
         return True
 
     def extend_follower_deadlines(self, seconds: float) -> None:
-        """Extend the followers' response deadlines by the time that this node was paused."""
+        """Extend the followers' reply deadlines by the time that this node was paused."""
         times = self._SyncObj__lastResponseTime
         for node in times:
             times[node] += seconds
@@ -305,11 +305,11 @@ class Raft(SyncObj):  # type: ignore[misc]
         return reasons == [FAIL_REASON.SUCCESS]
 
     def start_from(self, last_index: int) -> None:
-        """The state machine has everything up to `last_index`, from a snapshot."""
+        """Start after `last_index`, up to which a snapshot has restored the state machine."""
         self._SyncObj__raftLastApplied = max(self.last_applied, last_index)
         self._SyncObj__raftCommitIndex = max(self.commit_index, last_index)
 
     def install(self, last_index: int) -> None:
-        """The journal and the state machine were replaced by a snapshot up to `last_index`."""
+        """Continue after a snapshot up to `last_index` has replaced the journal and the state machine."""
         self._SyncObj__raftLastApplied = last_index
         self._SyncObj__raftCommitIndex = last_index

@@ -67,7 +67,7 @@ class _Received(msgspec.Struct):
 
 
 class RaftLogCompaction:
-    """Decides when a snapshot is due; at most one is being encoded, or on its way to the disk."""
+    """Decides when a snapshot is due; at most one snapshot is being encoded or written."""
 
     def __init__(
         self,

@@ -50,7 +50,7 @@ class ThreadDiskWorker:
         failure: Exception | None = None
         try:
             work()
-        except Exception as error:  # noqa: BLE001 - the root of the thread's work; the loop tells whose it is
+        except Exception as error:  # noqa: BLE001 - the root of the thread's work; `done` gets the error
             failure = error
         self._loop.call_soon_threadsafe(done, failure)
 

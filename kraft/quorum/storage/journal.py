@@ -143,14 +143,14 @@ class Journal(PysyncobjJournal):  # type: ignore[misc]  # pysyncobj has no types
         return self._vote_at <= self.synced
 
     def entry(self, index: int) -> Entry:
-        """The entry at `index`, which must be here."""
+        """The entry at `index`, which must be in the journal."""
         position = index - self._entries[0][1]
         if position < 0:
             raise IndexError(f"entry {index} is below {self.first_index}")
         return self._entries[position]
 
     def term_at(self, index: int) -> int:
-        """The term of the entry at `index`, which must be here."""
+        """The term of the entry at `index`, which must be in the journal."""
         return self.entry(index)[2]
 
     def install(self, snapshot: Snapshot) -> None:

@@ -1,6 +1,8 @@
 """Snapshots: the serialized state machine and the last two entries that it includes.
-pysyncobj needs both entries at the head of a compacted log. The file is named `<last index>-<last
-term>.checkpoint`, as in KIP-630. Followers are sent the file unchanged.
+
+pysyncobj needs both entries at the head of a compacted log.
+
+The file is named `<last index>-<last term>.checkpoint`, as in KIP-630. Followers are sent the file unchanged.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ class SnapshotId(NamedTuple):
 
     @property
     def file_name(self) -> str:
-        """Names sort as their indexes do."""
+        """The snapshot's file name. Names sort by index."""
         return f"{self.last_index:020d}-{self.last_term:010d}{_SUFFIX}"
 
 
@@ -207,7 +209,7 @@ class OutgoingSnapshots:
         return SnapshotPiece(piece, position == 0, last, snapshot.last_index, snapshot.last_term, position)
 
     def cancel(self, node: object) -> None:
-        """A piece was lost: start over next time."""
+        """Cancel a transfer that lost a piece. The next transfer starts from the beginning."""
         self._under_way.pop(node, None)
 
     def _open(self) -> tuple[SnapshotId, bytes, int] | None:

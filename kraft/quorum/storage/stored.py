@@ -1,8 +1,8 @@
 """The journal on disk: a Kafka log, Kafka's `quorum-state` beside it, and the snapshots.
 
-A Raft index is the offset in the log and a term is its leader epoch, so Kafka's own tools read it. A batch
-holds one entry: its value is the command. Everything here blocks and runs on the disk's worker, one call at a
-time.
+A Raft index is the offset in the log and a term is its leader epoch, so Kafka's own tools can read the
+journal. A batch holds one entry: its value is the command. Everything here blocks and runs on the disk's
+worker, one call at a time.
 """
 
 from __future__ import annotations

@@ -172,7 +172,7 @@ class Peer:
             await asyncio.wait((self._task,))
 
     async def call(self, method: str, value: Any, *, timeout: float, bulk: bool = False) -> CallReply:
-        """Call a method, and wait up to `timeout` seconds for the response.
+        """Call a method, and wait up to `timeout` seconds for the reply.
 
         Use `bulk` for payloads of 64 KiB or more: a separate HTTP request, answered with sendfile. Raises
         PeerUnavailable, PeerTimeout, or the handler's KafkaError. Cancelling the call cancels the handler.
@@ -264,7 +264,7 @@ class Peer:
             return
         try:
             callback()
-        except Exception as error:  # noqa: BLE001 - without its link to this peer the node would be worse off
+        except Exception as error:  # noqa: BLE001 - a failing callback must not cost the link
             self._report(error)
 
     def _report(self, error: BaseException) -> None:
@@ -322,7 +322,7 @@ class Peer:
             raise
 
     def _url(self) -> URL:
-        """Raises PeerUnavailable for an invalid host, so that a peer's address cannot crash this node."""
+        """The peer's URL. An invalid host raises PeerUnavailable, and so cannot crash this node."""
         host, port = self._address
         scheme = "http" if self._options.ssl_context is None else "https"
         try:

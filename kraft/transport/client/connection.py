@@ -83,7 +83,7 @@ class PeerConnection:
         finally:
             keepalive.stop()
             reading.cancel()
-            self._fail(f"{self._url.authority}: the link was lost before the response arrived")
+            self._fail(f"{self._url.authority}: the link was lost before the reply arrived")
             await asyncio.wait((reading,))
             await self._close(grace)
 
@@ -110,7 +110,7 @@ class PeerConnection:
         self.drop(PeerUnavailable(f"nothing was received for {self._limits.dead_after} s"))
 
     def _overflowed(self) -> None:
-        self.drop(PeerUnavailable(f"it did not read, with {self._limits.outgoing_bytes} bytes waiting"))
+        self.drop(PeerUnavailable(f"the peer did not read, with {self._limits.outgoing_bytes} bytes waiting"))
 
     def _incomplete(self, error: Exception) -> None:
         self.drop(PeerUnavailable(f"a request could not be completed: {error}"))
@@ -216,7 +216,7 @@ class PeerConnection:
         self._post(Kind.CANCEL, id_, 0)
 
     def _expire(self, id_: int, method: str, timeout: float) -> None:
-        """Time out a call, or renew its timeout if response parts arrived since the last check."""
+        """Time out a call, or renew its timeout if parts of the reply arrived since the last check."""
         if self._reassembly.has_progressed(id_):
             self._loop.call_later(timeout, self._expire, id_, method, timeout)
             return
@@ -227,7 +227,10 @@ class PeerConnection:
             self._give_up(id_)
 
     async def stream(self, method: str, value: Any) -> AsyncGenerator[CallReply, None]:
-        """The items of one stream; PeerUnavailable, KafkaError. Closing the generator ends the stream."""
+        """Yield a stream's items. Closing the generator ends the stream.
+
+        Raises PeerUnavailable, KafkaError.
+        """
         id_ = self._next_id
         self._next_id += 1
         if not self._post(Kind.STREAM, id_, method, value):
@@ -301,7 +304,7 @@ class PeerConnection:
         if response.status != 200 or size is None:
             raise ProtocolError(f"status {response.status} to a bulk call")
         if size > self._limits.max_message:
-            raise ProtocolError(f"an answer of {size} bytes exceeds the limit of {self._limits.max_message}")
+            raise ProtocolError(f"a reply of {size} bytes exceeds the limit of {self._limits.max_message}")
         return await bulk.read_exactly(response.content, size, on_progress)
 
 

@@ -21,7 +21,7 @@ class AbortableConnector(aiohttp.TCPConnector):
         self._open: set[asyncio.Transport] = set()
 
     async def connect(self, *arguments: Any, **options: Any) -> TcpConnection:
-        """A connection for one request, new or used again."""
+        """A new or reused connection for one request."""
         connection = await super().connect(*arguments, **options)
         self._open = {transport for transport in self._open if not transport.is_closing()}
         if connection.transport is not None:

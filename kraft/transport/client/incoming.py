@@ -12,7 +12,9 @@ from kraft.transport.messages import CallReply
 
 class IncomingStream:
     """Buffers at most `window` bytes plus one item; `credit` reports consumed bytes to the server.
-    The link is still read while the consumer lags, so a slow stream never delays the reply to a call."""
+
+    The link is still read while the consumer lags, so a slow stream never delays the reply to a call.
+    """
 
     def __init__(self, window: int, credit: Callable[[int], object]) -> None:
         self._window = window
@@ -31,7 +33,7 @@ class IncomingStream:
     def accept(self, item: CallReply, size: int) -> None:
         """Buffer an item of `size` bytes. Raises ProtocolError if the server exceeded its credit."""
         if self._held >= self._window:
-            raise ProtocolError(f"a stream's item beyond the {self._window} bytes it may be ahead")
+            raise ProtocolError(f"an item beyond the stream's window of {self._window} bytes")
         self._items.append((item, size))
         self._held += size
         self._changed.set()

@@ -1,4 +1,4 @@
-"""The server's side of one WebSocket: messages in, handlers called, messages out."""
+"""Dispatches the messages of one link to their handlers, and sends the replies."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Window:
     def credited(self, size: int) -> None:
         """Credit `size` consumed bytes. Raises ProtocolError if fewer bytes are outstanding."""
         if not 0 < size <= self._used:
-            raise ProtocolError(f"a credit of {size} bytes where {self._used} are out")
+            raise ProtocolError(f"a credit of {size} bytes where {self._used} are outstanding")
         self._used -= size
         if self._used < self._limit:
             self._room.set()
@@ -54,8 +54,8 @@ class Window:
 class LinkDispatcher:
     """Serves one peer's requests on its link.
 
-    No method waits. Synchronous handlers are answered inside `received`, without a task. Longer calls and
-    streams end with the link.
+    No method waits. Replies of synchronous handlers are sent inside `received`, without a task. Longer calls
+    and streams end with the link.
     """
 
     def __init__(self, link: Link, handlers: Handlers, outbox: SendQueue) -> None:
@@ -147,7 +147,7 @@ class LinkDispatcher:
             return  # from a newer node, which expects no reply
         try:
             handler(self._link, message.value)
-        except Exception as error:  # noqa: BLE001 - the root of the handler; nobody waits for an answer
+        except Exception as error:  # noqa: BLE001 - the root of the handler; a notification has no reply
             self._handlers.refusal(error)
 
     def _stream(self, message: LinkMessage) -> None:

@@ -49,7 +49,7 @@ class Handlers(msgspec.Struct, frozen=True):
     link_opened: list[Callable[[Link], None]] = msgspec.field(default_factory=list)
 
     def check_name(self, method: str) -> None:
-        """ValueError for a name that is taken or does not fit into a URL."""
+        """Raise ValueError for a name that is taken or does not fit into a URL."""
         if not METHOD_NAME.fullmatch(method):
             raise ValueError(f"{method!r} is not a valid method name")
         if method in self.calls or method in self.streams or method in self.notifications:
@@ -65,8 +65,9 @@ class Handlers(msgspec.Struct, frozen=True):
         self.calls[method] = handler
 
     def handle_stream(self, method: str, handler: StreamHandler) -> None:
-        """Answer `Peer.stream`: items are asked for as the consumer takes them, until the iterator or the
-        link ends.
+        """Register a handler for `Peer.stream`.
+
+        Items are pulled at the consumer's pace, until the iterator or the link ends.
         """
         self.check_name(method)
         self.streams[method] = handler
@@ -84,7 +85,7 @@ class Handlers(msgspec.Struct, frozen=True):
         try:
             outcome = handler(link, value)
             return outcome if isinstance(outcome, CallResult) else asyncio.ensure_future(outcome)
-        except Exception as error:  # noqa: BLE001 - the root of every handler; `refusal` tells whose failure it is
+        except Exception as error:  # noqa: BLE001 - the root of every handler; `refusal` classifies the error
             return self.refusal(error)
 
     def settled(self, future: asyncio.Future[Any]) -> Any:
@@ -107,7 +108,9 @@ class Handlers(msgspec.Struct, frozen=True):
 
     def encode_reply(self, kind: int, id_: int, reply: CallResult) -> bytes:
         """Encode a reply as one message, including its whole payload.
-        Raises TooLargeError, or the payload's read errors."""
+
+        Raises TooLargeError, or the payload's read errors.
+        """
         payload = [part if isinstance(part, bytes) else part.bytes() for part in reply.payload]
         return messages.encode(kind, id_, 0, reply.value, limits=self.limits, payload=payload)
 

@@ -15,6 +15,7 @@ _LOG = BugLog(Events("transport"))
 
 class Link:
     """The server side of an authenticated WebSocket. The session's bulk calls also belong to this link.
+
     The link closes on `close`, or when the peer disconnects, dies, is silent for `Limits.dead_after`,
     violates the protocol or stops reading.
     """
@@ -33,7 +34,7 @@ class Link:
 
     @property
     def peer_role(self) -> str:
-        """The role that the other side gave, for example `broker`."""
+        """The role that the peer stated, for example `broker`."""
         return self._session.client.role
 
     @property
@@ -85,7 +86,7 @@ class Link:
         for callback in callbacks:
             try:
                 callback()
-            except Exception as error:  # noqa: BLE001 - the callbacks do not know of each other
+            except Exception as error:  # noqa: BLE001 - the remaining callbacks must run
                 on_bug(error)
         owned = list(self._owned)
         for work in owned:
