@@ -75,7 +75,7 @@ def test_a_cluster_that_takes_no_record_does_not_hold(monkeypatch: pytest.Monkey
     rough = next(seed for seed in range(100) if draw_climate(Plan(seed).chance("climate")).every)
     problems = [next(run_seeds("cluster", seed, 1, jobs=1)).problem for seed in (calm, rough)]
     assert [problem is not None and problem.partition(",")[0] for problem in problems] == [
-        "ViolationError: nothing failed",
+        "ViolationError: there was no fault",
         "KafkaError: INVALID_RECORD: orders-0: INVALID_RECORD",
     ]
 
