@@ -16,6 +16,7 @@ import msgspec
 
 from cli.contexts.client_settings import ADDRESS, canonical, of_connections, parse_client_file, read_text
 from cli.contexts.store import ClusterContext, load_contexts
+from cli.frame.stray_secrets import SPACING_ADVICE
 from kraft.client.cluster import parse_bootstrap
 from kraft.operations.errors import invalid
 from kraft.operations.safe_text import key_only
@@ -69,8 +70,7 @@ def assignments(texts: Iterable[str] | None, flag: str) -> dict[str, str]:
         is_malformed = not equals or not key.strip() or key_only(key) != key.strip()
         is_detached_value = "." in previous and not values[previous] and "." not in key
         if previous and (is_malformed or is_detached_value):  # the text may be a part of a secret
-            advice = "Write no space after =, and quote a value with spaces."
-            raise invalid(f"{flag} after {previous}: not of the form key=value", advice)
+            raise invalid(f"{flag} after {previous}: not of the form key=value", SPACING_ADVICE)
         if is_malformed:
             raise invalid(f"{flag} {key_only(text)}: not of the form key=value")
         is_login = key.strip().endswith(".config")  # sasl.jaas.config has keys of its own

@@ -8,11 +8,12 @@ from contextlib import suppress
 from typing import Final
 
 from cli.frame.invocation import Invocation
+from cli.frame.stray_secrets import HIDDEN_ADVICE, HIDDEN_REASON
 from cli.output import discard_output
 from cli.terminal.streams import current_terminal
 from kraft.complaints import FAILURE, MISUSE, complaint
 from kraft.operations.errors import FAILURES, FailureKind, explain_failure
-from kraft.operations.safe_text import shortened
+from kraft.operations.safe_text import counted, shortened
 from kraft.process.name_lookups import run_with_lookups
 
 DEGRADED: Final = 3
@@ -34,27 +35,31 @@ def execute(
     *,
     changes: bool = False,
     plain_refusals: bool = False,
+    hides_details: bool = False,
 ) -> int:
-    """Run `work` and return the exit status. `task` completes "cannot …" in an error."""
-    terminal, task = session.terminal, shortened(task, _LONGEST_TASK)
+    """Run `work` and return the exit status. `task` completes "cannot …" in an error.
+
+    With `hides_details`, the last line quotes no argument, because an argument may be a secret.
+    """
+    terminal = session.terminal
+    task = "run the command" if hides_details else shortened(task, _LONGEST_TASK)
     try:
         return run_with_lookups(_interruptible(session, work)) or 0
     except (KeyboardInterrupt, asyncio.CancelledError):
         is_open_ended = changes and session.is_connected
         outlook = "A request that was under way may still take effect." if is_open_ended else ""
-        outcome = f"{_finished(session)} {outlook}".strip() or "Nothing was changed."
+        outcome = f"{_finished(session, hides_details)} {outlook}".strip() or "Nothing was changed."
         terminal.note(f"interrupted: {task}. {outcome}")
         return INTERRUPTED
     except BrokenPipeError:  # as in `kraft topics list | head -1`
         if session.finished:
-            terminal.note(complaint("the output was closed", _finished(session)))
+            terminal.note(complaint("the output was closed", _finished(session, hides_details)))
         return FAILURE
     except FAILURES as failure:
         error = explain_failure(failure)
-        message = (
-            error.reason if error.reason.startswith(("-", "cannot ")) else f"cannot {task}: {error.reason}"
-        )
-        terminal.note(complaint(message, f"{error.next_step} {_finished(session)}".strip()))
+        reason, advice = (HIDDEN_REASON, HIDDEN_ADVICE) if hides_details else (error.reason, error.next_step)
+        message = reason if reason.startswith(("-", "cannot ")) else f"cannot {task}: {reason}"
+        terminal.note(complaint(message, f"{advice} {_finished(session, hides_details)}".strip()))
         is_refusal = error.code is not None or error.kind in (FailureKind.DENIED, FailureKind.UNSUPPORTED)
         return FAILURE if plain_refusals and is_refusal else _STATUSES.get(error.kind, FAILURE)
     finally:
@@ -72,8 +77,10 @@ async def _interruptible(session: Invocation, work: Callable[[], Awaitable[int |
     return status
 
 
-def _finished(session: Invocation) -> str:
-    return f"Done so far: {'; '.join(session.finished.values())}." if session.finished else ""
+def _finished(session: Invocation, hides_details: bool) -> str:
+    changes = session.finished.values()
+    summary = counted(len(changes), "change") if hides_details else "; ".join(changes)
+    return f"Done so far: {summary}." if changes else ""
 
 
 def _drop_unwritable_output() -> None:

@@ -8,9 +8,10 @@ from typing import Final
 
 import typer
 from typer._click import Command, Context, Parameter
-from typer._click.exceptions import NoSuchOption
+from typer._click.exceptions import NoSuchOption, UsageError
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
+from cli.frame.stray_secrets import HIDDEN_ADVICE, HIDDEN_REASON, has_stray_secret
 from cli.frame.synonyms import advice_on
 from cli.terminal.streams import current_terminal
 from cli.terminal.tables import Block, Heading, Styled
@@ -88,8 +89,11 @@ class HelpedCommand(HelpPage, TyperCommand):
         """Called by Typer. The error for another tool's flag names the right flag."""
         try:
             extra = super().parse_args(ctx, args)
-        except NoSuchOption as error:
-            if advice := advice_on(error.option_name, [flag for each in self.params for flag in each.opts]):
+        except UsageError as error:
+            if has_stray_secret(ctx):
+                ctx.fail(f"{HIDDEN_REASON}. {HIDDEN_ADVICE}")
+            flags = [flag for each in self.params for flag in each.opts]
+            if isinstance(error, NoSuchOption) and (advice := advice_on(error.option_name, flags)):
                 ctx.fail(f"{error.message}. {advice}")
             raise
         if extra and not ctx.resilient_parsing:

@@ -7,12 +7,14 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar, get_type_hints
 
 import typer
+from typer._click.globals import get_current_context
 
 from cli.frame.connection import ConnectionOptions
 from cli.frame.execution import execute
 from cli.frame.help import HelpedCommand
 from cli.frame.invocation import Invocation
 from cli.frame.options import CONNECTION_OPTIONS, Confirm, Output
+from cli.frame.stray_secrets import has_stray_secret
 from cli.terminal.documents import OutputFormat
 from cli.terminal.streams import current_terminal
 
@@ -114,7 +116,12 @@ def _callback(body: _Body, declaration: _Declaration) -> Callable[..., None]:
         task = declaration.task.format_map(words)
         raise typer.Exit(
             execute(
-                session, task, work, changes=declaration.changes, plain_refusals=declaration.plain_refusals
+                session,
+                task,
+                work,
+                changes=declaration.changes,
+                plain_refusals=declaration.plain_refusals,
+                hides_details=has_stray_secret(get_current_context()),
             )
         )
 

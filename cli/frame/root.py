@@ -15,11 +15,11 @@ from typer.main import get_command
 
 from cli.commands import NOUNS, SECTIONS
 from cli.frame.help import HelpedGroup, HelpSections, summary_of
+from cli.frame.stray_secrets import SPACING_ADVICE, note_suspects
 
 _LEADING_FLAGS: Final = frozenset(
     {"-b", "--bootstrap-server", "--context", "--command-config", "-X", "--timeout"}
 )
-_SPACING_ADVICE: Final = "Write no space after =, and quote a value with spaces."
 
 
 class _LazyCommands(UserDict[str, Any]):
@@ -47,6 +47,7 @@ class RootGroup(HelpedGroup):
         flags, rest = words[:start], words[start:]
         if rest and not ctx.resilient_parsing:
             self._refuse_stray_secret(ctx, flags, rest)
+            note_suspects(ctx, rest)
         if flags and rest:
             depth = 2 if isinstance(self.commands.get(rest[0]), HelpedGroup) else 1
             if len(rest) >= depth and not rest[depth - 1].startswith("-"):
@@ -59,7 +60,7 @@ class RootGroup(HelpedGroup):
         """Keep a secret from becoming a command's name, which errors would quote."""
         known = {*self.commands, *(flag for each in self.get_params(ctx) for flag in each.opts)}
         if flags[-2:-1] == ["-X"] and rest[0] not in known:
-            ctx.fail(f"The word after -X KEY=VALUE is not a command. {_SPACING_ADVICE}")
+            ctx.fail(f"The word after -X KEY=VALUE is not a command. {SPACING_ADVICE}")
 
     def verb_sections(self) -> HelpSections:
         """The nouns by subject, without importing any noun."""
