@@ -27,6 +27,7 @@ from kraft.local_cluster import (
     plan_cluster,
 )
 from kraft.operations.safe_text import counted
+from kraft.process.bind_errors import bind_failure
 from kraft.process.signals import stop_signals
 from kraft.processes import ManagedProcess, StartError
 from logstore.checkpoints import META_PROPERTIES, MetaPropertiesError, read_meta_properties
@@ -112,10 +113,8 @@ def _check_ports(plan: ClusterPlan) -> None:
                     f"port {node.kafka_port}: out of range. Choose a --port up to 65535."
                 ) from None
             except OSError as error:
-                reason = (error.strerror or str(error)).lower()
-                raise StartError(
-                    f"cannot listen on port {node.kafka_port}: {reason}. Choose another with --port."
-                ) from None
+                reason = bind_failure(f"port {node.kafka_port}", error)
+                raise StartError(f"{reason}. Choose another with --port.") from None
 
 
 async def _supervise(cluster: LocalCluster, *, kept: bool) -> int:

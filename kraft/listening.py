@@ -10,6 +10,7 @@ from kraft.broker.network.listener import Listeners
 from kraft.broker.peers.registration import BrokerAddresses
 from kraft.config import Address, NetworkConfig
 from kraft.events import Events
+from kraft.process.bind_errors import bind_failure
 from kraft.transport.binding import bind_host
 from kraft.transport.client.names import SharedLookupResolver
 from kraft.transport.server.server import NodeServer
@@ -48,8 +49,8 @@ class NodePorts:
             port = await bind(*address)
         except OSError as error:
             other = next((other for other, at in self._bound.items() if at.port == address.port), None)
-            why = f"{other} and {name} both use port {address.port}" if other else error.strerror or error
-            raise ListenError(f"cannot listen on {address}: {why}") from error
+            cause = f"{other} and {name} both use port {address.port}" if other else error
+            raise ListenError(bind_failure(address, cause)) from error
         self._bound[name] = address._replace(port=port)
         return port
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 import threading
 from contextlib import suppress
@@ -14,8 +13,8 @@ import typer
 
 from cli.frame.invocation import Invocation
 from cli.frame.nouns import Noun
-from kraft.client.connections import failure_reason
 from kraft.operations.errors import FailureKind, OperationError, invalid
+from kraft.process.bind_errors import bind_failure
 from kraft.process.signals import stop_signals
 
 DEFAULT_PORT: Final = 8080
@@ -75,9 +74,7 @@ async def console(
             serving(create_console(session.target, options), listen, port)
         )
     except OSError as error:
-        # asyncio's own text repeats the address. Failed name lookups have negative numbers.
-        why = os.strerror(error.errno).lower() if error.errno and error.errno > 0 else failure_reason(error)
-        reason = f"cannot listen on {listen}:{port}: {why}"
+        reason = bind_failure(f"{listen}:{port}", error)
         raise OperationError(FailureKind.CONFLICT, reason, "Choose another --port or --listen.") from None
     if allow_network and listen == "127.0.0.1":
         session.warn("other machines cannot reach 127.0.0.1. Add --listen 0.0.0.0")

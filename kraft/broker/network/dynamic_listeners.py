@@ -17,6 +17,7 @@ from kraft.broker.network.listener import BACKLOG, Listeners
 from kraft.broker.peers.metadata_cache import MetadataCache
 from kraft.config.values import Address, ListenerAddress, parse_items, parse_listeners, parse_protocols
 from kraft.events import Events
+from kraft.process.bind_errors import bind_failure
 from kraft.transport.binding import bind_host, start_listening
 from metadata.configs.keys import BROKER_KEYS, ConfigLayers, resolve
 
@@ -67,7 +68,7 @@ async def check_listener_change(before: ConfigLayers, after: ConfigLayers) -> No
             try:
                 await stack.enter_async_context(_listening(address))
             except OSError as error:
-                raise ValueError(f"cannot listen on {address}: {error.strerror or error}") from None
+                raise ValueError(bind_failure(address, error)) from None
 
 
 @contextlib.asynccontextmanager
@@ -113,7 +114,7 @@ async def _serve(listeners: Listeners, listener: ListenerAddress) -> None:
             _EVENTS.error(
                 "listener.failed",
                 listener=name,
-                reason=f"cannot listen on {address}: {error}",
+                reason=bind_failure(address, error),
                 advice="Free the port, or change this broker's dynamic config `listeners`.",
             )
         await asyncio.sleep(_RETRY_INTERVAL)
