@@ -113,7 +113,7 @@ def dev(
         Path | None, typer.Option(help="Keep data and logs here (default: a temporary directory)")
     ] = None,
     port: Annotated[
-        int, typer.Option(help="Port of the first broker, the others count up; 0 picks free ports")
+        int, typer.Option(help="Port of the first broker; further brokers count up; 0 picks free ports")
     ] = 9092,
     set_: Annotated[
         list[str] | None,

@@ -19,16 +19,18 @@ from kraft.process.signals import stop_signals
 
 DEFAULT_PORT: Final = 8080
 
-Port = Annotated[int, typer.Option(min=0, max=65535, help="Port of the page; 0 takes a free port.")]
-Listen = Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")]
-AllowWrites = Annotated[bool, typer.Option("--allow-writes", help="Let the console change the cluster.")]
+Port = Annotated[int, typer.Option(min=0, max=65535, help="Port of the page; 0 picks a free port")]
+Listen = Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on")]
+AllowWrites = Annotated[bool, typer.Option("--allow-writes", help="Let the console change the cluster")]
 AllowNetwork = Annotated[
     list[str] | None,
-    typer.Option(metavar="CIDR", help="Callers besides loopback, like 10.0.0.0/8. Repeatable."),
+    typer.Option(
+        metavar="CIDR", help="An allowed network besides loopback, like 10.0.0.0/8; can be repeated"
+    ),
 ]
 AllowHost = Annotated[
     list[str] | None,
-    typer.Option(metavar="NAME", help="Host name in the page's URL, besides localhost. Repeatable."),
+    typer.Option(metavar="NAME", help="An allowed host name besides localhost; can be repeated"),
 ]
 
 noun = Noun()

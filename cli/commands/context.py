@@ -209,7 +209,7 @@ async def import_(
         Path | None, typer.Argument(help="The file (default: the usual files of rpk and kcat)")
     ] = None,
     name: Annotated[
-        str | None, typer.Option(help="The context's name (default: the profile's or the file's)")
+        str | None, typer.Option(help="The context's name (default: the name of the profile or file)")
     ] = None,
     bootstrap_server: AddressOption = None,
     colour: Marking = None,
@@ -260,7 +260,10 @@ def _refuse_taken(stored: ContextFile, name: str, next_step: str) -> None:
 async def _report(
     session: Invocation, verb: str, contexts: Sequence[ClusterContext], *, renew_id: bool = False
 ) -> None:
-    """Learn the missing cluster ids of protected contexts, or all with `renew_id`. Print the contexts."""
+    """Store the missing cluster ids of protected contexts, and print the contexts.
+
+    With `renew_id`, known ids are fetched again too.
+    """
     for context in contexts:
         session.done(f"{verb} context {context.name}")
     for context in (each for each in contexts if each.protected and (renew_id or each.cluster_id is None)):

@@ -72,7 +72,7 @@ def without_secrets(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def of_connections(settings: Mapping[str, str]) -> dict[str, str]:
-    """The settings that reach a cluster. An application's file also has its serializers and its group."""
+    """Select the connection settings. An application's file also names serializers and a group."""
     return {
         key: value
         for key, value in settings.items()

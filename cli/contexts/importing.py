@@ -32,7 +32,7 @@ def context_of(name: str, settings: Mapping[str, str]) -> ClusterContext:
     """A context with a checked name and address. Paths become absolute, to work from any directory."""
     if not _NAME.fullmatch(name):
         raise invalid(
-            f"{name!r} is no name for a context", "Use up to 100 letters, digits, '.', '_' and '-'."
+            f"{name!r} is not a valid context name", "Use up to 100 letters, digits, '.', '_' and '-'."
         )
     if not settings.get(ADDRESS):
         raise invalid(f"{ADDRESS} is not set", "Pass --bootstrap-server.")
@@ -47,7 +47,7 @@ def context_of(name: str, settings: Mapping[str, str]) -> ClusterContext:
 
 
 def usual_files() -> list[Path]:
-    """The files that rpk and kcat read by default, as far as they exist. Raises OperationError for none."""
+    """The existing default files of rpk and kcat. Raises OperationError if there are none."""
     home = Path(os.path.expanduser("~"))
     places = [
         config_home() / "rpk/rpk.yaml",
@@ -61,7 +61,7 @@ def usual_files() -> list[Path]:
 
 
 def import_file(path: Path, name: str | None, overrides: Mapping[str, str]) -> ImportedContexts:
-    """Read a file of any of the three kinds. A context without a name is called after the file."""
+    """Read a file of rpk, kcat or a Java client. A context without a name is named after the file."""
     text = read_text(path)
     is_rpk = path.suffix.lower() in (".yaml", ".yml") or _OF_RPK.search(text)
     profiles = read_rpk_profiles(text) if is_rpk else [("", parse_client_file(text, path))]

@@ -74,7 +74,7 @@ def config_home() -> Path:
 
 
 def contexts_path() -> Path:
-    """The place of the file."""
+    """The path of the file of contexts."""
     return config_home() / "kraft" / "contexts.json"
 
 

@@ -24,7 +24,7 @@ from kraft.operations.target import DEFAULT_TIMEOUT, Target
 
 _DEFAULT_ADDRESS: Final = "localhost:9092"
 _LONGEST_TIMEOUT: Final = 86_400
-"""Longer timeouts are cut to these seconds, because a request holds its milliseconds in 32 bits."""
+"""Longer timeouts are capped at this many seconds: a request's `timeout_ms` has only 32 bits."""
 
 
 class ConnectionOptions(msgspec.Struct, frozen=True):
@@ -51,7 +51,7 @@ class ConnectionOptions(msgspec.Struct, frozen=True):
         """The settings of --command-config, overridden by -X and then by --bootstrap-server."""
         file = self.command_config
         settings = of_connections(parse_client_file(read_text(file), file)) if file else {}
-        if self.context is not None:  # a file for TLS and SASL must not lead away from the named cluster
+        if self.context is not None:  # a file for TLS and SASL must not override the context's address
             settings.pop(ADDRESS, None)
         if not all("=" in each[1:] for each in self.client_settings or ()):  # the text may be a secret
             raise invalid("-X: not of the form key=value", "Write it like -X security.protocol=SSL.")

@@ -1,4 +1,4 @@
-"""Runs a command, and turns each way in which it can end into an exit status and at most one line."""
+"""Runs a command, and turns each outcome into an exit status and at most one line."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class Noun:
 
         A command that `changes` the cluster also has --confirm. Without `connect`, the target is not open.
         With `plain_refusals`, whatever a broker refuses or would refuse has exit status 1.
-        An own parameter replaces the shared parameter of the same name.
+        A command's own parameter replaces the shared parameter of the same name.
         """
         shared = {"output": Output, **({"confirm": Confirm} if changes else {}), **CONNECTION_OPTIONS}
         return self._declare(name, examples, _Declaration(task, shared, changes, connect, plain_refusals))

@@ -25,9 +25,7 @@ Output = Annotated[
 ]
 Confirm = Annotated[
     str | None,
-    typer.Option(
-        "--confirm", metavar="CONTEXT", help="The name of a protected context, instead of the question"
-    ),
+    typer.Option("--confirm", metavar="CONTEXT", help="The name of a protected context; skips the prompt"),
 ]
 
 CONNECTION_OPTIONS: Final[dict[str, object]] = {
@@ -75,7 +73,7 @@ CONNECTION_OPTIONS: Final[dict[str, object]] = {
             "--timeout",
             metavar="SECONDS",
             envvar="KRAFT_TIMEOUT",
-            help="Limit of a request with its retries (default: KRAFT_TIMEOUT, 15)",
+            help="Time limit of a request with its retries (default: KRAFT_TIMEOUT, 15)",
             rich_help_panel=CONNECTION_SECTION,
         ),
     ],

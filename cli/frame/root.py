@@ -39,7 +39,7 @@ class RootGroup(HelpedGroup):
         self.commands = _LazyCommands({**self.commands, **{name: partial(_noun, name) for name in NOUNS}})
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
-        """Called by Typer. Moves the flag of `kraft --context prod topics list` behind the verb."""
+        """Called by Typer. Moves the flag of `kraft --context prod topics list` after the verb."""
         words = _rejoined(args) if ctx.resilient_parsing else args
         start = 0
         while start < len(words) and words[start].partition("=")[0] in _LEADING_FLAGS:

@@ -1,4 +1,4 @@
-"""Words that people bring from Kafka's scripts and from rpk, with the words that `kraft` has for them."""
+"""Maps the commands and flags of Kafka's scripts and of rpk to their equivalents in `kraft`."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ class ProgressBar:
         self.update(0)
 
     def update(self, done: float, total: float | None = None) -> None:
-        """Set the finished amount, and the total if that has changed."""
+        """Set the finished amount, and optionally a new total."""
         if total is not None:
             self._total = total
         if self._draw is not None:

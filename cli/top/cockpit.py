@@ -23,7 +23,7 @@ from kraft.operations.watching.watcher import ClusterView, ClusterWatcher
 _HISTORY: Final = 200
 _RETRY_PAUSE: Final = 2.0
 _LOAD_SHARE: Final = 0.01
-"""The part of a core for reloading a view. A large view is reloaded less often than its `interval`."""
+"""The share of a core for reloading a view. A large view is reloaded less often than its `interval`."""
 _MAX_INTERVALS: Final = 5
 
 
@@ -238,7 +238,7 @@ class Cockpit:
             await self.watcher.changed()
 
     async def _load(self, view: TopView) -> None:
-        """Load a view at its interval. A view without an interval is repeated only during an outage."""
+        """Load a view at its interval. A view without an interval is reloaded only during an outage."""
         while True:
             pause, began = view.interval, time.thread_time()
             try:

@@ -111,7 +111,10 @@ class InnerTerminal(Terminal):
         return (self._wait(CommandQuestion(prompt, is_secret=False)) or "").strip()
 
     def ask_secret(self, prompt: str) -> str:
-        """Like `ask`, but the typed line is neither shown nor stripped. No answer interrupts the command."""
+        """Like `ask`, but the typed line is neither shown nor stripped.
+
+        Cancelling the question interrupts the command.
+        """
         secret = self._wait(CommandQuestion(prompt, is_secret=True))
         if secret is None:
             raise asyncio.CancelledError

@@ -22,7 +22,7 @@ MAX_INPUT: Final = 65_536
 
 @dataclass
 class InputLine:
-    """The cursor stands between `before` and `after`. The paragraphs of `advice` stand above the line."""
+    """An editable line, with the cursor between `before` and `after`. `advice` is shown above the line."""
 
     label: str
     on_enter: Callable[[str], object]

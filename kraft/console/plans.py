@@ -34,7 +34,7 @@ class KeptPlan(msgspec.Struct):
 
 
 class PlanStore:
-    """The plans by id. The oldest plan that does not run makes room for a new plan."""
+    """The plans by id. A full store evicts the oldest plan that is not running."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic

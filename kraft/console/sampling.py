@@ -1,4 +1,4 @@
-"""Runs one watcher for all pages, and only while pages ask."""
+"""Runs one watcher for all pages, and only while pages poll."""
 
 from __future__ import annotations
 

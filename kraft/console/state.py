@@ -17,7 +17,7 @@ from kraft.operations.target import Target
 MAX_SEARCHES: Final = 8
 MAX_EXAMINATIONS: Final = 8
 SAMPLING_LINGER: Final = 90.0
-"""Seconds for which sampling goes on after a page has last asked. A page pauses for up to a minute."""
+"""Seconds for which sampling continues after a page's last request. A page pauses for up to a minute."""
 
 
 class ConsoleOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +59,7 @@ class ConsoleState:
         self._connecting = asyncio.Lock()
 
     async def connect(self) -> None:
-        """Open the target. Attempts take turns, because a failed attempt closes all connections."""
+        """Open the target. Attempts run one at a time, because a failed attempt closes all connections."""
         async with self._connecting:
             await self.target.open()
 

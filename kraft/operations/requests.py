@@ -1,7 +1,7 @@
 """Sends requests to a broker, to many brokers, or to the controller. Every failure is an OperationError.
 
 Each function takes the class of the response, which types the result. `since` is the oldest version that can
-express the request. `codes` lists a response's error codes: a transient code repeats the request.
+express the request. `codes` lists a response's error codes: a transient code causes a retry.
 The last response is returned either way, so the caller still checks the codes.
 """
 
@@ -31,7 +31,7 @@ TRANSIENT: Final = frozenset(
         ErrorCode.THROTTLING_QUOTA_EXCEEDED,
     }
 )
-"""Errors that pass by themselves, and after which a request may be repeated."""
+"""Transient errors, after which a request may be retried."""
 
 _GRACE: Final = 1.0
 """Seconds to wait beyond the timeout for the broker's own timeout error."""
@@ -72,7 +72,7 @@ def check_lengths(texts: Iterable[str]) -> None:
 async def repeat_until(
     attempt: Callable[[], Awaitable[R]], is_final: Callable[[R], bool], timeout: float
 ) -> R:
-    """Repeat `attempt` with growing pauses. Returns the first final result, or the last result in time."""
+    """Retry `attempt` with backoff. Returns the first final result, or the last result at the timeout."""
     now, pause = asyncio.get_running_loop().time, _FIRST_PAUSE
     deadline = now() + timeout
     while not is_final(result := await attempt()) and now() + pause < deadline:
@@ -82,7 +82,7 @@ async def repeat_until(
 
 
 async def retry_while_unavailable(target: Target, attempt: Callable[[], Awaitable[R]]) -> R:
-    """Repeat `attempt` while the cluster is unavailable, within the timeout. The attempt may act twice."""
+    """Retry `attempt` while the cluster is unavailable, within the timeout. The attempt may act twice."""
 
     async def outcome() -> R | OperationError:
         try:
@@ -275,7 +275,10 @@ def _require(connection: Connection, key: ApiKey, since: int) -> None:
 
 
 async def _connect(target: Target, broker_id: int, key: ApiKey) -> Connection:
-    """Changes have their own connections, because a broker responds in order and a change may take long."""
+    """Connect to a broker.
+
+    Changes have their own connections, because a broker responds in order and a change may take long.
+    """
     with translated():
         try:
             if broker_id not in target.cluster.brokers:

@@ -8,7 +8,10 @@ from typing import Final
 _ACTIVE: Final = re.compile(
     r"[\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ud800-\udfff]"
 )
-"""Control characters, marks of direction, invisible separators, and surrogates. Scripts need joiners."""
+"""Control characters, marks of direction, invisible separators, and surrogates.
+
+Joiners are allowed, because some writing systems need them.
+"""
 _FORMULA: Final = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 _NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 

@@ -38,7 +38,7 @@ class Target:
         )
         self.timeout = timeout
         self.broker_timeout = min(timeout, max(3.0, timeout / 4))
-        """Seconds after which a silent broker counts as a gap."""
+        """Seconds to wait for one broker. A broker without a response becomes a gap in the result."""
         with translated():
             parsed = parse_settings({k: v for k, v in self.settings.items() if k not in REGISTRY_KEYS}, {})
             parsed.setdefault("client_id", "kraft-admin")

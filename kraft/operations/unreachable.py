@@ -25,7 +25,10 @@ _TLS_ALERT: Final = b"\x15\x03"
 async def explain_unreachable(
     bootstrap: str, options: ClusterOptions, failure: BaseException
 ) -> OperationError:
-    """The error for a failed first connection. A listener that has hung up is asked for its protocol."""
+    """The error for a failed first connection.
+
+    A listener that has closed the connection is probed for its protocol.
+    """
     reason, advice = failure_reason(failure), _NO_BROKER
     if isinstance(failure.__cause__, socket.gaierror):
         advice = "Check the host's name in --bootstrap-server."
@@ -57,7 +60,7 @@ async def _probe_listener(host: str, port: int, timeout: float) -> bytes | None:
         return b""
     finally:
         writer.transport.abort()
-        await asyncio.sleep(0)  # the socket closes in the loop's next turn
+        await asyncio.sleep(0)  # the socket closes in the loop's next pass
 
 
 def _mismatch(response: bytes, security: Security) -> tuple[str, str]:

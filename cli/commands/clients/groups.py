@@ -43,7 +43,7 @@ class _Type(StrEnum):
 
 
 class _Phase(StrEnum):
-    """Kafka's states, with one word for the steps of a rebalance."""
+    """Kafka's states, with one word for all phases of a rebalance."""
 
     STABLE = "stable"
     EMPTY = "empty"

@@ -12,7 +12,7 @@ from kraft.operations.configs.reading import ConfigList, DescribedConfig
 from kraft.operations.units import format_duration, format_size
 
 _LISTED_HOLDERS: Final = 3
-"""Resources that are named for the most common value of a key."""
+"""The maximum number of resources that are listed beside a key's most common value."""
 
 
 def config_table(configs: Iterable[DescribedConfig]) -> Table:

@@ -128,7 +128,7 @@ async def apply(
 ) -> None:
     """Move replicas as a plan says, show the progress, and remove the throttle at the end.
 
-    After Ctrl-C the cluster goes on moving.
+    After Ctrl-C, the moves continue in the cluster.
     """
     rate = _rate(throttle)
     plan = await plan_replicas(session.target, parse_plan_file(_read(session, file)))
@@ -228,7 +228,7 @@ async def _execute_moves(
 async def _finish(
     session: Invocation, moves: Sequence[PartitionMove], throttled: Sequence[str] | None
 ) -> None:
-    """Follow the moves, then release the `throttled` topics. An empty sequence stands for all topics."""
+    """Wait for the moves, then unthrottle the `throttled` topics. An empty sequence stands for all topics."""
     with session.progress("copying", sum(each.to_copy for each in moves), unit="bytes") as bar:
         missed = await follow_moves(session.target, moves, bar.update)
     if throttled is not None:

@@ -66,15 +66,15 @@ _Groups = Annotated[
 ]
 _Replicas = Annotated[
     int | None,
-    typer.Option("--replication-factor", metavar="N", min=1, help="Of new topics (default: as the source)"),
+    typer.Option(
+        "--replication-factor", metavar="N", min=1, help="Replicas of new topics (default: as in the source)"
+    ),
 ]
 _Append = Annotated[bool, typer.Option("--append", help="Allow a destination that has other records")]
 _Plain = Annotated[
     bool, typer.Option("--no-transactions", help="Copy at least once, for a cluster without transactions")
 ]
-_Skip = Annotated[
-    bool, typer.Option("--skip-undecodable", help="Go on after records that the filter cannot decode")
-]
+_Skip = Annotated[bool, typer.Option("--skip-undecodable", help="Skip records that the filter cannot decode")]
 
 
 @noun.command(

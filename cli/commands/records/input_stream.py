@@ -73,7 +73,7 @@ class LineSplitter:
     def __init__(self, limit: int = MAX_LINE) -> None:
         self._limit = limit
         self._head: bytes | None = b""
-        """The first bytes, until they tell the encoding."""
+        """The first bytes, which are buffered until the encoding is known."""
         self._decoder: codecs.IncrementalDecoder | None = None
         self._rest = bytearray()
         self._has_line_feed = False
@@ -89,7 +89,7 @@ class LineSplitter:
         _check_length(self._rest, self._limit)
         if not chunk and (rest := bytes(self._rest).removesuffix(_END_OF_FILE)):
             lines += [rest] if self._has_line_feed else rest.splitlines()
-        # Joined files have a mark at the start of each part.
+        # Concatenated files have a byte order mark at the start of each part.
         return [line.rstrip(b"\r").removeprefix(codecs.BOM_UTF8) for line in lines]
 
     def _transcoded(self, chunk: bytes) -> bytes:

@@ -27,7 +27,7 @@ from kraft.operations.units import parse_time_ms
 noun = Noun()
 
 _PROGRESS_UPDATES: Final = 20
-"""Updates of the bar for each chunk of input, which takes long at a low rate."""
+"""Updates of the progress bar for each chunk of input. At a low rate, one chunk takes long."""
 
 _Values = Annotated[list[str] | None, typer.Argument(metavar="[VALUE]...", help="One value for each record")]
 _File = Annotated[
@@ -129,7 +129,9 @@ def _header(text: str) -> tuple[str, bytes]:
 async def _send_input(session: Invocation, writer: TopicWriter, maker: DraftMaker, file: Path | None) -> None:
     stream = _open(session, file)
     is_typed = file is None and session.terminal.stdin.isatty()
-    may_ask = session.context.protected and session.terminal.is_interactive  # a bar would erase the question
+    may_ask = (
+        session.context.protected and session.terminal.is_interactive
+    )  # a progress bar would erase the prompt
     if is_typed:
         session.note("type one record a line; Ctrl-D ends")
     with (

@@ -25,7 +25,7 @@ _TOKEN_STYLES: Final = ("", "blue", "green", "cyan", "magenta")
 
 
 class RecordLayout(NamedTuple):
-    """The look of records. Without `output`, a line has only the value. `pretty` indents JSON."""
+    """The printed format of records. Without `output`, a line has only the value. `pretty` indents JSON."""
 
     output: OutputFormat | None
     styled: bool = False

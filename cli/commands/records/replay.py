@@ -35,7 +35,9 @@ _Destination = Annotated[
 ]
 _KeepPartitions = Annotated[
     bool,
-    typer.Option("--keep-partitions", help="In another topic, keep the partitions instead of going by key"),
+    typer.Option(
+        "--keep-partitions", help="In another topic, keep the partitions instead of partitioning by key"
+    ),
 ]
 _KeepTimestamps = Annotated[
     bool,

@@ -85,7 +85,7 @@ def in_ascii(strip: Strip) -> Strip:
 
 
 def folded(text: str, width: int) -> Iterator[str]:
-    """Split text for `painted` into lines of at most `width` cells. A colour goes on in the next line."""
+    """Split text for `painted` into lines of at most `width` cells. A colour continues in the next line."""
     width = max(2, width)
     for whole in text.replace("\t", "    ").split("\n"):
         current, colour, room = "", "", width

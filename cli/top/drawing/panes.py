@@ -22,7 +22,10 @@ def matcher(words: str) -> Callable[[str], bool]:
 
 
 class Pane(ABC):
-    """`page` is the number of lines that fit. `shift` is the number of cells that are scrolled out left."""
+    """A scrolling area.
+
+    `page` is the number of lines that fit, and `shift` the horizontal scroll in cells.
+    """
 
     def __init__(self) -> None:
         self.words = ""

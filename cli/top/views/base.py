@@ -83,7 +83,7 @@ class TopView:
     interval: float | None = None
     """Seconds between two calls of `load` while the view is shown. With None, `load` is called once."""
     keeps_position = False
-    """Whether another `load` would lose the user's place. Otherwise the view is loaded after a command."""
+    """Whether another `load` would lose the scroll position. If not, the view reloads after a command."""
 
     def __init__(self, navigator: Navigator, title: str, pane: Pane) -> None:
         self.navigator = navigator

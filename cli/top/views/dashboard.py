@@ -30,7 +30,7 @@ _LAGGING: Final[Sequence[Column[LaggingPartition]]] = (
 
 
 class DashboardView(TextView):
-    """A taller terminal gets a taller chart and longer lists."""
+    """The start view. A taller terminal gets a taller chart and longer lists."""
 
     def __init__(self, navigator: Navigator) -> None:
         super().__init__(navigator, "cluster")
@@ -60,16 +60,16 @@ class DashboardView(TextView):
     def _rankings(self, width: int, rows: int) -> list[Strip]:
         watcher, half = self.navigator.watcher, (width - _GUTTER) // 2
         own = (each for each in watcher.topics.topics if not each.internal)
-        topics = nlargest(rows, own, key=lambda each: current_rate(watcher.history, each) or 0)
+        topics = nlargest(rows, own, key=lambda each: current_rate(watcher.traffic, each) or 0)
         groups = nlargest(rows, watcher.groups.groups, key=lambda each: each.lag or 0)
         return beside(
             table_lines(
-                [Column("BUSIEST TOPICS", lambda each: each.name), *rate_columns(watcher.history)],
+                [Column("BUSIEST TOPICS", lambda each: each.name), *rate_columns(watcher.traffic)],
                 topics,
                 half,
             ),
             table_lines(
-                [Column("GROUPS BEHIND", lambda each: each.group_id), *lag_columns(watcher.history)],
+                [Column("GROUPS BEHIND", lambda each: each.group_id), *lag_columns(watcher.traffic)],
                 groups,
                 half,
             ),

@@ -16,7 +16,7 @@ from cli.top.views.base import KeyAction, Navigator, TableView, draft, facts
 from cli.top.views.messages import MessagesView
 from kraft.operations.groups.listing import GroupDetails, PartitionLag, describe_group
 from kraft.operations.groups.members import GroupMember
-from kraft.operations.watching.history import TrafficHistory
+from kraft.operations.watching.traffic import TrafficSeries
 
 _MEMBERS: Final[Sequence[Column[GroupMember]]] = (
     Column("CLIENT", lambda each: each.client_id),
@@ -29,11 +29,11 @@ _RESET_ADVICE: Final = "beginning, end, an offset, or a time like '2h ago'. A pr
 _CHART_HEIGHT: Final = 3
 
 
-def lag_columns(history: TrafficHistory) -> list[Column[GroupDetails]]:
+def lag_columns(traffic: TrafficSeries) -> list[Column[GroupDetails]]:
     """A group's lag, and a chart of its earlier lags."""
 
     def lags(group: GroupDetails) -> Styled:
-        return trend([each.lag for each in history.group_lags.get(group.group_id, ())], "yellow")
+        return trend([each.lag for each in traffic.group_lags.get(group.group_id, ())], "yellow")
 
     return [Column("LAG", lag_cell, lambda each: each.lag), Column("TREND", lags, optional=True)]
 
@@ -48,7 +48,7 @@ class GroupsView(TableView[GroupDetails]):
             Column("GROUP", lambda each: each.group_id),
             Column("STATE", state_cell),
             Column("MEMBERS", members_cell, lambda each: len(each.members)),
-            *lag_columns(navigator.watcher.history),
+            *lag_columns(navigator.watcher.traffic),
             Column("TOPICS", lambda each: ",".join(each.topics) or None, optional=True),
             Column("TYPE", lambda each: each.type, optional=True),
         ]
@@ -116,7 +116,7 @@ class LagView(TableView[PartitionLag]):
 
     def summary(self, width: int) -> list[Strip]:
         """The totals, and the chart of the lag."""
-        lags = [each.lag for each in self.navigator.watcher.history.group_lags.get(self._group, ())]
+        lags = [each.lag for each in self.navigator.watcher.traffic.group_lags.get(self._group, ())]
         return facts(self._totals, width) + (chart(lags, width, _CHART_HEIGHT, "yellow") if lags else [])
 
     def actions(self) -> Iterator[KeyAction]:

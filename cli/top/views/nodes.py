@@ -29,10 +29,10 @@ EVENT_COLUMNS: Final[Sequence[Column[ClusterEvent]]] = (
 
 
 def node_columns(navigator: Navigator) -> list[Column[NodeOverview]]:
-    """The columns of a table of nodes. A mere controller has no numbers."""
+    """The columns of a table of nodes. A dedicated controller has no numbers."""
 
     def rate(node: NodeOverview) -> float | None:
-        point = navigator.watcher.history.broker_rates.get(node.node_id)
+        point = navigator.watcher.traffic.broker_rates.get(node.node_id)
         return point.records_per_second if point else None
 
     def partitions(title: str, number: Callable[[NodeOverview], int]) -> Column[NodeOverview]:

@@ -19,11 +19,11 @@ from cli.top.views.base import CommandDraft, KeyAction, Navigator, TextView
 _EXECUTE: Final = "--execute"
 _POLL_INTERVAL: Final = 0.1
 _STREAMING_AFTER: Final = 3
-"""Polls with new lines, after which the view scrolls with the output."""
+"""The view starts to scroll with the output after this many polls that found new lines."""
 
 
 class OutputView(TextView):
-    """The command starts with the view, and runs only once. `status` gets its exit status."""
+    """A command's output. The command starts with the view, and runs once. `status` gets the exit status."""
 
     def __init__(self, navigator: Navigator, words: Sequence[str], terminal: InnerTerminal) -> None:
         super().__init__(navigator, f"kraft {words[0]}")

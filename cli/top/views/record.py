@@ -18,7 +18,7 @@ from kraft.operations.safe_text import printable, shortened
 from kraft.operations.units import format_size, format_time
 
 MAX_TEXT: Final = 100_000
-"""Characters of a key or a value that are shown. All headers share the same number."""
+"""Characters of a key or a value that are shown. All headers together have the same limit."""
 REPLAY_ADVICE: Final = "Into the same topic, or add --to TOPIC. A preview comes first."
 
 

@@ -19,7 +19,10 @@ _QUOTED: Final = re.compile(r"'([^']*)'")
 
 
 class SearchWords:
-    """A search as typed. Other words are a part of the value, in which double quotes stay, as in JSON."""
+    """A search as typed.
+
+    Words that are not conditions are searched for in the value. They keep their double quotes, to match JSON.
+    """
 
     def __init__(self, text: str) -> None:
         self.text = text.strip()

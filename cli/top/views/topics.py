@@ -17,7 +17,7 @@ from cli.top.views.groups import GroupsView
 from cli.top.views.messages import MessagesView
 from kraft.operations.configs.reading import ConfigScope
 from kraft.operations.topics.listing import PartitionDetail, TopicSummary, describe_topic
-from kraft.operations.watching.history import TrafficHistory
+from kraft.operations.watching.traffic import TrafficSeries
 
 _PARTITIONS: Final[Sequence[Column[PartitionDetail]]] = (
     digits("PARTITION", lambda each: each.partition),
@@ -37,19 +37,19 @@ _PARTITIONS: Final[Sequence[Column[PartitionDetail]]] = (
 _TRUNCATE_ADVICE: Final = "All records, or add --before '7d ago' or --before-offset N. A preview comes first."
 
 
-def current_rate(history: TrafficHistory, topic: TopicSummary) -> float | None:
+def current_rate(traffic: TrafficSeries, topic: TopicSummary) -> float | None:
     """The records a second between the last two measurements."""
-    points = history.topic_rates.get(topic.name)
+    points = traffic.topic_rates.get(topic.name)
     return points[-1].records_per_second if points else topic.rate
 
 
-def rate_columns(history: TrafficHistory) -> list[Column[TopicSummary]]:
+def rate_columns(traffic: TrafficSeries) -> list[Column[TopicSummary]]:
     """A topic's current rate, and a chart of its earlier rates."""
 
     def chart(topic: TopicSummary) -> Styled:
-        return trend([each.records_per_second for each in history.topic_rates.get(topic.name, ())], "cyan")
+        return trend([each.records_per_second for each in traffic.topic_rates.get(topic.name, ())], "cyan")
 
-    return [numbers("IN/S", lambda each: current_rate(history, each)), Column("TREND", chart, optional=True)]
+    return [numbers("IN/S", lambda each: current_rate(traffic, each)), Column("TREND", chart, optional=True)]
 
 
 class TopicsView(TableView[TopicSummary]):
@@ -64,7 +64,7 @@ class TopicsView(TableView[TopicSummary]):
             numbers("RF", lambda each: each.replication_factor, optional=True),
             numbers("RECORDS", lambda each: each.records, optional=True),
             numbers("SIZE", lambda each: each.size, size),
-            *rate_columns(navigator.watcher.history),
+            *rate_columns(navigator.watcher.traffic),
             Column("HEALTH", health_cell),
         ]
         super().__init__(navigator, "topics", columns, lambda each: each.name)

@@ -11,7 +11,7 @@ from kraft.console.gateway.handover import MAX_ELECTIONS, NAMED_PARTITIONS, Reme
 from metadata.image import TopicsImage
 
 MERGE_MS: Final = 1000
-"""Time within which moves count as one election. A large failover comes in many batches of metadata."""
+"""Leader changes within this time count as one election. A large failover spans many metadata batches."""
 
 
 class ElectionMemory:
@@ -23,7 +23,10 @@ class ElectionMemory:
         self._controller: int | None = None
 
     def take(self, topics: TopicsImage, controller: int | None, now_ms: int) -> None:
-        """Add the elections since the previous call. Until a controller is known, images are old history."""
+        """Add the elections since the previous call.
+
+        Until a controller is known, the node is replaying old metadata, and no election is added.
+        """
         if self._controller is not None:
             if controller is not None and controller != self._controller:
                 self.elections.append(RememberedElection(now_ms, self._controller, controller))

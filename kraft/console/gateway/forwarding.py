@@ -80,7 +80,10 @@ class ConsoleGateway:
             self._idle_timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._end_if_idle)
 
     def _running_process(self) -> ConsoleProcess:
-        """The process. A process none of whose bootstrap addresses is still in use is replaced."""
+        """The console's process, started on demand.
+
+        A process is replaced once all its bootstrap addresses are stale.
+        """
         brokers = self._view.broker_addresses(self._listener)
         if not brokers:
             advice = "Start a broker, and a majority of the controllers. /status shows this node."

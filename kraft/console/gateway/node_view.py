@@ -20,7 +20,7 @@ MAX_PENDING: Final = 8
 
 
 class LocalClusterView:
-    """Follows the metadata of one role. Costs nothing while the metadata rest."""
+    """Follows the metadata of one role. Costs nothing while the metadata do not change."""
 
     def __init__(self, role: QuorumMember | BrokerServer, clock: Clock) -> None:
         self.memory = ElectionMemory()

@@ -45,7 +45,7 @@ async def get_cluster(call: ApiCall, given: SampleChoice) -> ClusterView:
 
 
 def _is_remembered(event: ClusterEvent) -> bool:
-    """Whether a node remembers such events. The loss and the return of the quorum are only watched."""
+    """Whether a node remembers such events. Only the watcher records the quorum's loss and return."""
     is_succession = -1 not in (event.node_id, event.previous) and event.node_id != event.previous
     return event.kind == "leader" or (event.kind == "controller" and is_succession)
 

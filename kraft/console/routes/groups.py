@@ -16,7 +16,7 @@ from kraft.console.routes.sampled import SampleChoice, trend, visible_gaps
 from kraft.operations.groups.listing import GroupDetails, describe_group
 from kraft.operations.groups.reset import ResetPlan, apply_reset, plan_reset
 from kraft.operations.groups.reset_goals import parse_goal
-from kraft.operations.watching.history import LagPoint
+from kraft.operations.watching.traffic import LagPoint
 
 
 class GroupLine(msgspec.Struct, frozen=True):
@@ -76,7 +76,7 @@ async def get_groups(call: ApiCall, given: SampleChoice) -> GroupsPage:
             len(each.members),
             each.topics,
             each.lag,
-            tuple(point.lag for point in trend(watcher.history.group_lags.get(each.group_id, ()))),
+            tuple(point.lag for point in trend(watcher.traffic.group_lags.get(each.group_id, ()))),
         )
         for each in watcher.groups.groups
         if _is_visible(call, each)
@@ -92,7 +92,7 @@ async def get_group(call: ApiCall, given: _OneGroup) -> GroupPage:
     group = await describe_group(call.target, given.group)
     _require_on_topics(call, AclOperation.DESCRIBE, group.topics)
     await call.console.sampling.view()
-    return GroupPage(group, tuple(call.console.sampling.watcher.history.group_lags.get(given.group, ())))
+    return GroupPage(group, tuple(call.console.sampling.watcher.traffic.group_lags.get(given.group, ())))
 
 
 async def preview_reset(call: ApiCall, given: _Reset) -> PlanPreview[ResetPlan]:

@@ -27,7 +27,7 @@ from kraft.operations.units import format_time
 JSON_LINES: Final = "application/x-ndjson"
 CSV: Final = "text/csv"
 PROGRESS_INTERVAL: Final = 0.1
-"""Least seconds between two lines of progress without a record in between."""
+"""Minimum seconds between two progress lines without a record in between."""
 _COLUMNS: Final = ("partition", "offset", "timestamp", "key", "value", "headers")
 
 

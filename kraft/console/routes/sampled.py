@@ -28,7 +28,7 @@ def trend(points: Reversible[T]) -> list[T]:
 
 
 def visible_gaps(call: ApiCall, gaps: Iterable[str | None]) -> tuple[str, ...]:
-    """The reasons for missing numbers. A reason may name any topic or group, so not every user gets it."""
+    """The reasons for missing numbers. A reason may name any topic or group, so some users get no details."""
     reasons = tuple(filter(None, gaps))
     if not reasons or call.may_know_all_names:
         return reasons

@@ -57,7 +57,7 @@ async def get_session(call: ApiCall) -> ConsoleSession:
 async def apply_plan(call: ApiCall, given: _Application) -> PlanOutcome:
     """Make exactly the previewed change.
 
-    Needs the user and the permissions of the preview. The change goes on if the caller disconnects.
+    Needs the user and the permissions of the preview. The change continues if the caller disconnects.
     A repeated request changes nothing, and gets the first outcome: a replay's report, or else the plan.
     """
     console = call.console

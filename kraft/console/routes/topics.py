@@ -26,7 +26,7 @@ from kraft.operations.topics.changes import (
 )
 from kraft.operations.topics.listing import TopicDetail, TopicSummary, describe_topic
 from kraft.operations.topics.removal import TopicDeletionPlan, apply_topic_deletion, plan_topic_deletion
-from kraft.operations.watching.history import RatePoint
+from kraft.operations.watching.traffic import RatePoint
 
 _Configs = Annotated[dict[ResourceName, ShortText], Meta(max_length=100)]
 _Partitions = Annotated[int, Meta(ge=1, le=MAX_PARTITIONS)]
@@ -81,7 +81,7 @@ async def get_topics(call: ApiCall, given: SampleChoice) -> TopicsPage:
     view = await call.console.sampling.view(fresh=given.fresh)
     watcher = call.console.sampling.watcher
     topics = tuple(each for each in watcher.topics.topics if call.may_describe("TOPIC", each.name))
-    rates = watcher.history.topic_rates
+    rates = watcher.traffic.topic_rates
     trends = {
         each.name: [point.records_per_second for point in trend(rates.get(each.name, ()))]
         for each in topics
@@ -107,7 +107,7 @@ async def get_topic(call: ApiCall, given: _OneTopic) -> TopicPage:
         if given.topic in each.topics and call.may_describe("GROUP", each.group_id)
     )
     return TopicPage(
-        **asdict(detail), rates=tuple(watcher.history.topic_rates.get(given.topic, ())), groups=groups
+        **asdict(detail), rates=tuple(watcher.traffic.topic_rates.get(given.topic, ())), groups=groups
     )
 
 

@@ -134,7 +134,10 @@ class AclSelection(msgspec.Struct, frozen=True):
         return [_java_address(host) or host for host in self.hosts]
 
     def _check_names(self) -> None:
-        """Brokers compare names letter by letter, and would store a denial that denies nothing."""
+        """Refuse names that can never match.
+
+        Brokers compare names literally, and would store a useless denial.
+        """
         for host in self.hosts:
             if host != "*" and not _java_address(host):
                 raise invalid(
@@ -155,7 +158,7 @@ class AclSelection(msgspec.Struct, frozen=True):
                 raise invalid(f"no topic can match {name!r}", "Repeat --topic, and use * only at the end.")
 
     def _check_operations(self, resource_type: str) -> None:
-        """Brokers would store an ACL that no request ever needs."""
+        """Refuse operations that a resource does not have. Brokers would store the useless ACL."""
         possible = ["all", *(name for name, code in OPERATIONS.items() if code in _POSSIBLE[resource_type])]
         for name in self._operations_on(resource_type) or self.operations:
             if name not in possible:

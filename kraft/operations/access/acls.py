@@ -75,7 +75,10 @@ async def apply_acl_deletion(target: Target, acls: Sequence[Acl]) -> None:
 
 
 async def _wait_until(target: Target, shows: Callable[[list[Acl]], bool]) -> None:
-    """A refusal ends the wait, because the change may have taken the caller's own permission."""
+    """Wait until the brokers show a change.
+
+    A refusal ends the wait, because the change may have revoked the caller's own permission.
+    """
     await wait_until_visible(
         target,
         ApiKey.DESCRIBE_ACLS,

@@ -113,7 +113,7 @@ def _check_entity(entity: QuotaHolder) -> None:
 
 
 def _check_names(entity: QuotaHolder) -> None:
-    """Brokers would store a name in the spelling of ACLs, and limit nobody."""
+    """Refuse names in the syntax of ACLs. Brokers would store such a quota, which limits nobody."""
     if entity.user and entity.user.startswith("User:"):
         raise invalid(
             "a quota names a user without a type", f"Pass --user {entity.user.removeprefix('User:')}."

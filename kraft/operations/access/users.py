@@ -62,7 +62,10 @@ class PasswordPlan(msgspec.Struct, frozen=True):
 async def plan_password(
     target: Target, user: str, mechanisms: Sequence[str] = (), iterations: int | None = None
 ) -> PasswordPlan:
-    """Without `mechanisms`, all credentials of the user change, and a new user gets DEFAULT_MECHANISM."""
+    """Preview a new password.
+
+    Without `mechanisms`, all credentials of the user change, and a new user gets DEFAULT_MECHANISM.
+    """
     if not user:
         raise invalid("the user's name is empty", "Name a user.")
     if iterations is not None and iterations not in _ITERATIONS:

@@ -25,7 +25,10 @@ from kraft.operations.topics.lookup import PartitionKey, fetch_topics, select_pa
 
 
 class PlannedElection(msgspec.Struct, frozen=True):
-    """A partition's leader before and after an election; -1 is no leader. An `obstacle` prevents it."""
+    """A partition's leader before and after an election; -1 is no leader.
+
+    `obstacle` is the reason why the election is impossible.
+    """
 
     topic: str
     partition: int
@@ -82,7 +85,7 @@ async def apply_elections(target: Target, plan: ElectionPlan) -> ElectionPlan:
 
 
 async def _elect(target: Target, keys: Sequence[PartitionKey], *, unclean: bool) -> dict[PartitionKey, str]:
-    """The reasons of the refused elections."""
+    """Request the elections. Returns the reason for each refusal."""
     listed = [ElectLeadersRequest.TopicPartitions(*each) for each in indexes_by_topic(keys).items()]
     request = ElectLeadersRequest(int(unclean), listed, timeout_ms(target))
     response = await ask_controller(

@@ -52,7 +52,7 @@ class DirectoryList(msgspec.Struct, frozen=True):
 async def list_log_dirs(
     target: Target, brokers: Collection[int] = (), topics: Sequence[str] = (), *, replicas: bool = True
 ) -> DirectoryList:
-    """The directories of `brokers` with the replicas of `topics`; by default all of either."""
+    """The directories of `brokers` with the replicas of `topics`; by default all brokers and topics."""
     asked = await ask_log_dirs(target, (await require_topics(target, topics) or None) if replicas else ())
     for broker in brokers or (() if asked.responses else asked.failures):
         if broker not in asked.responses:

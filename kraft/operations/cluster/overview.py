@@ -28,7 +28,7 @@ from kraft.operations.target import Target
 class NodeOverview(msgspec.Struct, frozen=True):
     """A broker, a controller, or both. The counts are partitions.
 
-    `address` is None for a mere controller, and for a broker that has replicas but is not listed.
+    `address` is None for a dedicated controller, and for a broker that has replicas but is not listed.
     Before Kafka 4.0, a cluster does not list its fenced brokers.
     """
 

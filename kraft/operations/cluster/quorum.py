@@ -39,7 +39,7 @@ class QuorumOverview(msgspec.Struct, frozen=True):
 
 
 async def describe_quorum(target: Target) -> QuorumOverview:
-    """Raises OperationError if no controller is active, or if the cluster has no quorum to describe."""
+    """Describe the quorum. Raises OperationError if no controller is active, or if there is no quorum."""
     try:
         with translated():
             return quorum_overview(await Admin(target.cluster, target.broker_timeout).quorum())

@@ -104,12 +104,15 @@ class Surveyor:
     async def close(self) -> None:
         """Disconnect. A later survey connects again."""
         clients, self._clients = self._clients, {}
-        async with AsyncExitStack() as closing:  # goes on after a cancellation
+        async with AsyncExitStack() as closing:  # continues after a cancellation
             for client in clients.values():
                 closing.push_async_callback(client.close)
 
     async def survey(self, topics_of: Survey | None = None) -> Survey:
-        """Raises OperationError if no broker responds. With `topics_of`, only the nodes are asked about."""
+        """Survey the cluster.
+
+        Raises OperationError if no broker responds. With `topics_of`, that survey's topics are reused.
+        """
         source, (cluster_id, brokers) = await self._find_source()
         addresses = {each.node_id: address_of(each.host, each.port) for each in brokers}
         self._advertised = list(addresses.values())

@@ -79,7 +79,7 @@ async def plan_config_change(
 ) -> ConfigPlan:
     """Preview the same `values` on each resource. Only with `force` may a key be unknown to the brokers.
 
-    Brokers store unknown keys for the sake of plugins, and would so accept a misspelt key.
+    Brokers store unknown keys for the sake of plugins, and would therefore accept a misspelt key.
     A change to the cleanup of an internal topic also needs `force`.
     """
     for key in values:
@@ -241,7 +241,7 @@ def _has_value(config: DescribedConfig | None, value: str | None) -> bool:
 
 
 def _normalized(value: str) -> object:
-    """Brokers describe the parsed value: `0.50` as `0.5`, and `a, b` as `a,b`."""
+    """Normalize a value. Brokers describe the parsed value: `0.50` as `0.5`, and `a, b` as `a,b`."""
     try:
         return float(value)
     except ValueError:

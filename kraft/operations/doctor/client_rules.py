@@ -13,7 +13,7 @@ from kraft.operations.safe_text import counted
 from kraft.operations.units import format_duration
 
 FLAPPING: Final = 3
-"""Changes of membership from which a group flaps. The restart of one member makes two changes."""
+"""A group with this many changes of membership is flapping. One member's restart makes two changes."""
 
 
 def transactions(evidence: Evidence) -> Iterator[Finding]:
@@ -66,7 +66,7 @@ def rebalances(evidence: Evidence) -> Iterator[Finding]:
 def membership_changes(before: Roster, after: Roster) -> int:
     """The changes between two samples: one if members have left, and one if members have joined.
 
-    With the same members, an epoch that has grown shows members that came and went in between.
+    With the same members, an epoch that has grown shows members that joined and left in between.
     """
     old, new = ({member.member_id for member in each.members} for each in (before, after))
     if old == new and before.epoch is not None and after.epoch is not None:

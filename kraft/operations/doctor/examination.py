@@ -126,7 +126,7 @@ async def _with_details(target: Target, evidence: Evidence, now_ms: int, gaps: l
 
 
 async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
-    """The changes of membership in the groups that have members. Late samples are made up for."""
+    """Count the changes of membership in the groups that have members. A late sample is still taken."""
     if not seconds:
         return {}
     now = asyncio.get_running_loop().time
@@ -148,7 +148,7 @@ async def _count_rebalances(target: Target, seconds: float) -> dict[str, int]:
 
 
 def _clock_skew(survey: Survey, began_ms: int, ended_ms: int) -> int:
-    """The distance of the controller's time from the span in which the controller was asked."""
+    """Milliseconds by which the controller's time lies outside the local time span of the request."""
     theirs = (
         -1 if isinstance(survey.quorum, Unknown) else max(each.last_fetch_ms for each in survey.quorum.voters)
     )

@@ -20,7 +20,7 @@ Severity = Literal["critical", "warning", "note"]
 """Critical: clients fail. Warning: the cluster is degraded. Note: a risk that does no harm at present."""
 
 MAX_COMMAND_TOPICS: Final = 10
-"""Topics that one command names. The next examination names the next topics."""
+"""The maximum number of topics in a suggested command. A later examination names the remaining topics."""
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -61,7 +61,7 @@ class Evidence(msgspec.Struct, frozen=True):
     rebalances: Mapping[str, int] = {}
     """The changes of each group's membership during the observation."""
     clock_skew_ms: int = 0
-    """The least by which the active controller's clock is ahead of this machine's; negative if behind."""
+    """The minimum lead of the active controller's clock over this machine's clock; negative if behind."""
     future_topics: Sequence[str] = ()
     """Topics with records whose timestamps lie in the future."""
 

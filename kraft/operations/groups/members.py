@@ -87,7 +87,10 @@ def _classic_rosters(response: DescribeGroupsResponse) -> Iterator[tuple[str, in
 
 
 def _classic_assignment(protocol_type: str, assignment: bytes) -> dict[str, tuple[int, ...]]:
-    """The coordinator passes on any bytes, and only consumers use them for partitions."""
+    """Decode an assignment.
+
+    The bytes are opaque to the coordinator, and name partitions only for consumers.
+    """
     if protocol_type == "consumer":
         with suppress(MalformedProtocolError):
             return {topic: tuple(sorted(indexes)) for topic, indexes in read_assignment(assignment).owned}

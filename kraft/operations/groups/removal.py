@@ -56,7 +56,7 @@ class MemberRemovalPlan(msgspec.Struct, frozen=True):
 
 
 async def plan_group_deletion(target: Target, group_ids: Sequence[str]) -> GroupDeletionPlan:
-    """Raises OperationError if any of the groups is unknown or has members."""
+    """Preview the deletion. Raises OperationError if any of the groups is unknown or has members."""
     wanted = dict.fromkeys(group_ids)
     listed = await list_groups(target, where=lambda group: group.group_id in wanted)
     known = {group.group_id: group for group in listed.groups}
@@ -76,7 +76,7 @@ async def apply_group_deletion(target: Target, plan: GroupDeletionPlan) -> None:
 
 
 async def plan_offset_deletion(target: Target, group_id: str, topics: Sequence[str]) -> OffsetDeletionPlan:
-    """Raises OperationError if the group has no offsets in one of the topics."""
+    """Preview the deletion. Raises OperationError if the group has no offsets in one of the topics."""
     group = await describe_group(target, group_id)
     for topic in topics:
         if topic not in group.topics:

@@ -1,4 +1,4 @@
-"""Resets the offsets of a group: first a plan to look at, then exactly that plan."""
+"""Resets the offsets of a group: previews a plan, then applies exactly that plan."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from kraft.operations.topics.offsets import EARLIEST, LATEST, checked_offsets
 class ResetPlan(msgspec.Struct, frozen=True):
     """The preview of a reset. `replayed` and `skipped` count offsets; `warnings` are sentences.
 
-    The plan cannot be applied while the group is `active`. `topic_ids` tell a topic from its successor.
+    The plan cannot be applied while the group is `active`. `topic_ids` reveal a recreated topic.
     """
 
     group_id: str

@@ -40,7 +40,7 @@ class PlacedPartition(msgspec.Struct, frozen=True):
 
 
 class PlacementGoal(msgspec.Struct, frozen=True):
-    """The aims of a plan. Without `balance`, only the replicas move that the other aims require."""
+    """The aims of a plan. Without `balance`, a replica moves only if another aim requires the move."""
 
     balance: Balance | None = None
     drain: frozenset[int] = frozenset()
@@ -166,7 +166,7 @@ class _Layout:
                 yield source, destination
 
     def _candidates(self, broker: int) -> list[int]:
-        """A broker's partitions: first those that move anyway, then the heaviest. Topics take turns."""
+        """A broker's partitions: first those that move anyway, then the heaviest. Topics alternate."""
         hosted = [(number, self._partitions[number]) for number in sorted(self._hosted[broker])]
         totals, seen = Counter(each.topic for _, each in hosted), Counter[str]()
         ranks = {}

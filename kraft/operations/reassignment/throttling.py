@@ -52,7 +52,7 @@ async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> l
     listed, copying = _listed_brokers(await _lists(target)), _copying_brokers(target, moves)
     warnings = []
     for broker in (await describe_configs(target, ConfigScope.BROKER, keys=RATE_KEYS)).resources:
-        if int(broker.name) not in copying or broker.name in listed:  # a listed broker has a move's rate
+        if int(broker.name) not in copying or broker.name in listed:  # an earlier move has set its rate
             continue
         if own := broker.values(ConfigScope.BROKER):
             rates = " ".join(f"{key}={text or 'RATE'}" for key, text in own.items())
@@ -69,9 +69,10 @@ async def throttle_warnings(target: Target, moves: Sequence[PartitionMove]) -> l
 
 
 async def release_throttles(target: Target, topics: Collection[str] = ()) -> bool:
-    """Unthrottle the partitions of `topics`, or of all topics, that do not move; returns whether any was.
+    """Unthrottle partitions that are not moving, in `topics` or all topics. Returns whether anything changed.
 
-    A broker keeps its rate while any topic lists the broker, and if `topics` have not listed the broker.
+    A broker keeps its rate while any topic lists the broker.
+    With `topics`, only brokers that those topics have listed lose their rate.
     """
     before = await _lists(target)
     moving = {(each.topic, str(each.partition)) for each in await ongoing_moves(target)}

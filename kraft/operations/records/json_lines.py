@@ -1,7 +1,7 @@
 """Records as JSON lines, without loss.
 
-A key or value is null, a string for text, or the stored JSON object or array itself. If that does not give
-back the stored bytes, `key_base64` or `value_base64` stands beside it, and takes precedence on reading.
+A key or value is null, a string for text, or the stored JSON object or array itself. If that form changes
+the bytes, the line also has `key_base64` or `value_base64`, which takes precedence on reading.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def _inert(document: bytes) -> bytes:
 
 
 def _shown(decoded: DecodedValue, data: bytes | None) -> tuple[object, bool]:
-    """A value's place in the line, and whether `_stored` makes the same bytes of it."""
+    """A value as the line shows it, and whether `_stored` restores the same bytes from that form."""
     if data is None:
         return None, True
     if not decoded.is_json:

@@ -8,6 +8,6 @@ from kraft.operations.topics.lookup import require_topic
 
 
 async def known_topic(target: Target, name: str) -> CachedTopic:
-    """Describe a topic, and renew the SDK's cache, which may lack partitions or hold a deleted namesake."""
+    """Describe a topic, and renew the SDK's cache, which may lack partitions or hold an old incarnation."""
     topic = target.cluster.topics[name] = await require_topic(target, name)
     return topic

@@ -20,7 +20,7 @@ from kraft.operations.topics.lookup import select_partitions
 from kraft.sdk.settings.options import producer_options
 
 _CATCH_UP_SECONDS: Final = 0.1
-"""The delay that a rate makes up for. A longer pause of the input does not lead to a burst."""
+"""The longest delay that a rate limit catches up on. A longer pause of the input does not lead to a burst."""
 _ADVICE: Final = {
     ErrorCode.MESSAGE_TOO_LARGE: "Raise the topic's max.message.bytes.",
     ErrorCode.INVALID_RECORD: "Check the record: a compacted topic needs keys.",

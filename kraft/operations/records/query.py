@@ -16,7 +16,7 @@ MAX_LAST: Final = 1_000_000
 
 
 class RecordPosition(msgspec.Struct, frozen=True):
-    """A place in each partition. A time (ms) stands for the first record at or after that time."""
+    """A position in each partition. A time (ms) stands for the first record at or after that time."""
 
     kind: Literal["beginning", "end", "offset", "time"]
     value: int = 0
@@ -88,7 +88,7 @@ class RecordFilter(msgspec.Struct, frozen=True):
 
 
 class RecordQuery(msgspec.Struct, frozen=True):
-    """A search from `start` up to, and without, `until`. No `partitions` means all partitions."""
+    """A search from `start` to `until`, exclusive. No `partitions` means all partitions."""
 
     topic: str
     partitions: tuple[int, ...] = ()

@@ -125,7 +125,10 @@ async def describe_topic(target: Target, name: str, *, measured: bool = True) ->
 
 
 async def measure_topics(target: Target, topics: Sequence[CachedTopic]) -> TopicMeasures:
-    """Only partitions with records are asked twice. A silent broker is therefore waited for once."""
+    """Read offsets, rates, sizes and reassignments.
+
+    The second round asks only about partitions known to have records, so a silent broker costs one timeout.
+    """
     ends, sizes, moves = await asyncio.gather(
         list_offsets(target, topics, LATEST), replica_sizes(target, topics), _moves(target, topics)
     )
@@ -144,7 +147,7 @@ async def measure_topics(target: Target, topics: Sequence[CachedTopic]) -> Topic
 
 
 async def _moves(target: Target, topics: Sequence[CachedTopic]) -> dict[PartitionKey, PartitionMove]:
-    """The reassignments, if a live broker has a replica out of sync. After a failure, all replicas count."""
+    """The reassignments, if a live broker has a replica out of sync. Empty if the request fails."""
     partitions = (each for topic in topics for each in topic.partitions if len(each.isr) < len(each.replicas))
     behind = {broker for each in partitions for broker in each.replicas if broker not in each.isr}
     if behind.isdisjoint(target.cluster.brokers):

@@ -95,7 +95,7 @@ async def checked_offsets(
     """Like `list_offsets`, but raises OperationError for a failure, or for a -1 that may be wrong.
 
     Apache Kafka searches only the first segment that has held a record as late as the time.
-    If that record is before the log start offset, the answer is -1 despite later segments.
+    If that record is before the log start offset, the result is -1 despite later segments.
     """
 
     async def ask(position: int, keys: Iterable[PartitionKey]) -> FoundOffsets:

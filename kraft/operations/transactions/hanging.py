@@ -92,7 +92,10 @@ async def hanging_among(target: Target, candidates: Sequence[PartitionTransactio
 def abandoned(
     candidates: Sequence[PartitionTransaction], known: TransactionList
 ) -> list[PartitionTransaction]:
-    """The candidates that no coordinator tracks. With gaps, an unlisted producer may be tracked."""
+    """The candidates that no coordinator tracks.
+
+    If the listing has gaps, an unlisted producer is left out.
+    """
     tracked = {each.producer_id: each.partitions for each in known.transactions}
     return [
         each

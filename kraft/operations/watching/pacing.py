@@ -30,5 +30,5 @@ class WorkPace:
         self.due = now + self.pause
 
     def shorten_pause(self, now: float) -> None:
-        """Let the next round come as soon as on a small cluster."""
+        """Make the next round due within SMALL_CLUSTER_PAUSE."""
         self.due = min(self.due, now + SMALL_CLUSTER_PAUSE)

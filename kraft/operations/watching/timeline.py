@@ -16,7 +16,7 @@ from kraft.operations.safe_text import counted
 
 MAX_EVENTS: Final = 200
 MAX_NAMED: Final = 20
-"""Partitions that one event names."""
+"""The maximum number of partitions that one event names."""
 
 
 class ElectedPartition(msgspec.Struct, frozen=True):

@@ -27,18 +27,18 @@ from kraft.operations.groups.listing import GroupList, list_groups
 from kraft.operations.target import Target
 from kraft.operations.topics.listing import TopicList, measure_topics, topic_list
 from kraft.operations.topics.lookup import fetch_topics
-from kraft.operations.watching.history import RatePoint, TrafficHistory
 from kraft.operations.watching.pacing import SHORTEST_PAUSE, WorkPace
 from kraft.operations.watching.timeline import ClusterEvent, Timeline
+from kraft.operations.watching.traffic import RatePoint, TrafficSeries
 
 MAX_LAGGING: Final = 200
 """Lagging partitions in a view, the worst first. The overview still counts all of them."""
 _UNSETTLED: Final = 6.0
-"""Seconds of frequent surveys after a node has changed, in which leaders and ISRs follow."""
+"""Seconds of frequent surveys after a node has changed its state, while leaders and ISRs adjust."""
 
 
 class ClusterView(msgspec.Struct, frozen=True):
-    """The latest state and its history, oldest first. With an `error`, the state is that of `time_ms`.
+    """The latest state and its time series, oldest first. With an `error`, the state is that of `time_ms`.
 
     Rates, sizes and lags are from `measured_ms`, and are renewed every `interval_ms`.
     """
@@ -61,7 +61,7 @@ class ClusterWatcher:
     """
 
     def __init__(self, target: Target, effort: float = 1.0) -> None:
-        self.history = TrafficHistory()
+        self.traffic = TrafficSeries()
         self.topics = TopicList((), ())
         self.groups = GroupList(())
         self._target = target
@@ -82,7 +82,7 @@ class ClusterWatcher:
         self._gaps: tuple[str, ...] = ()
 
     async def run(self) -> None:
-        """Watch until cancelled. Failures appear in the view. A later run continues the history."""
+        """Watch until cancelled. Failures appear in the view. A later run continues the time series."""
         async with Surveyor(self._target) as surveyor, asyncio.TaskGroup() as group:
             group.create_task(self._repeat(self._probes, lambda: self._probe_and_survey(surveyor)))
             group.create_task(self._repeat(self._measurements, self._measure))
@@ -97,8 +97,8 @@ class ClusterWatcher:
         return ClusterView(
             self._surveyed_ms,
             self._overview,
-            tuple(self.history.rates),
-            self.history.broker_rates,
+            tuple(self.traffic.rates),
+            self.traffic.broker_rates,
             tuple(self._timeline.events),
             self._measured_ms,
             round(self._measurements.pause * 1000),
@@ -143,7 +143,7 @@ class ClusterWatcher:
         return self._partition_count() + sum(1 + len(each.offsets) for each in self.groups.groups)
 
     async def _probe_and_survey(self, surveyor: Surveyor) -> None:
-        """Probe and survey, as far as either is due."""
+        """Probe and survey, each only if it is due."""
         async with self._surveying:
             now = self._clock.monotonic()
             if now < self._probes.due:
@@ -181,10 +181,10 @@ class ClusterWatcher:
             self._list(survey.topics)
 
     def _list(self, topics: Sequence[CachedTopic]) -> None:
-        self._listed, self.topics = topics, topic_list(topics, self.history.measures)
+        self._listed, self.topics = topics, topic_list(topics, self.traffic.measures)
 
     async def _measure(self) -> None:
-        """Measure, if a measurement is due. The second comes early, because a rate needs two."""
+        """Measure, if a measurement is due. The second measurement comes early, because a rate needs two."""
         async with self._measuring:
             if self._clock.monotonic() < self._measurements.due:
                 return
@@ -193,7 +193,7 @@ class ClusterWatcher:
                     await self._read_traffic()
                 except FAILURES as failure:
                     self._gaps = (explain_failure(failure).reason,)
-            if not self.history.rates:
+            if not self.traffic.rates:
                 self._measurements.shorten_pause(self._clock.monotonic())
             self._announce()
 
@@ -201,10 +201,10 @@ class ClusterWatcher:
         await self._target.open()
         topics = await fetch_topics(self._target)
         now, now_ms = self._clock.monotonic(), self._clock.wall_ms()
-        self.history.take_topics(topics, await measure_topics(self._target, topics), now, now_ms)
+        self.traffic.take_topics(topics, await measure_topics(self._target, topics), now, now_ms)
         self._list(topics)
         self.groups = await list_groups(self._target, topics=topics)
-        self.history.take_groups(self.groups, now_ms)
+        self.traffic.take_groups(self.groups, now_ms)
         self._measured_ms, self._gaps = now_ms, tuple(dict.fromkeys(self.topics.gaps + self.groups.gaps))
 
 

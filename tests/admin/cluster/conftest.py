@@ -35,7 +35,7 @@ class OwnCluster:
         self._nodes: dict[int, OwnNodes] = {}
 
     async def start(self, settings: Mapping[int, Mapping[str, str]], wall_ahead_ms: int = 0) -> None:
-        """Start nodes with their own settings. Returns when all nodes know."""
+        """Start nodes with their own settings. Returns when every node lists the new brokers."""
         for node_id, own in settings.items():
             keys = {**BROKER_SETTINGS, **STEADY_SETTINGS, **own}
             self._nodes[node_id] = OwnNodes(self.plan, self._stack, self.plan.directory, keys, wall_ahead_ms)
@@ -43,7 +43,7 @@ class OwnCluster:
         await self._until_listed()
 
     async def stop(self, node_id: int) -> None:
-        """Stop a node. Returns when the other nodes know."""
+        """Stop a node. Unless the node is the controller, wait until no node lists it as active."""
         await self._nodes.pop(node_id).stop(self._plans[node_id])
         if node_id != 1:
             await self._until_listed()

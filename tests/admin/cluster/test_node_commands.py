@@ -97,6 +97,6 @@ async def test_the_watcher_measures_rates_and_lag(cli, target, name):
     await watcher.current()
     await target.client.topic(name).send_many([b"x"] * 5)
     await watcher.refresh()
-    (rate,) = watcher.history.topic_rates[name]
+    (rate,) = watcher.traffic.topic_rates[name]
     assert rate.bytes_per_second > rate.records_per_second > 0
-    assert [each.lag for each in watcher.history.group_lags[name]] == [0, 5]
+    assert [each.lag for each in watcher.traffic.group_lags[name]] == [0, 5]

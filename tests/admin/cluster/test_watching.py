@@ -1,4 +1,4 @@
-"""Rates, histories, the time line and the pace, from given samples."""
+"""Rates, time series, the time line and the pace, from given samples."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from kraft.operations.cluster.overview import overview_of
 from kraft.operations.groups.listing import GroupDetails, GroupList
 from kraft.operations.topics.listing import TopicMeasures
-from kraft.operations.watching.history import MAX_POINTS, MAX_TOPIC_POINTS, RatePoint, TrafficHistory
 from kraft.operations.watching.pacing import WorkPace
 from kraft.operations.watching.timeline import MAX_EVENTS, MAX_NAMED, Timeline
+from kraft.operations.watching.traffic import MAX_POINTS, MAX_TOPIC_POINTS, RatePoint, TrafficSeries
 from tests.admin.cluster.states import NO_QUORUM, brokers, orders, quorum, survey
 
 
@@ -26,34 +26,34 @@ def events(*surveys):
 
 
 def test_rates_are_the_growth_between_two_samples():
-    history = TrafficHistory()
-    history.take_topics(orders(), measures(100, 1000), 10, 1)
-    history.take_topics(orders(), measures(160, 4000), 12, 2)
-    assert [*history.rates, *history.topic_rates["orders"], history.broker_rates[1]] == [
+    traffic = TrafficSeries()
+    traffic.take_topics(orders(), measures(100, 1000), 10, 1)
+    traffic.take_topics(orders(), measures(160, 4000), 12, 2)
+    assert [*traffic.rates, *traffic.topic_rates["orders"], traffic.broker_rates[1]] == [
         RatePoint(2, 30, 1500)
     ] * 3
 
 
 def test_a_gap_a_truncation_or_a_recreated_topic_makes_no_spike():
-    history = TrafficHistory()
+    traffic = TrafficSeries()
     for now, each in enumerate([measures(100), TopicMeasures(), measures(9000, 50), measures(10)]):
-        history.take_topics(orders(), each, now, now)
-    history.take_topics([replace(orders()[0], topic_id=b"new")], measures(5000), 9, 9)
-    assert {(each.records_per_second, each.bytes_per_second) for each in history.rates} == {(0, 0)}
-    assert not history.topic_rates
+        traffic.take_topics(orders(), each, now, now)
+    traffic.take_topics([replace(orders()[0], topic_id=b"new")], measures(5000), 9, 9)
+    assert {(each.records_per_second, each.bytes_per_second) for each in traffic.rates} == {(0, 0)}
+    assert not traffic.topic_rates
 
 
 def test_histories_are_bounded_and_outlast_only_an_incomplete_list():
-    history, group = TrafficHistory(), GroupDetails("g", "classic", "Empty", 1, lag=7)
+    traffic, group = TrafficSeries(), GroupDetails("g", "classic", "Empty", 1, lag=7)
     for now in range(MAX_POINTS + 5):
-        history.take_topics(orders(), measures(now), now, now)
-        history.take_groups(GroupList((group,)), now)
-    history.take_groups(GroupList((replace(group, lag=1, gaps=("down",)),)), 999)
-    history.take_groups(GroupList((), ("down",)), 999)
-    assert (len(history.rates), len(history.topic_rates["orders"])) == (MAX_POINTS, MAX_TOPIC_POINTS)
-    assert [each.lag for each in history.group_lags["g"]] == [7] * MAX_POINTS
-    history.take_groups(GroupList(()), 1000)
-    assert not history.group_lags
+        traffic.take_topics(orders(), measures(now), now, now)
+        traffic.take_groups(GroupList((group,)), now)
+    traffic.take_groups(GroupList((replace(group, lag=1, gaps=("down",)),)), 999)
+    traffic.take_groups(GroupList((), ("down",)), 999)
+    assert (len(traffic.rates), len(traffic.topic_rates["orders"])) == (MAX_POINTS, MAX_TOPIC_POINTS)
+    assert [each.lag for each in traffic.group_lags["g"]] == [7] * MAX_POINTS
+    traffic.take_groups(GroupList(()), 1000)
+    assert not traffic.group_lags
 
 
 def test_a_failover_is_one_event_for_each_pair_of_leaders():

@@ -1,4 +1,4 @@
-"""A terminal in memory, at which a person seems to sit."""
+"""A terminal in memory that counts as interactive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`topics create` and `topics delete` go on when their broker fails in the middle of the request."""
+"""`topics create` and `topics delete` retry when their broker fails in the middle of the request."""
 
 from __future__ import annotations
 

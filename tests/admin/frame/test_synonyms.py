@@ -1,4 +1,4 @@
-"""A word of Kafka's scripts leads to the word that `kraft` has for it."""
+"""The error for a command or flag of Kafka's scripts names its equivalent in `kraft`."""
 
 from __future__ import annotations
 

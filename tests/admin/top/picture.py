@@ -53,8 +53,8 @@ def photograph(lines: Sequence[Strip]) -> Image.Image:
 
 async def chart_grows(seat: Seat, bars: int) -> None:
     watcher = seat.app.cockpit.watcher
-    goal = len(watcher.history.rates) + bars
-    while len(watcher.history.rates) < goal:
+    goal = len(watcher.traffic.rates) + bars
+    while len(watcher.traffic.rates) < goal:
         await watcher.changed()
 
 

@@ -1,6 +1,6 @@
 /** Reveals the characters that are invisible or that reverse the text around them. */
 
-/** Control characters but for tab and newline, marks of direction, and separators. Scripts need the joiners. */
+/** Control characters except tab and newline, direction marks, and separators. Some languages need joiners. */
 export const HIDDEN = /([^\P{Cc}\t\n]|[\p{Bidi_Control}\u200b\u2028\u2029\u2060-\u206f\ufeff])/gu;
 
 /**

@@ -1,4 +1,4 @@
-/** Stores the user's preferences in the browser. They last for the page's life where storage is switched off. */
+/** Stores the user's preferences in the browser. Without storage, preferences last until a reload. */
 
 import { redraw } from "./render.js";
 

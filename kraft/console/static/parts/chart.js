@@ -11,7 +11,7 @@ import { keep, redraw } from "../core/render.js";
 const STRETCHED = { viewBox: "0 0 100 100", preserveAspectRatio: "none" };
 
 /**
- * A line chart with axes. The pointer reads single values.
+ * A line chart with axes. Hovering shows single values.
  * @type {(label: string, points: Point[], format: Format) => View}
  */
 export function chart(label, points, format) {
@@ -41,7 +41,8 @@ export function chart(label, points, format) {
       "svg.plot",
       { onpointermove: track, onpointerleave: track },
       h("svg", STRETCHED, h("path.grid", { d: "M0 0H100M0 50H100M0 100H100" }), curve(positions)),
-      index !== null && reading(positions[index], `${format(points[index][1])} at ${clock(points[index][0])}`),
+      index !== null &&
+        reading(positions[index], `${format(points[index][1])} at ${clock(points[index][0])}`),
     ),
     timeAxis(start, end),
   );

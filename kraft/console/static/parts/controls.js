@@ -5,7 +5,7 @@
 import { h } from "../core/dom.js";
 import { icon } from "./icons.js";
 
-/** Names and keys are no prose: the browser must not correct them. */
+/** Names and keys are not prose: the browser must not correct them. */
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
 
 /** @type {(label: Content, onclick: Props[string], props?: Props) => View} */

@@ -1,4 +1,4 @@
-/** Shows Kafka's things alike on all screens: links, replicas, group states, rates and config values. */
+/** Shows links, replicas, group states, rates and config values alike on all screens. */
 
 /** @import { Content, View } from "../core/dom.js" */
 /** @import { Tone } from "./page.js" */

@@ -1,4 +1,4 @@
-/** Announces the outcome of an action, to the eye and to screen readers. */
+/** Announces the outcome of an action, visually and to screen readers. */
 
 import { h } from "../core/dom.js";
 import { redraw } from "../core/render.js";

@@ -1,4 +1,4 @@
-"""The journal of copies: a topic on the receiving cluster, which each transaction of a copy adds an entry to.
+"""The journal of copies, a topic on the receiving cluster. Each transaction of a copy adds an entry.
 
 An entry has the source's positions, for resuming, and the new offsets of its records, for translating the
 offsets of groups. A group's offsets could not serve as the journal, because they expire.
@@ -48,7 +48,7 @@ class CopyCheckpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     positions: dict[int, int]
     runs: dict[int, list[OffsetRun]]
     epochs: dict[int, int] = msgspec.field(default_factory=dict)
-    """Leader epochs of the source that end at or behind the positions, unless the source is truncated."""
+    """The source's leader epochs. An epoch that ends before its position reveals a truncated source."""
 
 
 def copy_id(source: CachedTopic, destination: CachedTopic, query: RecordQuery) -> str:
@@ -75,7 +75,7 @@ def add_to_runs(runs: list[OffsetRun], source: int, destination: int) -> None:
 
 
 def translate_offset(runs: Sequence[OffsetRun], committed: int) -> int:
-    """The offset behind the copy of the last record before `committed`; 0 without such a record."""
+    """The offset after the copy of the last record before `committed`; 0 without such a record."""
     index = bisect_left(runs, committed, key=lambda run: run.source)
     if not index:
         return 0

@@ -49,7 +49,7 @@ class OtherRecords:
                 )
 
     async def _first_record(self, key: PartitionKey, offsets: range) -> int | None:
-        """The first offset with a committed record, or behind an open transaction."""
+        """The first offset with a committed record, or the first offset that an open transaction hides."""
         topic, partition = key
         query = RecordQuery(topic, limit=1, cursor=format_cursor({partition: offsets}))
         scan = await TopicScan.prepare(self._receiver, query)

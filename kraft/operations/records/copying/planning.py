@@ -32,7 +32,10 @@ from kraft.operations.topics.offsets import EARLIEST
 from kraft.sdk.typed_topic import checked_name
 
 _RESERVED_NAMES: Final = (JOURNAL_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state")
-"""A new cluster lacks these topics, and Apache Kafka would create them with the source's settings."""
+"""Refused as destinations.
+
+A new cluster lacks these topics, and Apache Kafka would create them with the source's settings.
+"""
 
 
 class CopyOptions(msgspec.Struct, frozen=True):
@@ -214,7 +217,7 @@ class _Planner(msgspec.Struct, frozen=True):
         starts, positions = self.journal.starts.get(key, {}), self.journal.positions.get(key, {})
         for each, span in ranges.items():
             if gap := range(span.start, starts.get(each, 0)):
-                cause = "the first run began behind them"
+                cause = "the first run began after them"
             elif gap := range(positions.get(each, 0 if positions else span.start), span.start):
                 cause = "they are deleted, or before the start"
             else:

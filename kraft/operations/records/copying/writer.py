@@ -87,7 +87,7 @@ class CopyWriter:
             self._pending.append((partition, offset, delivery))
 
     async def commit(self, positions: dict[int, int], epochs: dict[int, int] | None = None) -> int:
-        """Store the queued records and the source's positions behind them. Returns the number of records."""
+        """Store the queued records and the source's positions after them. Returns the number of records."""
         self._begin()
         runs: dict[int, list[OffsetRun]] = {}
         for partition, offset, delivery in self._pending:
@@ -118,7 +118,7 @@ class CopyWriter:
 
 
 def _options(target: Target) -> ProducerOptions:
-    """Compress unless the settings choose: a record may fit the size limit only when compressed."""
+    """Compress, unless the settings name a codec: a record may fit the size limit only when compressed."""
     options = writing_options(target)
     if "compression_type" in target.client.runtime.settings:
         return options

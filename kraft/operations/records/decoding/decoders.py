@@ -18,9 +18,9 @@ from kraft.operations.target import REGISTRY_URL, Target
 from kraft.sdk.schemas.prefix import PREFIX_BYTES, schema_id_of
 
 MAX_SCHEMAS: Final = 1000
-"""Schemas that one search fetches."""
+"""The maximum number of schemas that one search fetches."""
 MAX_UNKNOWN_SCHEMAS: Final = 100
-"""Unusable ids after which a search stops asking. Big-endian integers look like schema ids too."""
+"""A search stops asking the registry after this many unusable ids. Big-endian integers look like ids too."""
 _MAX_PROBLEM: Final = 200
 
 _WITHOUT_SCHEMA: Final[dict[ValueFormat, Callable[[bytes], str]]] = {
@@ -68,7 +68,7 @@ class ValueDecoder:
 
     def __init__(self, target: Target, form: ValueFormat, fixed: _Reader | None) -> None:
         self.first_problem: str | None = None
-        """The problem of the first value that a filter has seen undecoded."""
+        """The first reason why a value could not be decoded for the filter."""
         self._format = form
         self._fixed = fixed
         self._registry = None if fixed else target.registry
@@ -163,7 +163,7 @@ class RecordDecoder(NamedTuple):
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings of the keys and values that the filter could not decode so far."""
+        """Warnings about the keys and values that the filter could not decode so far."""
         return tuple(
             f"the filter may miss records: {each.first_problem}"
             for each in (self.keys, self.values)

@@ -33,7 +33,7 @@ class SchemaReader(NamedTuple):
 
     format: ValueFormat
     framed: Callable[[bytes], str]
-    """Reads the bytes behind a schema id."""
+    """Reads the bytes after a schema id."""
     bare: Callable[[bytes], str]
 
     def read_framed(self, data: bytes) -> str:

@@ -12,7 +12,7 @@ MALFORMED: Final = (ValueError, msgspec.MsgspecError, RecursionError, OverflowEr
 """The exceptions of bytes that do not have the expected format."""
 
 _BINARY: Final = bytes(set(range(0x20)) - set(b"\a\b\t\n\v\f\r\x1b"))
-"""Control characters that even a terminal's log does not hold."""
+"""Control characters that mark a value as binary. Even a terminal's log does not contain them."""
 _LIKE_JSON: Final = re.compile(rb'\s*(\{\s*"|\[\s*[{"])')
 _MSGPACK_CONTAINERS: Final = frozenset((*range(0x81, 0xA0), *range(0xDC, 0xE0)))
 _check_json: Final = msgspec.json.Decoder(msgspec.Raw).decode

@@ -48,7 +48,7 @@ class TimestampMerge:
             self._reached[partition] = self._sign * reached
 
     def release(self, most: int) -> list[Match]:
-        """Remove up to `most` matches whose turn has come."""
+        """Remove up to `most` matches that no other partition can precede."""
         heap = sorted(map(self._sort_key, self.waiting))
         released: list[Match] = []
         while heap and len(released) < most and self.waiting[partition := self._sign * heap[0][1]]:

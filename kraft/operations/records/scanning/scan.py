@@ -136,7 +136,7 @@ class TopicScan:
                 matches = self._merge.release(min(STEP_RECORDS, self._wanted - self.matched))
                 self.matched += len(matches)
                 yield matches
-                # A search that has not advanced goes on, so that following the cursors always ends.
+                # A search that has not advanced continues, so that following the cursors always ends.
                 done = self.done
                 if (
                     self.matched == self._wanted

@@ -8,7 +8,7 @@ import { badge, panel } from "../../parts/page.js";
 
 const MAX_SQUARES = 100;
 const SQUARES_IN_A_ROW = 20;
-/** More brokers stand in several rows, without links. */
+/** Above this number, brokers are drawn in several rows, without links. */
 const MAX_LINKED_BROKERS = 4;
 const REPLICA_KINDS = /** @type {const} */ (["leading", "following", "lagging"]);
 

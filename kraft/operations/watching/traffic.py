@@ -1,4 +1,4 @@
-"""Turns successive measurements into rates and bounded histories. Time is passed in."""
+"""Turns successive measurements into rates and bounded time series. Time is passed in."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class LagPoint(msgspec.Struct, frozen=True, gc=False):
     lag: int
 
 
-class TrafficHistory:
+class TrafficSeries:
     """Points in time order. `rates` and `broker_rates` (by leader) leave internal topics out."""
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ class TrafficHistory:
         self.rates.append(point(led_records.total(), led_bytes.total()))
 
     def _growth(self, topic: CachedTopic, after: TopicMeasures) -> tuple[Counter[int], Counter[int]]:
-        """New records and bytes by leader. Only partitions count that were measured both times."""
+        """New records and bytes by leader. A partition counts only if both measurements include it."""
         before, records, sizes = self.measures, Counter[int](), Counter[int]()
         for partition in topic.partitions:
             key = topic.name, partition.index
