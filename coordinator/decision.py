@@ -27,6 +27,7 @@ FOREVER: Final = float("inf")
 
 class LogRecord(msgspec.Struct, frozen=True):
     """One record of the coordinator's partition, as written by a core or as replayed.
+
     A core sets `key` and `value` (None is a tombstone). `timestamp_ms` (wall clock) defaults to the time of
     the decision. Replay sets all fields, including `offset` and the producer of `transactional` records.
     """
@@ -41,7 +42,7 @@ class LogRecord(msgspec.Struct, frozen=True):
 
 
 def size_of(records: Iterable[LogRecord]) -> int:
-    """Bytes that the records take in a batch, at most."""
+    """Upper bound of the records' bytes in a batch."""
     size = 0
     for each in records:
         size += len(each.key) + len(each.value or b"") + RECORD_OVERHEAD
@@ -112,7 +113,7 @@ class Shard(Protocol):
     def loaded(self, now: float, now_ms: int) -> None:
         """Start timers after the log is replayed.
 
-        Immediate work is left to `tick`, by an expired deadline.
+        Work that is due at once gets an expired deadline, and is left to `tick`.
         """
 
     def tick(self, now: float, now_ms: int) -> Iterable[ShardDecision[Any] | None]:

@@ -1,7 +1,7 @@
 r"""Translates a regular expression from RE2's syntax, which Kafka uses, to that of Rust's regex crate.
 
-The two are close. The crate lacks `\Q…\E`, octal escapes and literal braces. It reads `[`, `&&` and `--`
-inside a class as operators, and its `\d`, `\s`, `\w` and `\b` cover all of Unicode instead of ASCII.
+The two syntaxes are similar. The crate lacks `\Q…\E`, octal escapes and literal braces. It reads `[`, `&&`
+and `--` inside a class as operators, and its `\d`, `\s`, `\w` and `\b` cover all of Unicode instead of ASCII.
 
 The crate holds the GIL while it compiles. A long expression is therefore cut into pieces at its top-level
 `|`. Alternatives inside parentheses stay in one piece, which `MAX_SIZE` limits.

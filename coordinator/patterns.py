@@ -20,7 +20,7 @@ _QUOTED: Final = 200
 _STATES_PER_COST: Final = 200
 """States that the engine visits in a microsecond. At worst it visits every state for every character."""
 _MAX_VISITS: Final = 12_500_000
-"""States times characters of one match. Every topic name stays below; a long transactional id may not."""
+"""Limit of states times characters in one match. A long transactional id may exceed it, a topic name not."""
 
 
 class CompiledPattern(NamedTuple):
@@ -31,7 +31,7 @@ class CompiledPattern(NamedTuple):
 
 
 _kept: Final[dict[str, CompiledPattern | str]] = {}
-"""Recent expressions, the least recently used first. An invalid expression has its reason."""
+"""Recent expressions, the least recently used first. An invalid expression maps to its error text."""
 
 
 def compiled(pattern: str) -> CompiledPattern:

@@ -11,7 +11,7 @@ class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
     first_offset: int
     last_offset: int
     log_append_time_ms: int
-    """The time that the broker set, -1 where records keep their own."""
+    """The LogAppendTime; -1 if the records keep their CreateTime."""
     log_start_offset: int
     duplicate: bool
-    """True if the batch was there already, at these offsets, and nothing was written."""
+    """Whether the log already had the batch at these offsets, so nothing was written."""

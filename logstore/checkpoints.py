@@ -138,7 +138,10 @@ class MetaPropertiesError(Exception):
 
 
 def read_meta_properties(storage: Storage, log_directory: str) -> MetaProperties | None:
-    """None if the directory was never formatted; raises MetaPropertiesError, StorageError."""
+    """Read `meta.properties`; None if the directory was never formatted.
+
+    Raises MetaPropertiesError, StorageError.
+    """
     text = storage.read_text(f"{log_directory}/{META_PROPERTIES}")
     if text is None:
         return None

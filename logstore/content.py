@@ -91,7 +91,7 @@ class LogContent:
         self.replacements = 0
         """The number of segment replacements since the log was opened."""
         self.rewriting = False
-        """Whether a replacement segment is being written. Only one may be at a time."""
+        """Whether a replacement segment is being written. Only one is written at a time."""
 
     def fail(self, reason: str) -> None:
         """Reject all further changes. The first reason is kept."""
@@ -200,11 +200,11 @@ class LogContent:
     def assign_newer_epoch(self, epoch: int, start_offset: int) -> None:
         """Start a batch's leader epoch if it is newer than the latest epoch."""
         if epoch < self.epochs.latest:
-            raise ValueError(f"a batch of epoch {epoch} behind one of epoch {self.epochs.latest}")
+            raise ValueError(f"a batch of leader epoch {epoch} follows epoch {self.epochs.latest}")
         self.assign_epoch(epoch, start_offset)
 
     def replace_epochs(self, epochs: EpochCache) -> None:
-        """Replace leader epochs that the batches have refuted."""
+        """Replace leader epochs that the batches contradict."""
         self.epochs = epochs
         epochs.truncate_start(self.start_offset)
         self.epochs_unsaved = self.durability.epochs_changed = True
@@ -288,7 +288,7 @@ class LogContent:
 
         Raises StorageError, FileNotFoundError.
         """
-        assert not self.rewriting, "two would have the same names"
+        assert not self.rewriting, "two replacement segments would have the same file names"
         cleaned = CleanedSegment(
             self._storage,
             self._directory,

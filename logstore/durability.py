@@ -18,7 +18,7 @@ class _Sync(NamedTuple):
 
 
 class LogSyncState:
-    """Everything before `recovery_point` survives a power cut."""
+    """The sync state of a log. All records below `recovery_point` survive a power cut."""
 
     __slots__ = (
         "_bounds",
@@ -36,7 +36,7 @@ class LogSyncState:
         self._directory = directory
         self.recovery_point = recovery_point
         self.names_changed = True
-        """Files were created, renamed or removed since the directory was last synced."""
+        """Whether files were created, renamed or removed since the directory was last synced."""
         self.epochs_changed = True
         """Whether the leader epoch checkpoint was written since its last sync."""
         self.unsynced: list[str] = []
@@ -45,7 +45,7 @@ class LogSyncState:
         self._bounds: list[int] = []  # the highest offset that each running sync can confirm
 
     def has_unsynced_closed_segments(self, segments: Segments) -> bool:
-        """Whether anything of a closed segment is not synced."""
+        """Whether a closed segment has unsynced data."""
         return bool(self.unsynced) or segments.active.base_offset > self.recovery_point
 
     def files(self, segments: Segments, end_offset: int) -> list[Syncable]:

@@ -22,7 +22,7 @@ class EpochStart(NamedTuple):
 
 
 class EpochEnd(NamedTuple):
-    """The offset after the last one of `epoch`."""
+    """The end offset of `epoch`: its last offset plus one."""
 
     epoch: int
     end_offset: int
@@ -49,6 +49,7 @@ class EpochCache:
 
     def assign(self, epoch: int, start_offset: int) -> bool:
         """Record that `epoch` began at `start_offset`; True if the cache changed.
+
         Drops conflicting entries with later epochs or offsets. An epoch without records thus disappears once
         the next epoch begins at the same offset.
         """
@@ -79,7 +80,7 @@ class EpochCache:
         return EpochEnd(self._epochs[later - 1] if later else epoch, end)
 
     def epoch_at(self, offset: int) -> int:
-        """The epoch in which `offset` was, or will be, written; -1 before the first known one."""
+        """The epoch in which `offset` was, or will be, written; -1 before the first known epoch."""
         number = bisect_right(self._starts, offset)
         return self._epochs[number - 1] if number else NO_EPOCH
 

@@ -132,7 +132,7 @@ class Log:
 
     @property
     def config(self) -> LogConfig:
-        """May be set at any time; segments that exist keep their shape."""
+        """The log's configuration. A change does not rewrite existing segments."""
         return self._content.config
 
     @config.setter
@@ -154,6 +154,7 @@ class Log:
         self, records: Buffer, leader_epoch: int, now_ms: int, *, origin: Origin = Origin.CLIENT
     ) -> LogAppendInfo:
         """Stamp a batch with the next offset and `leader_epoch` and write it.
+
         `records` is one whole batch, stamped in place if writable, else copied. A duplicate batch is not
         written: it gets the result of the original append. Raises LongPreparation: append its outcome as
         `Origin.PREPARED`, unless the configuration has changed. Raises StorageError, KafkaError:
@@ -216,6 +217,7 @@ class Log:
         self, records: Buffer, *, gaps: bool = True, newest_epoch: int = 2**31 - 1
     ) -> LogAppendInfo:
         """Write whole batches as the leader stamped them; a trailing partial batch is ignored.
+
         The batches must continue the log. `gaps` allows missing offsets, since the topic may once have been
         compacted. Raises OffsetsOutOfOrder or KafkaError(CORRUPT_MESSAGE, INVALID_RECORD) before any write.
         After a StorageError, the batches before the failed batch may be in the log.
@@ -247,7 +249,7 @@ class Log:
         return LogAppendInfo(first_offset, content.end_offset - 1, -1, content.start_offset, False)
 
     def assign_epoch(self, epoch: int) -> None:
-        """A leader epoch begins at the present end; raises StorageError if the log has failed."""
+        """Start a leader epoch at the log end offset; raises StorageError if the log has failed."""
         self._content.check_usable()
         self._content.assign_epoch(epoch, self._content.end_offset)
 
@@ -255,6 +257,7 @@ class Log:
 
     def read(self, offset: int, max_bytes: int, *, up_to: int, at_least_one: bool = True) -> LogSlice:
         """Read whole batches from one segment, starting with the batch that contains `offset`.
+
         Stops before `up_to` and within `max_bytes`; `at_least_one` allows a larger first batch. Raises
         StorageError, or KafkaError: OFFSET_OUT_OF_RANGE outside the log, CORRUPT_MESSAGE for a corrupt batch
         written by an earlier process (see `integrity`).
@@ -263,7 +266,7 @@ class Log:
         if not content.start_offset <= offset <= content.end_offset:
             raise KafkaError(
                 ErrorCode.OFFSET_OUT_OF_RANGE,
-                f"offset {offset} of a log from {content.start_offset} to {content.end_offset}",
+                f"offset {offset} is outside the log's range, {content.start_offset} to {content.end_offset}",
             )
         if offset >= up_to:
             return EMPTY_SLICE
@@ -310,7 +313,9 @@ class Log:
 
     def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]]:
         """(producer id, first offset) of the aborted transactions with records in [start, end).
-        Raises StorageError, or KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide an outcome."""
+
+        Raises StorageError, or KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide an outcome.
+        """
         if gap := self._content.producers.gap:
             self.integrity.refuse_transactions(max(start, gap.start), min(end, gap.end))
         return self._content.segments.aborted_transactions(start, end)
@@ -323,7 +328,9 @@ class Log:
 
     def truncate_to(self, offset: int) -> None:
         """Truncate the log, epochs and producer state from `offset` on.
-        `end_offset` is then at most the start of that offset's batch. Raises StorageError, KafkaError."""
+
+        `end_offset` is then at most the start of that offset's batch. Raises StorageError, KafkaError.
+        """
         if offset < self._content.segments.first_offset:
             self._content.reset(offset)
         elif offset <= self._content.end_offset:
@@ -337,7 +344,7 @@ class Log:
         self._content.reset(offset)
 
     def advance_start(self, offset: int) -> None:
-        """Let the log start at `offset`, if that is later than now; the space is freed by retention.
+        """Raise the log start offset to `offset`; a lower offset is ignored. Retention frees the space.
 
         Raises KafkaError(OFFSET_OUT_OF_RANGE) past the end, StorageError.
         """
@@ -374,10 +381,12 @@ class Log:
         return self._content.files_to_sync()
 
     def synced_to(self, offset: int) -> None:
-        """All of `files_to_sync` were synced; `offset` was the end when they were asked for."""
+        """Record that the `files_to_sync` are synced. `offset` was the log end offset at that call."""
         self._content.durability.synced_to(offset)
 
     def close(self, *, clean: bool = True) -> None:
         """Save state for a fast restart, unless the log has failed, and close every file.
-        A clean close does not sync, so sync first. Raises StorageError."""
+
+        A clean close does not sync, so sync first. Raises StorageError.
+        """
         self._content.close(clean=clean)

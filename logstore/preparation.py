@@ -1,4 +1,4 @@
-"""Work on a producer's records before a leader appends them.
+"""Checks and recompresses a producer's records before a leader appends them.
 
 A batch is decoded and checked record by record if:
 
@@ -32,9 +32,9 @@ from logstore.steps import Aside, LogSteps, run
 from logstore.validation import check_client_batch, check_size, writable
 
 AT_ONCE = 16 * 1024
-"""Most bytes of a batch, and of its records when they are unpacked, that are worked on at once."""
+"""Byte limit of a batch, compressed and decompressed, that is prepared without steps."""
 MAX_DECOMPRESSED_BYTES = DEFAULT_LIMIT
-"""Most bytes that the records of one batch may unpack to."""
+"""Byte limit of one batch's decompressed records."""
 _HIGHEST_QUICK_LEVEL = 9
 """Above this compression level even a small batch takes milliseconds."""
 
@@ -81,7 +81,9 @@ def prepare_at_once(
     records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int
 ) -> tuple[Buffer, BatchHeader]:
     """Return the batch in `records`, ready to store, and its header.
-    Raises LongPreparation for lengthy work, or KafkaError (see `prepare`)."""
+
+    Raises LongPreparation for lengthy work, or KafkaError (see `prepare`).
+    """
     if header.size <= AT_ONCE and (config.compression_level or 0) <= _HIGHEST_QUICK_LEVEL:
         with contextlib.suppress(MoreRoomNeededError):
             prepared = run(prepare(records, header, config, now_ms, AT_ONCE))
@@ -94,7 +96,7 @@ def prepare(
 ) -> LogSteps[Buffer]:
     """Check the records of one batch, correct its max timestamp, and compress it as configured.
 
-    Returns `records` itself if nothing was to be changed.
+    Returns `records` itself if nothing changes.
 
     Raises MoreRoomNeededError if the records decompress to more than `limit` bytes, and `limit` is below
     MAX_DECOMPRESSED_BYTES. Raises KafkaError: CORRUPT_MESSAGE where the records do not decompress,

@@ -14,7 +14,7 @@ from logstore.segments.indexes import MAX_TIMESTAMP, NO_TIMESTAMP
 from logstore.steps import RECORDS_PER_STEP, LogSteps
 
 MAX_RECORD_ERRORS = 1000
-"""Invalid records that are named at most."""
+"""Limit of the invalid records that one error lists."""
 
 
 class InvalidRecordsError(KafkaError):

@@ -22,7 +22,7 @@ RECORDS_PER_STEP = 64
 class Aside(Generic[T]):
     """Work to call once, before reading `result`.
 
-    `size` is its disk traffic in bytes. `is_short` means that it is quick on a healthy disk.
+    `size` is its disk traffic in bytes. `is_short` means that the work is quick on a healthy disk.
     """
 
     __slots__ = ("_error", "_result", "_work", "is_done", "is_short", "size")
@@ -70,7 +70,7 @@ def run(steps: LogSteps[T]) -> T:
 
 
 def in_thread(work: Callable[[], T], size: int = 0) -> LogSteps[T]:
-    """One step that does `work` aside (see `Aside`), and returns its result."""
+    """One step that runs `work` in a thread (see `Aside`), and returns its result."""
     aside = Aside(work, size)
     yield aside
     return aside.result

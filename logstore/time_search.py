@@ -78,7 +78,7 @@ def _first_at_or_after(segments: Segments, timestamp: int, *, start: int, up_to:
         if segment.base_offset >= up_to:
             return None
         largest, _ = segment.largest_timestamp
-        # The index knows none where producers left the largest timestamp out of their headers.
+        # The index has no timestamp if producers omitted the max timestamp from their headers.
         if segment.next_offset > start and (largest >= timestamp or largest == NO_TIMESTAMP):
             found = yield from _first_in(segment, timestamp, start)
             segments.keep_warm(segment)

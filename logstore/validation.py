@@ -58,8 +58,9 @@ def no_batch(records: Buffer, error: KafkaError) -> KafkaError:
 
 
 def check_client_batch(records: Buffer, header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
-    """Check the header of a produced batch, except the checksum. Returns True if the header is doubtful, so
-    that the records must be decoded.
+    """Check the header of a produced batch, except the checksum.
+
+    Returns True if the header is doubtful, so that the records must be decoded.
 
     Raises KafkaError: INVALID_RECORD, MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE,
     INVALID_TIMESTAMP.

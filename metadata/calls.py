@@ -21,10 +21,10 @@ METADATA_FEED = "metadata.feed"
 """
 
 QUORUM_VOTERS = "quorum.voters"
-"""Call without an argument; every controller responds with a list of [node id, host, port]."""
+"""Call without an argument; every controller replies with a list of [node id, host, port]."""
 
 DESCRIBE_QUORUM = "quorum.describe"
-"""Call without an argument; the active controller answers with a QuorumDescription."""
+"""Call without an argument; the active controller replies with a QuorumDescription."""
 
 
 class QuorumReplica(msgspec.Struct, frozen=True):

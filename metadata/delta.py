@@ -19,7 +19,7 @@ from metadata.records import CLUSTER_DEFAULT, ConfigResourceType
 
 
 class PartitionDelta(msgspec.Struct, frozen=True, gc=False):
-    """One partition that was added or changed; `old` is None for a new one."""
+    """One partition that was added or changed; `old` is None for a new partition."""
 
     topic: str
     topic_id: UUID
@@ -29,7 +29,7 @@ class PartitionDelta(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def leader_epoch_changed(self) -> bool:
-        """True for a new partition, and when an election (of whatever result) took place."""
+        """True for a new partition, and after an election with any result."""
         return self.old is None or self.old.leader_epoch != self.new.leader_epoch
 
 
@@ -58,7 +58,7 @@ class LocalChanges(msgspec.Struct, frozen=True):
     topic_configs: tuple[str, ...] = ()
     """Topics with a replica here whose configs changed, new topics excepted."""
     broker_configs: bool = False
-    """Dynamic configs of this broker or of all brokers changed."""
+    """Whether the dynamic configs of this broker or of all brokers changed."""
 
     def __bool__(self) -> bool:
         return bool(
@@ -185,7 +185,7 @@ def changes_for(delta: MetadataDelta, broker_id: int) -> LocalChanges:
 
 
 def assigned_replicas(image: MetadataImage, broker_id: int) -> tuple[AssignedReplica, ...]:
-    """All replicas assigned to a broker. Any other log on its disk is stray."""
+    """All replicas assigned to a broker. Any other log on its disk is obsolete or a stray."""
     return tuple(_replicas_of(image.topics, broker_id))
 
 

@@ -51,8 +51,10 @@ class BrokerState(Enum):
 
 
 class BrokerImage(msgspec.Struct, frozen=True):
-    """A registered broker. `epoch` is the offset of its registration record. `log_dirs` are the ids of its
-    log directories, none if the broker did not report them."""
+    """A registered broker. `epoch` is the offset of its registration record.
+
+    `log_dirs` are the ids of its log directories, none if the broker did not report them.
+    """
 
     broker_id: int
     epoch: int
@@ -70,7 +72,7 @@ class BrokerImage(msgspec.Struct, frozen=True):
 
     @property
     def active(self) -> bool:
-        """May lead and join an ISR (Kafka's `ClusterControlManager.isActive`)."""
+        """Whether the broker may lead and join an ISR (Kafka's `ClusterControlManager.isActive`)."""
         return self.state is BrokerState.ACTIVE
 
     @property
@@ -86,7 +88,7 @@ class PartitionImage(msgspec.Struct, frozen=True, gc=False):
     """A partition. `replicas[0]` is the preferred leader; `leader` is NO_LEADER (-1) when there is none.
 
     `elr` are the eligible leader replicas (KIP-966): out of sync, yet known to hold every committed record.
-    With them the ISR may be empty. `former_isr` are the replicas that have left the ISR and not come back,
+    The ISR may therefore be empty. `former_isr` are the replicas that have left the ISR and not come back,
     the latest first.
     """
 
@@ -108,7 +110,7 @@ class PartitionImage(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def recovering(self) -> bool:
-        """The leader was elected uncleanly and has not reported recovery yet."""
+        """Whether the leader was elected uncleanly and has not reported recovery yet."""
         return self.leader_recovery_state is LeaderRecoveryState.RECOVERING
 
     @property

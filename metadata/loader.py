@@ -20,7 +20,7 @@ class MetadataPublisher(Protocol):
     """A listener for metadata changes."""
 
     def on_metadata(self, delta: MetadataDelta) -> None:
-        """The metadata went from `delta.old` to `delta.new`. Called in order and never concurrently."""
+        """Handle the change from `delta.old` to `delta.new`. Called in order and never concurrently."""
 
 
 class MetadataLoader:
@@ -46,8 +46,11 @@ class MetadataLoader:
             publisher.on_metadata(MetadataDelta(EMPTY_IMAGE, self._image))
 
     def on_committed(self, batch: CommittedBatch) -> None:
-        """Apply a batch. Raises MalformedError or UnknownRecordError for invalid records, and ValueError for
-        a batch out of sequence. These errors are fatal: the node's log differs from the cluster's log."""
+        """Apply a batch.
+
+        Raises MalformedError or UnknownRecordError for invalid records, and ValueError for a batch out of
+        sequence. These errors are fatal: the node's log differs from the cluster's log.
+        """
         self.on_batches([batch])
 
     def on_batches(self, batches: Sequence[CommittedBatch]) -> None:
@@ -65,7 +68,7 @@ class MetadataLoader:
         image = decode_snapshot(snapshot)
         if image.next_offset != next_offset:
             raise MalformedError(
-                f"a snapshot up to {image.next_offset} was announced as one up to {next_offset}"
+                f"the snapshot ends at offset {image.next_offset}, but {next_offset} was announced"
             )
         return partial(self._publish, _sharing(image, self._image))
 

@@ -55,8 +55,11 @@ class MetadataLogListener(Protocol):
         """
 
     def on_leadership(self, leadership: Leadership) -> None:
-        """Called when the leader or the term changes. With `leader_id` of this node, every record committed
-        in earlier terms has been delivered by `on_committed` before."""
+        """Called when the leader or the term changes.
+
+        If this node is the leader, `on_committed` has already delivered all records committed in earlier
+        terms.
+        """
 
     def take_snapshot(self) -> Callable[[], bytes]:
         """Capture the state after the last delivered record.

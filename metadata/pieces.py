@@ -1,10 +1,10 @@
-"""Codes long commands and replies in steps, as a tree whose leaves are short pieces of CBOR.
+"""Encodes and decodes long commands and replies in steps, as a tree whose leaves are short pieces of CBOR.
 
 - A short value is one piece: bytes.
 - A long struct or NamedTuple is a map from field names to trees.
 - A long tuple is a list. Each entry is a piece with several short items, or the tree of one long item.
 
-The transport copies the pieces without looking into them.
+The transport copies the pieces without decoding them.
 """
 
 from __future__ import annotations

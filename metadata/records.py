@@ -63,8 +63,10 @@ class SupportedFeature(NamedTuple):
 
 
 class FormerMember(NamedTuple):
-    """A replica that has left the ISR, and the ids of the log directories that its broker had at that time
-    (none if the broker did not report them)."""
+    """A replica that has left the ISR, with its broker's log directory ids at that time.
+
+    There are no ids if the broker did not report them.
+    """
 
     broker_id: int
     log_dirs: tuple[UUID, ...]
@@ -341,4 +343,4 @@ RECORD_TYPES: Mapping[int, type[MetadataRecord]] = MappingProxyType(
         1004: UnregisteredBrokersRecord,
     }
 )
-"""Record class by its number in the log; Kafka has none from 1000 on. A number is never reused."""
+"""Record class by its number in the log; Kafka uses no numbers from 1000 on. A number is never reused."""

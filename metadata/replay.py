@@ -70,8 +70,10 @@ def rebuild(image: MetadataImage, records: Sequence[MetadataRecord], offset: int
 def changed_partition(
     partition: PartitionImage, change: PartitionChangeRecord | PartitionsChangeRecord, epoch_floor: int
 ) -> PartitionImage:
-    """A partition after a change (Kafka's `PartitionRegistration.merge`). A new leader epoch is at least
-    `epoch_floor` (see `LeaderEpochFloorRecord`)."""
+    """A partition after a change (Kafka's `PartitionRegistration.merge`).
+
+    A new leader epoch is at least `epoch_floor` (see `LeaderEpochFloorRecord`).
+    """
     leader, leader_epoch = partition.leader, partition.leader_epoch
     if change.leader is not None:
         leader, leader_epoch = change.leader, max(leader_epoch + 1, epoch_floor)
@@ -274,9 +276,7 @@ class _Draft:
     def _add_partition(self, record: PartitionRecord) -> None:
         partitions = self._partitions_of(record.topic_id)
         if record.partition_id != len(partitions):
-            raise ValueError(
-                f"partition {record.partition_id} of topic {record.topic_id} is not the next one"
-            )
+            raise ValueError(f"partition {record.partition_id} of topic {record.topic_id} is out of sequence")
         partitions.append(
             PartitionImage(
                 replicas=record.replicas,
@@ -294,13 +294,13 @@ class _Draft:
         )
 
     def _add_partitions(self, record: PartitionsRecord) -> None:
-        """Partitions in the same state share their image, which makes thousands of them cheap."""
+        """Add partitions. Partitions in the same state share one image, so thousands are cheap."""
         states = [_new_partition(state) for state in record.states]
         begin = 0
         for topic_id, first, count in zip(record.topics, record.firsts, record.counts, strict=True):
             present = self._partitions_of(topic_id)
             if first != len(present):
-                raise ValueError(f"partition {first} of topic {topic_id} is not the next one")
+                raise ValueError(f"partition {first} of topic {topic_id} is out of sequence")
             present += [states[state_index] for state_index in record.partitions[begin : begin + count]]
             begin += count
 

@@ -29,7 +29,7 @@ MAX_RECORD_BYTES: Final = 1 << 20
 """The longest encoded record that is accepted."""
 
 _LOADED_AT_ONCE: Final = 256 * 1024
-"""Bytes of CBOR that take a few milliseconds."""
+"""Bytes of CBOR that take a few milliseconds to decode."""
 
 RECORD_VERSION: Final = 0
 """The version of all written records.
@@ -81,8 +81,11 @@ def encode_record(record: MetadataRecord) -> bytes:
 
 
 def decode_record(data: bytes) -> MetadataRecord:
-    """The record in `data`. Raises UnknownRecordError for a type or version of a later release,
-    MalformedError for anything else that is not a record."""
+    """Decode the record in `data`.
+
+    Raises UnknownRecordError for a type or version of a later release, MalformedError for anything else that
+    is not a record.
+    """
     if len(data) > MAX_RECORD_BYTES:
         raise MalformedError(f"a metadata record of {len(data)} bytes exceeds {MAX_RECORD_BYTES}")
     return record_from_wire(load_cbor(data))

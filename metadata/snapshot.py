@@ -39,7 +39,7 @@ _ARRAY: Final = Struct(">BI")
 
 
 def encode_snapshot(image: MetadataImage) -> bytes:
-    """The whole image as bytes. It may be called on another thread: an image never changes."""
+    """Encode the whole image. Safe on another thread, since an image never changes."""
     records = [encode_record(record) for record in snapshot_records(image)]
     # Assembled in pieces, because one large `dumps` would block all other threads.
     head = b"\xa3" + b"".join(
@@ -71,7 +71,7 @@ def decode_snapshot(data: bytes) -> MetadataImage:
 
 
 def snapshot_records(image: MetadataImage) -> Iterator[MetadataRecord]:
-    """The records that rebuild `image` from an empty one, in an order that `rebuild` accepts."""
+    """The records that rebuild `image` from an empty image, in an order that `rebuild` accepts."""
     if image.metadata_id != NO_METADATA_ID:
         yield MetadataIdRecord(image.metadata_id)
     if image.leader_epoch_floor:

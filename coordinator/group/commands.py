@@ -105,7 +105,7 @@ NO_MEMBER = MemberIdentity(UNKNOWN_MEMBER)
 
 
 class LeaveGroup(msgspec.Struct, frozen=True):
-    """Take members out of a group."""
+    """Remove members from a group."""
 
     group_id: str
     members: tuple[MemberIdentity, ...]
@@ -147,8 +147,10 @@ class CommitOffsets(msgspec.Struct, frozen=True):
 
 
 class FetchOffsets(msgspec.Struct, frozen=True):
-    """Ask for committed offsets: of (topic, partitions), or of everything if `topics` is None.
-    `member_id` and `member_epoch` are checked in KIP-848 groups."""
+    """Ask for committed offsets. `topics` holds (topic, partitions), or is None for all topics.
+
+    `member_id` and `member_epoch` are checked in KIP-848 groups.
+    """
 
     group_id: str
     topics: tuple[tuple[str, tuple[int, ...]], ...] | None = None
@@ -172,7 +174,7 @@ FetchedOffsets = tuple[tuple[str, tuple[FetchedOffset, ...]], ...]
 
 
 class DeleteOffsets(msgspec.Struct, frozen=True):
-    """Forget committed offsets of topics that the group does not use."""
+    """Delete committed offsets of topics that the group does not use."""
 
     group_id: str
     partitions: tuple[tuple[str, int], ...]

@@ -89,7 +89,7 @@ class GroupKey(NamedTuple):
 
 
 class OtherKey(NamedTuple):
-    """A key of a version that is not a classic group's or an offset's."""
+    """A key whose version belongs to neither a classic group nor an offset."""
 
     version: int
 

@@ -40,13 +40,12 @@ class Housekeeping:
         self._last_tombstoned: OffsetKey | None = None
         self._expires_at = 0.0
         self._expiring: list[str] = []
-        """The groups left in the current expiry pass."""
+        """The groups left in the current expiry scan."""
         self._deleted: dict[str, int] = {}
         """Names of topics that were deleted since the search below began; see `Offsets.gone`."""
         self._searched: Mapping[str, int] | None = None
         self._searching: list[str] = []
-        """Groups left to check against the deleted topics in `_searched`, or against all topics if it is
-        None."""
+        """Groups left to check against the deleted topics in `_searched` (None: all topics)."""
 
     def loaded(self, now: float) -> None:
         """Schedule a check of all offsets: topics may have been deleted before this shard was loaded."""
@@ -62,7 +61,7 @@ class Housekeeping:
         return 0.0 if self._searching or self._deleted or self._expiring else self._expires_at
 
     def tick(self, now: float, now_ms: int) -> Iterator[HousekeepingStep]:
-        """Take the steps that are due. The caller may stop after any; the next call goes on from there."""
+        """Take the steps that are due. The caller may stop after any step; the next call continues."""
         while self._searching or self._deleted:
             if not self._searching:
                 self._searched, self._deleted = self._deleted, {}
@@ -101,7 +100,7 @@ class Housekeeping:
         self._offsets.forget(keys, out)
         return out.decision(None)
 
-    # -- what has had its time --------------------------------------------------------------------
+    # -- expiry -----------------------------------------------------------------------------------
 
     def _expire(self, group_id: str, now_ms: int) -> HousekeepingStep:
         """Remove expired offsets, and then the group if it has nothing left."""
@@ -137,7 +136,7 @@ class Housekeeping:
         return ()
 
     def _is_empty(self, group_id: str) -> bool:
-        """Whether the group is there, and has no members."""
+        """Whether the group exists and has no members."""
         if self._consumer.has(group_id):
             return self._consumer.is_empty(group_id)
         group = self._classic.groups.get(group_id)

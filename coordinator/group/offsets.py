@@ -52,7 +52,7 @@ class Offsets:
         self._open: dict[int, dict[OffsetKey, CommittedOffset]] = {}
         self._unstable: dict[str, dict[OffsetKey, set[int]]] = {}
 
-    # -- what the log says ------------------------------------------------------------------------
+    # -- replay -----------------------------------------------------------------------------------
 
     def replay(self, key: OffsetKey, record: LogRecord) -> None:
         """Apply a commit or its tombstone. Raises KafkaError(CORRUPT_MESSAGE)."""
@@ -123,7 +123,7 @@ class Offsets:
             if not topics:
                 del self._groups[key.group_id]
 
-    # -- what is asked ----------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------
 
     def groups(self) -> Iterable[str]:
         """The groups with committed or pending offsets."""
@@ -153,7 +153,7 @@ class Offsets:
         """Whether the group has committed or pending offsets."""
         return group_id in self._groups or group_id in self._unstable
 
-    # -- topics that are gone ---------------------------------------------------------------------
+    # -- deleted topics ---------------------------------------------------------------------------
 
     def _is_gone(self, topic: str, committed: CommittedOffset, deleted: Mapping[str, int] | None) -> bool:
         """Whether the offset belongs to a deleted topic; see `gone`."""
@@ -202,7 +202,7 @@ class Offsets:
         most = self._config.offset_metadata_max_bytes
         codes = []
         for each in command.offsets:
-            # A text has four times as many bytes as characters, at most.
+            # A character takes at most four bytes.
             length = len(each.metadata)
             if length > most or (length * 4 > MAX_STRING and len(each.metadata.encode()) > MAX_STRING):
                 codes.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
@@ -256,7 +256,7 @@ class Offsets:
         )
 
     def _is_of_earlier_topic(self, topic: str, committed: CommittedOffset) -> bool:
-        """Whether the offset is of an earlier topic of that name."""
+        """Whether the offset belongs to an earlier topic of the same name."""
         return committed.topic_id != NO_TOPIC_ID and not self._topics.has(topic, committed.topic_id)
 
     def expired(

@@ -10,7 +10,7 @@ R = TypeVar("R")
 
 
 class Effects:
-    """The records to write and the members to answer, so far."""
+    """The records and deferred replies that a command has produced so far."""
 
     __slots__ = ("deferred_replies", "records")
 
@@ -23,7 +23,7 @@ class Effects:
         self.records.append(LogRecord(key, value))
 
     def reply_to(self, ticket: Ticket, reply: Any) -> None:
-        """Answer a waiting request."""
+        """Reply to a waiting request."""
         self.deferred_replies.append(DeferredReply(ticket, reply))
 
     def decision(self, reply: R | Ticket) -> ShardDecision[R]:

@@ -13,12 +13,12 @@ BYTES_AT_ONCE: Final = 100_000
 
 def tombstone_size(*names: str) -> int:
     """Upper bound of the bytes of a tombstone whose key has these names."""
-    # A character takes up to four bytes, a record some more.
+    # A character takes up to four bytes. The rest is the record's overhead.
     return 4 * sum(map(len, names)) + 64
 
 
 def first_part(items: Iterable[T], size: Callable[[T], int], largest: int) -> tuple[list[T], bool]:
-    """The first items up to `largest` bytes, at least one item, and whether more remain."""
+    """The first items that fit into `largest` bytes (at least one item), and whether more remain."""
     part: list[T] = []
     taken = 0
     for each in items:

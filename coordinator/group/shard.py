@@ -1,5 +1,7 @@
-"""The group coordinator of one partition of `__consumer_offsets`: groups of every kind, and their offsets
-(Kafka's `GroupCoordinatorShard`)."""
+"""The group coordinator of one partition of `__consumer_offsets` (Kafka's `GroupCoordinatorShard`).
+
+A shard holds groups of both protocols, and their offsets.
+"""
 
 from __future__ import annotations
 
@@ -244,8 +246,10 @@ class GroupShard:
     def delete_offsets(
         self, command: DeleteOffsets, now: float, now_ms: int
     ) -> ShardDecision[tuple[ErrorCode, ...]]:
-        """Forget offsets; the reply has a code for each partition. Raises KafkaError: GROUP_ID_NOT_FOUND,
-        NON_EMPTY_GROUP (members whose topics are not known)."""
+        """Delete offsets. The reply has an error code for each partition.
+
+        Raises KafkaError: GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP (members whose topics are not known).
+        """
         del now, now_ms
         uses_topic = self._topics_in_use(command.group_id)
         out = Effects()
@@ -294,7 +298,7 @@ class GroupShard:
         return DescribedGroup(group_id, group.state.name, group.protocol_type or "", protocol, members)
 
     def describe_consumer(self, group_id: str, now: float, now_ms: int) -> DescribedConsumerGroup:
-        """A group of the new protocol; with GROUP_ID_NOT_FOUND if there is none of this kind."""
+        """Describe a KIP-848 group. An unknown or classic group gets GROUP_ID_NOT_FOUND."""
         del now, now_ms
         if not group_id:
             return DescribedConsumerGroup(group_id, error=ErrorCode.INVALID_GROUP_ID)
@@ -340,7 +344,7 @@ class GroupShard:
             raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)
         return isinstance(group.state, Empty) and not group.pending
 
-    # -- what goes by itself ----------------------------------------------------------------------
+    # -- housekeeping -----------------------------------------------------------------------------
 
     def topics_deleted(self, topics: Collection[str]) -> None:
         """Schedule the removal of these topics' offsets for the next tick."""

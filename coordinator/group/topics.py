@@ -30,7 +30,7 @@ class KnownTopic(NamedTuple):
 
 
 class _Resolved(NamedTuple):
-    """The topics that an expression stands for, among the first `arrivals`, by a version of the topics."""
+    """An expression's matches among the first `arrivals` topics, cached for one topics `version`."""
 
     version: int | None
     arrivals: int
@@ -41,9 +41,10 @@ _NOTHING_RESOLVED: Final = _Resolved(None, 0, ())
 
 
 class KnownTopics:
-    """Topics that every shard reads; the broker calls `changed`. `version` rises on topic creation, deletion
-    and added partitions, not on leader changes.
-    The broker hides new topics while it opens their logs. `every` includes hidden topics.
+    """Topics that every shard reads; the broker calls `changed`.
+
+    `version` rises on topic creation, deletion and added partitions, not on leader changes. The broker hides
+    new topics while it opens their logs. `every` includes hidden topics.
     """
 
     def __init__(self, every: Callable[[], TopicsImage] = TopicsImage) -> None:
@@ -52,11 +53,11 @@ class KnownTopics:
         self._by_name: dict[str, KnownTopic] = {}
         self._names: dict[bytes, str] = {}
         self._arrivals: list[str] = []
-        """Names in the order in which their topics came; a name comes again with each new topic."""
+        """Topic names in order of creation. A recreated topic's name is appended again."""
         self._resolved: dict[str, _Resolved] = {}
 
     def changed(self, delta: MetadataDelta) -> None:
-        """The metadata changed."""
+        """Apply the created, deleted and grown topics of a delta."""
         if not (delta.grown_topics or delta.deleted_topics or delta.created_topics):
             return
         for deleted in delta.deleted_topics:
@@ -70,7 +71,7 @@ class KnownTopics:
         self.version = max(delta.new.offset, self.version + 1)
 
     def put(self, topic: KnownTopic) -> None:
-        """There is such a topic."""
+        """Add or update a topic."""
         if topic.name not in self._by_name:
             self._arrivals.append(topic.name)
         self._by_name[topic.name] = topic
@@ -93,7 +94,7 @@ class KnownTopics:
         return None if image is None else image.topic_id.bytes
 
     def name_of(self, topic_id: bytes) -> str | None:
-        """The topic's name, None if it is gone."""
+        """The topic's name; None if the topic was deleted."""
         return self._names.get(topic_id)
 
     def check_subscription(self, names: int) -> None:
@@ -139,7 +140,7 @@ class KnownTopics:
     def hash_of(self, names: Iterable[str]) -> int:
         """A signed 64-bit hash of these topics' current state; 0 if none exists.
 
-        It is only compared with earlier hashes, so it need not match Kafka's.
+        The hash is only compared with earlier hashes, so it need not match Kafka's.
         """
         topics = self.existing(names)
         if not topics:

@@ -39,7 +39,7 @@ class InitProducer(msgspec.Struct, frozen=True):
 
 
 class ProducerIdNeeded(msgspec.Struct, frozen=True):
-    """Nothing has changed: retry with a spare producer id."""
+    """A reply that asks for a retry with a spare producer id. The command changed nothing."""
 
 
 class AddPartitions(msgspec.Struct, frozen=True):

@@ -4,8 +4,8 @@
     value  version int16 · producer id int64 · epoch int16 · timeout ms int32 · status int8 ·
            [topic string · [partition int32]] (null when empty) · updated ms int64 · started ms int64
 
-Version 0 of the value has plain lengths; version 1, which is written, has compact ones and tagged fields:
-previous producer id (0), next producer id (1), client transaction version (2). A null value forgets the id.
+Version 0 of the value has plain lengths; version 1, which is written, has compact lengths and tagged fields:
+previous producer id (0), next producer id (1), client transaction version (2). A null value deletes the id.
 Source: Kafka's `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 """
 

@@ -23,8 +23,7 @@ MAX_PARTITIONS: Final = 2000
 NO_LEADER: Final = -1
 
 LeaderOf = Callable[[PartitionName], int | None]
-"""The broker that leads a partition, NO_LEADER if none does now, None if this broker knows no such partition.
-"""
+"""Returns a partition's leader: NO_LEADER if it has no leader, None if the partition is unknown here."""
 
 _ACKNOWLEDGING_CODES: Final = frozenset(
     {
@@ -126,7 +125,7 @@ class MarkerQueue:
     def take(
         self, leader_of: LeaderOf, may_send: Callable[[int], bool]
     ) -> list[tuple[int, list[MarkerEntry]]]:
-        """Take the next calls as (broker, parcels).
+        """Take the next calls as (broker, entries).
 
         Markers for busy brokers or leaderless partitions stay.
         """
@@ -170,7 +169,7 @@ class MarkerQueue:
                 self._acknowledge(delivery, partition)
 
     def on_reply(self, entry: MarkerEntry, codes: Iterable[ErrorCode]) -> None:
-        """Apply a broker's reply, which has one code for each partition of the parcel."""
+        """Apply a broker's reply, which has one code for each partition of the entry."""
         for partition, code in zip(entry.marker.partitions, codes, strict=True):
             if code in _ACKNOWLEDGING_CODES:
                 self._acknowledge(entry.delivery, partition)
@@ -180,7 +179,7 @@ class MarkerQueue:
                 self._requeue(entry.delivery, partition)
 
     def lost(self, entry: MarkerEntry) -> None:
-        """Queue a parcel again after a lost reply."""
+        """Queue an entry again after a lost reply."""
         for partition in entry.marker.partitions:
             self._requeue(entry.delivery, partition)
 

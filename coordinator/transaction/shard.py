@@ -82,7 +82,7 @@ class TransactionShard:
         self._written: tuple[bytes, TransactionMetadata] | None = None
         """The value of the last decided record and its meaning, so that `replay` need not decode it."""
         self._expiring: list[str] = []
-        """The ids left in the current expiry pass."""
+        """The ids left in the current expiry scan."""
 
     # -- the log ----------------------------------------------------------------------------------
 
@@ -371,10 +371,10 @@ class TransactionShard:
             transaction.next_producer_id,
         )
 
-    # -- looking ----------------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------
 
     def describe(self, transactional_id: str) -> TransactionMetadata:
-        """Raises KafkaError INVALID_REQUEST, TRANSACTIONAL_ID_NOT_FOUND."""
+        """The id's state. Raises KafkaError: INVALID_REQUEST, TRANSACTIONAL_ID_NOT_FOUND."""
         check_id(transactional_id)
         transaction = self._transactions.get(transactional_id)
         if transaction is None:

@@ -35,7 +35,8 @@ TRANSACTION_V2: Final = 2
 class TransactionStatus(IntEnum):
     """Kafka's numbers and names of the states.
 
-    The last two never occur here: fencing and abort are one step, and a dead id leaves only a tombstone.
+    The last two never occur here: fencing and abort are one transition, and a dead id leaves only a
+    tombstone.
     """
 
     EMPTY = 0
@@ -206,7 +207,7 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
         return replace(self, producer_epoch=min(self.producer_epoch + 1, MAX_EPOCH), client_version=0)
 
     def bumped(self, spare_producer_id: int) -> TransactionMetadata:
-        """The state with a bumped epoch for the end.
+        """The state for ending the transaction with an epoch bump.
 
         If epochs are exhausted, the client gets `spare_producer_id`.
         """
@@ -218,7 +219,7 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
         )
 
     def unbumped(self) -> TransactionMetadata:
-        """Whether the transaction ends without an epoch bump."""
+        """The state for ending the transaction without an epoch bump."""
         return replace(self, client_version=0)
 
     def ended(self, kind: ControlType, now_ms: int) -> TransactionMetadata:

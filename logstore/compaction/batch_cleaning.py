@@ -105,7 +105,7 @@ class BatchCleaner:
     def _needs_delete_horizon(self, header: BatchHeader) -> bool:
         """Whether the retention of the batch's tombstones starts now.
 
-        It does not if their keys did not fit into the key map, because their predecessors then remain.
+        Retention does not start if their keys did not fit into the key map, since older records then remain.
         """
         return not header.has_delete_horizon and header.next_offset <= self._keys.end
 

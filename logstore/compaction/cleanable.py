@@ -14,12 +14,15 @@ from logstore.segments.scan import MAX_SPAN
 from logstore.segments.segment import Segment
 
 _MAX_MERGED_SEGMENTS = 32
-"""Most segments that are replaced at once: their files are renamed in one go."""
+"""Limit of the segments in one swap, which renames all their files in a single step."""
 
 
 class CleanableRange(NamedTuple):
-    """The cleanable range: `clean` bytes below `first_offset`, and `dirty` bytes of whole segments up to
-    `end`. `overdue` is whether dirty records are older than `max.compaction.lag.ms`."""
+    """The part of a log that compaction may clean.
+
+    `clean` bytes lie below `first_offset`, and `dirty` bytes of whole segments lie up to `end`. `overdue` is
+    whether dirty records are older than `max.compaction.lag.ms`.
+    """
 
     first_offset: int
     end: int

@@ -25,7 +25,7 @@ class PassedMarker(NamedTuple):
 
 
 class CleanedTransactions:
-    """Must see every batch in order. `aborted` are the aborted transactions of the range."""
+    """Tracks transactions, given every batch in order. `aborted` are the range's aborted transactions."""
 
     __slots__ = ("_aborted", "_committed", "_open", "_passed", "_seen")
 

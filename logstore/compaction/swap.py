@@ -41,7 +41,7 @@ def decide(storage: Storage, directory: str, base_offset: int) -> None:
 
 
 def complete(storage: Storage, directory: str, base_offset: int) -> None:
-    """Give the files their names, once the old segments are out of the way. Raises StorageError."""
+    """Give the files their final names, once the old segments are removed. Raises StorageError."""
     for suffix in _ALL:
         path = path_of(directory, base_offset, suffix)
         if storage.exists(path + SWAP):

@@ -1,4 +1,4 @@
-"""Names of the files of one log, and whole small files read and written at once.
+"""Names the files of one log, and reads and writes small files whole.
 
 A log is a directory. Its segments are named after their first offset in twenty digits:
 `00000000000000368769.log` with `.index`, `.timeindex`, `.txnindex` and `.snapshot` beside it. Source:

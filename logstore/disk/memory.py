@@ -33,11 +33,11 @@ class _Fate(Enum):
     ABANDONED = auto()
     """The change's sync failed, and no later sync covers it (Rebello et al., ATC'20)."""
     DURABLE = auto()
-    """Synced, but kept on the list because an abandoned change lies before it."""
+    """Synced, but kept on the list because an abandoned change precedes it."""
 
 
 class _Change:
-    """One write or truncation: enough to undo it and to do all or part of it again."""
+    """One write or truncation, with the data to undo it, or to redo all or part of it."""
 
     __slots__ = ("after", "before", "fate", "position", "size_after", "size_before")
 
@@ -190,6 +190,7 @@ class MemoryFile:
 
 class MemoryStorage:
     """See `logstore.disk.storage.Storage`. `rng` decides which unsynced changes survive a crash.
+
     `capacity` limits the total bytes of all files. A write beyond it is partial and raises StorageFullError,
     as on a full disk. `lifetime` counts crashes; handles opened before a crash always fail.
     """
@@ -232,7 +233,7 @@ class MemoryStorage:
         self._failing_reads, self._failing_path = count, path
 
     def flip_bit(self, path: str, bit: int) -> None:
-        """Rot: invert bit number `bit` of the file, counted from its first byte's highest bit."""
+        """Simulate bit rot: invert `bit` of the file, counted from its first byte's highest bit."""
         self._files[path].content[bit // 8] ^= 0x80 >> (bit % 8)
 
     @property
@@ -378,7 +379,7 @@ class MemoryStorage:
         self.rename(temporary, path)
 
     def sync_directory(self, directory: str) -> None:
-        """Names are durable at once here."""
+        """Do nothing: directory entries are durable at once here."""
 
     def _count_used(self) -> None:
         self._used = sum(len(inode.content) for inode in self._files.values())

@@ -35,12 +35,12 @@ class CrossDeviceError(StorageError):
 
 
 class Syncable(Protocol):
-    """Something whose changes a shell makes durable in a thread: a file, or the names in a directory."""
+    """A file, or a directory's entries, whose changes a shell makes durable in a thread."""
 
     def sync(self) -> None:
         """Return when every earlier change survives a power cut.
 
-        A failure is final, a second try proves nothing (Rebello et al., ATC'20).
+        A failure is final: a retry proves nothing (Rebello et al., ATC'20).
         """
 
 
@@ -70,18 +70,18 @@ class Storage(Protocol):
     """A tree of directories and files, addressed by `/`-joined paths."""
 
     def open(self, path: str, *, create: bool = False) -> File:
-        """Open for reading and writing; FileNotFoundError if it is not there and `create` is false."""
+        """Open for reading and writing; FileNotFoundError if the file is missing and `create` is false."""
 
     def exists(self, path: str) -> bool: ...
 
     def list(self, directory: str) -> Sequence[str]:
-        """Names in `directory`, sorted; empty if it is not there."""
+        """Names in `directory`, sorted; empty if the directory is missing."""
 
     def make_directory(self, directory: str) -> bool:
         """Create a directory and its parents; return whether it was missing."""
 
     def remove(self, path: str) -> None:
-        """Remove a file; nothing happens if it is not there."""
+        """Remove a file, if it exists."""
 
     def remove_directory(self, directory: str) -> None:
         """Remove a directory with its contents."""
@@ -90,10 +90,11 @@ class Storage(Protocol):
         """Atomically replace `new` by `old` (a file or a directory)."""
 
     def read_text(self, path: str) -> str | None:
-        """The whole of a small file, or None if it is not there; bytes that are not UTF-8 are replaced."""
+        """The text of a small file, or None if it is missing. Bytes that are not UTF-8 are replaced."""
 
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
         """Write a temporary file, sync, rename, sync the directory: readers see the old or the new text.
+
         Without `durable` nothing is synced, so a power cut may corrupt the file. A killed process still
         leaves the old or the new text.
         """
@@ -256,7 +257,7 @@ class LocalStorage:
     def write_text_atomically(self, path: str, text: str, *, durable: bool = True) -> None:
         temporary = f"{path}.tmp"
         try:
-            # In as few system calls as can be: each new log has such a file, and there may be thousands.
+            # Use few system calls: each new log has such a file, and there may be thousands.
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
             try:
                 data = memoryview(text.encode())
@@ -286,7 +287,7 @@ class LocalStorage:
 
 
 class DirectoryNames:
-    """The names in a directory as something to sync: files that were created, renamed or removed."""
+    """A `Syncable` for a directory's entries: files that were created, renamed or removed."""
 
     def __init__(self, storage: Storage, directory: str) -> None:
         self._storage = storage

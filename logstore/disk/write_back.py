@@ -1,4 +1,5 @@
 """Flushes a range of a file's dirty pages to disk, where supported (Linux).
+
 A single sync of a large file blocks until all of it is written. Flushing in ranges shows whether the disk
 makes progress. Source: sync_file_range(2).
 """
@@ -11,7 +12,7 @@ import os
 from typing import Final
 
 PIECE: Final = 8 << 20
-"""Bytes; an ordinary disk writes them in a tenth of a second."""
+"""Bytes of one range, which an ordinary disk writes in a tenth of a second."""
 
 _WAIT_BEFORE_WRITE_AND_WAIT_AFTER: Final = 7
 _NOT_FOR_THIS_FILE: Final = (errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EOPNOTSUPP)

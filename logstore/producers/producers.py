@@ -25,7 +25,7 @@ _MAX_SEQUENCE = 2**31 - 1
 
 
 class RememberedBatch(NamedTuple):
-    """A batch that was appended; `timestamp` is its largest, in ms."""
+    """A batch that was appended; `timestamp` is its max timestamp, in ms."""
 
     last_sequence: int
     last_offset: int
@@ -42,8 +42,10 @@ class RememberedBatch(NamedTuple):
 
 
 class ProducerState:
-    """One producer. `transaction_start` is the first offset of its open transaction, None without one.
-    `last_timestamp` is when the producer last wrote, in ms, or that of its last batch if that is later."""
+    """One producer. `transaction_start` is the first offset of its open transaction, or None.
+
+    `last_timestamp` (ms) is the later of the producer's last write and its last batch's timestamp.
+    """
 
     __slots__ = (
         "batches",
@@ -64,7 +66,7 @@ class ProducerState:
 
     @property
     def last_sequence(self) -> int:
-        """-1 if no batch of the present epoch is known."""
+        """The last sequence number; -1 if no batch of the present epoch is known."""
         return self.batches[-1].last_sequence if self.batches else NO_SEQUENCE
 
     @property
@@ -106,7 +108,7 @@ class ReplayGap(NamedTuple):
 
 
 class ProducerStates:
-    """All producers of one partition by id, and the transactions that keep the last stable offset back."""
+    """All producers of one partition by id, and the transactions that hold back the last stable offset."""
 
     __slots__ = ("_finished", "_open", "_states", "gap", "verifications")
 
@@ -117,7 +119,7 @@ class ProducerStates:
             for state in self._states.values()
             if state.transaction_start is not None
         ]
-        # First offset -> producer, ascending: new ones always come last.
+        # First offset -> producer, ascending: new transactions always come last.
         self._open: dict[int, int] = dict(sorted(opened))
         self._finished: list[FinishedTransaction] = []
         self.verifications = Verifications()
@@ -195,7 +197,7 @@ class ProducerStates:
         return state is not None and state.transaction_start is not None and state.epoch == epoch
 
     def check_marker(self, header: BatchHeader, control: ControlRecord) -> None:
-        """Judge a transaction marker that a coordinator wants to append; changes nothing.
+        """Validate a coordinator's transaction marker, without changing any state.
 
         Raises KafkaError: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED (an older coordinator).
         """
@@ -207,12 +209,14 @@ class ProducerStates:
         if control.coordinator_epoch < state.coordinator_epoch:
             raise KafkaError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,
-                f"coordinator epoch {control.coordinator_epoch}, {state.coordinator_epoch} has written",
+                f"coordinator epoch {control.coordinator_epoch} is fenced by {state.coordinator_epoch}",
             )
 
     def record(self, header: BatchHeader, first_offset: int, now_ms: int) -> None:
-        """Note a data batch that was appended at `first_offset`. Its producer is alive now, however old the
-        records are."""
+        """Note a data batch that was appended at `first_offset`.
+
+        The producer's expiry restarts, however old the records are.
+        """
         producer_id = header.producer_id
         state = self._states.get(producer_id)
         if state is None:
@@ -251,7 +255,7 @@ class ProducerStates:
         return AbortedTransaction(producer_id, start, offset, stable)
 
     def remember_earlier(self, batches: Iterable[BatchHeader]) -> None:
-        """Complete the last five batches from headers, in offset order, that lie before the known ones.
+        """Complete each producer's last five batches from earlier headers, given in offset order.
 
         A snapshot keeps only the last batch of each producer, too little to recognise every retry.
         """
@@ -327,8 +331,10 @@ class ProducerStates:
         )
 
     def expire(self, now_ms: int, expiration_ms: int) -> int:
-        """Expire producers that have no open transaction and were idle for `expiration_ms`; return their
-        number. Batches without a timestamp count from the first call after their append."""
+        """Expire producers that have no open transaction and were idle for `expiration_ms`.
+
+        Returns their number. Batches without a timestamp count from the first call after their append.
+        """
         self.verifications.expire(now_ms, expiration_ms)
         for state in self._states.values():
             if state.last_timestamp < 0:
@@ -346,7 +352,7 @@ class ProducerStates:
 def _old_epoch(header: BatchHeader, state: ProducerState) -> KafkaError:
     return KafkaError(
         ErrorCode.INVALID_PRODUCER_EPOCH,
-        f"epoch {header.producer_epoch} of producer {header.producer_id}, {state.epoch} has written",
+        f"epoch {header.producer_epoch} of producer {header.producer_id} is fenced by epoch {state.epoch}",
     )
 
 

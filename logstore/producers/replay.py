@@ -1,4 +1,4 @@
-"""Producer state from batches: the same steps for an append, a replay from the log and a recovery."""
+"""Derives producer state from batches, in the same way for an append, a replay and a recovery."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ _VERIFIED_BYTES = 16 * 1024
 
 def control_of(buffer: Buffer, position: int, header: BatchHeader) -> ControlRecord | None:
     """The marker in a producer's control batch, None for any other batch; raises KafkaError.
-    A control batch emptied by compaction has no marker."""
+
+    A control batch emptied by compaction has no marker.
+    """
     if not (header.is_control and header.has_producer and header.record_count):
         return None
     return parse_control_record(next(records(buffer, position)))

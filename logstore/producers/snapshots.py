@@ -32,7 +32,7 @@ from logstore.steps import LogSteps, in_thread
 BATCHES_PER_SNAPSHOT = 2000
 """Batches between snapshots within a segment. A truncation replays them, at 9 µs each."""
 _KEPT_EXTRA = 3
-"""Latest snapshots that are kept though no segment begins there."""
+"""Number of recent snapshots that are kept although no segment begins at their offset."""
 
 _VERSION = 1
 _PREFIX = Struct(">hI")

@@ -88,7 +88,7 @@ def headers_of(segments: Iterable[Segment]) -> Iterator[tuple[int, BatchHeader]]
 
 
 def observe_all(segments: Sequence[Segment], known: EpochCache) -> EpochEvidence:
-    """Pass every batch of a log to the witness. Raises StorageError."""
+    """Collect the evidence of every batch of a log. Raises StorageError."""
     evidence = EpochEvidence(known)
     for base_offset, header in headers_of(segments):
         evidence.observe(header, base_offset)
@@ -96,7 +96,7 @@ def observe_all(segments: Sequence[Segment], known: EpochCache) -> EpochEvidence
 
 
 def observe_in_steps(segments: Sequence[Segment], known: EpochCache) -> LogSteps[EpochEvidence]:
-    """Pass every batch to the witness, in steps (see `logstore.steps`)."""
+    """Like `observe_all`, in steps (see `logstore.steps`)."""
     evidence = EpochEvidence(known)
     headers = headers_of(tuple(segments))
     while True:

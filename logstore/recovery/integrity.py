@@ -34,9 +34,9 @@ from logstore.segments.slices import LogSlice
 from logstore.steps import LogSteps
 
 MAX_VERIFIED_BYTES = 1 << 20
-"""Bytes that a read verifies and returns at most, but for a first batch that is larger."""
+"""Limit of the bytes that a read verifies and returns. The first batch may be larger."""
 MAX_VERIFIED_BATCHES = 256
-"""Batches that a read verifies and returns at most."""
+"""Limit of the batches that a read verifies and returns."""
 
 
 class UnverifiedRange(msgspec.Struct):
@@ -90,7 +90,7 @@ class Integrity:
 
     @property
     def needs_scrub(self) -> bool:
-        """Whether `scrub` has suspect segments or leader epochs to check."""
+        """Whether `scrub` has unverified segments or leader epochs to check."""
         if not self.unverified:  # the scrubber asks every log once a second
             return self._epochs_refuted
         return self._epochs_refuted or any(
@@ -181,7 +181,7 @@ class Integrity:
             except KafkaError:
                 break
             if header.base_offset < end[1]:
-                end = before  # one of the two has a wrong offset
+                end = before  # this batch or its predecessor has a wrong offset
                 break
             following = end[0] + header.size
             if (
@@ -321,7 +321,7 @@ class Integrity:
                 self._mark_damaged(segment, span.next_offset)
                 return
             if header.base_offset < span.next_offset:
-                self._mark_damaged(segment, span.previous)  # one of the two has a wrong offset
+                self._mark_damaged(segment, span.previous)  # this batch or its predecessor has a wrong offset
                 return
             span.previous, span.next_offset, span.start = (
                 span.next_offset,
@@ -335,8 +335,10 @@ class Integrity:
     # Repairing other replicas.
 
     def aborted(self, start: int, end: int) -> list[AbortedTransaction]:
-        """The aborted transactions whose markers lie in [start, end), for a replica that copies this
-        range. Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start."""
+        """The aborted transactions whose markers lie in [start, end), for a replica that copies this range.
+
+        Raises KafkaError(CORRUPT_MESSAGE) if a corrupt batch may hide a transaction's start.
+        """
         found = [each for each in self.content.segments.aborted_from(start) if each.last_offset < end]
         if gap := self.content.producers.gap:
             for each in found:

@@ -64,7 +64,7 @@ class Recovered(NamedTuple):
 
 
 class LoadedLog(msgspec.Struct):
-    """The parts of a log. There is at least one segment; the last one is ready for writing."""
+    """The parts of a log. There is at least one segment; the last segment is ready for writing."""
 
     segments: list[Segment]
     epochs: EpochCache
@@ -249,7 +249,7 @@ class LogLoader:
         self._segments.append(self._open(rotten.next_offset))
 
     def _recover_segment(self, number: int, producers: ProducerStates, epochs: EpochCache) -> int:
-        """Rebuild everything about a segment from its batches; returns how many bytes were cut off."""
+        """Rebuild a segment's state from its batches; return the number of truncated bytes."""
         segment = self._segments[number]
         is_last = number == len(self._segments) - 1
         limit = _NO_LIMIT if is_last else self._segments[number + 1].base_offset

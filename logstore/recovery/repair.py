@@ -31,8 +31,8 @@ from logstore.steps import LogSteps, guarded, in_thread, run
 _BASE_OFFSET = attrgetter("base_offset")
 
 
-class RepairAborted(Exception):  # noqa: N818 - nothing is wrong that was not before
-    """The repair is impossible now, or the log was truncated, retained or closed meanwhile."""
+class RepairAborted(Exception):  # noqa: N818 - not a new error
+    """The repair is impossible now, or the log was truncated, shortened by retention or closed meanwhile."""
 
 
 class Repair:
@@ -153,7 +153,7 @@ class Repair:
                 not before < transaction.last_offset < self.up_to
                 or transaction.first_offset >= transaction.last_offset
             ):
-                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{transaction} behind {before}")
+                raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{transaction} follows {before}")
             self._aborted.append(transaction)
             before = transaction.last_offset
 
@@ -197,21 +197,21 @@ def repairing(integrity: Integrity, high_watermark: int, chunk: int) -> Iterator
         integrity.damaged.pop(base_offset, None)
         raise RepairAborted("the corrupt segment no longer exists")
     if content.rewriting:
-        raise RepairAborted("it is being compacted")
+        raise RepairAborted("the log is being compacted")
     (number,) = found
     if segments.all[number] is segments.active:
         content.roll()
     compacted = content.config.compacts or content.cleaned_to > segments.first_offset
     old = _replaced(content, number) if compacted else [segments.all[number]]
     if old[-1].next_offset > high_watermark:
-        raise RepairAborted("not all of it is committed yet")
+        raise RepairAborted("the range to repair is not fully committed yet")
     if old[-1].next_offset - old[0].base_offset > MAX_SPAN:
-        raise RepairAborted("it is too much for one segment")
+        raise RepairAborted("the range to repair has too many offsets for one segment")
     with content.cleaned_segment(old[0].base_offset, chunk) as cleaned:
         yield Repair(integrity, old, cleaned, chunk, compacted)
 
 
 def _replaced(content: LogContent, number: int) -> list[Segment]:
-    """The segments to replace in a compacted log whose segment of this number is corrupt."""
+    """The segments to replace if segment `number` of a compacted log is corrupt."""
     closed = content.segments.all[:-1]
     return closed[: max(number + 1, bisect_left(closed, content.cleaned_to, key=_BASE_OFFSET))]

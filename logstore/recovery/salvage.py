@@ -14,8 +14,10 @@ _MAGIC = bytes((MAGIC,))
 
 
 def find_valid_batch(file: File, position: int, end: int, *, after: int, limit: int) -> int | None:
-    """The position of the first whole batch after `position` with a valid checksum and offsets in [`after`,
-    `limit`); None if there is none before `end`. Raises StorageError."""
+    """The position of the first valid batch after `position` and before `end`, or None.
+
+    A valid batch is whole, matches its checksum, and has offsets in [`after`, `limit`). Raises StorageError.
+    """
     start = position + 1
     while end - start >= BATCH_OVERHEAD:
         data = file.read_at(start, min(_CHUNK, end - start))

@@ -1,4 +1,4 @@
-"""The aborted transactions of a segment, which a consumer that reads only committed records skips.
+"""The aborted transactions of a segment, which `read_committed` consumers skip.
 
 One entry of 34 bytes in `.txnindex`: version int16 (0), producer id, first offset, last offset (that of the
 marker) and the last stable offset at that moment, each int64. Source:

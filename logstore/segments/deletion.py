@@ -1,4 +1,4 @@
-"""Delays the removal of deleted segments, whose files may still be being sent."""
+"""Delays the removal of deleted segments, since a fetch may still be sending their files."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SUFFIXES = (OFFSET_INDEX, TIME_INDEX, ABORTED_INDEX)
 
 
 class ExpiredFile:
-    """The open file of a deleted segment that nobody reads any more."""
+    """The open file of a deleted segment that has no readers left."""
 
     __slots__ = ("_file", "_path", "_storage")
 
@@ -27,15 +27,17 @@ class ExpiredFile:
         self._path = path
 
     def remove(self) -> int:
-        """Close and remove the file, which may take long for a large one; returns 1, the number of files.
-        Raises StorageError."""
+        """Close and remove the file, which is slow for a large file.
+
+        Returns 1, the number of removed files. Raises StorageError.
+        """
         self._file.close()
         self._storage.remove(self._path)
         return 1
 
 
 class DeletedSegments:
-    """Renames the files of a segment at once, and gives them out for removal after a delay."""
+    """Renames the files of a segment at once, and returns them for removal after a delay."""
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
@@ -47,6 +49,7 @@ class DeletedSegments:
 
     def add(self, segment: Segment, *, keep_snapshot: bool = False) -> None:
         """Remove the segment from the log's directory listing; raises StorageError.
+
         The log file goes first: the other files are then orphans, which the next start removes. The producer
         snapshot is kept for a segment that replaces this segment.
         """

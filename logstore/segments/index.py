@@ -37,7 +37,9 @@ class IndexEntry(NamedTuple):
 
 class OffsetIndex:
     """Maps an offset to the position in the segment file where its search starts.
-    Each entry holds one batch's last offset and start position."""
+
+    Each entry holds one batch's last offset and start position.
+    """
 
     __slots__ = ("_base", "_offsets", "_positions")
 
@@ -68,7 +70,7 @@ class OffsetIndex:
         return self._entry(bisect_right(self._positions, position))
 
     def from_end(self, count: int, end: int = 2**31) -> IndexEntry:
-        """The `count`-th last entry of the batches ahead of the position `end`."""
+        """The `count`-th last entry of the batches before the position `end`."""
         return self._entry(max(0, bisect_left(self._positions, end) - count + 1))
 
     def _entry(self, number: int) -> IndexEntry:
@@ -113,7 +115,7 @@ class OffsetIndex:
 
 
 class TimeIndex:
-    """From timestamps (ms) to offsets: no record before an entry's offset is younger than its timestamp."""
+    """Maps timestamps (ms) to offsets. No record before an entry's offset has a larger timestamp."""
 
     __slots__ = ("_base", "_offsets", "_timestamps")
 
@@ -144,8 +146,7 @@ class TimeIndex:
         return self._base + self._offsets[number] if number < len(self._offsets) else None
 
     def largest_before(self, offset: int) -> int:
-        """The largest timestamp of the batches with an entry that end before `offset`, -1 if there is
-        none."""
+        """The largest timestamp among the entries before `offset`; -1 if there is none."""
         number = bisect_left(self._offsets, offset - self._base)
         return self._timestamps[number - 1] if number else -1
 

@@ -66,7 +66,7 @@ class Indexes:
     def save(
         self, storage: Storage, directory: str, base_offset: int, *, durable: bool = False, suffix: str = ""
     ) -> list[str]:
-        """Write both files with the suffix `suffix`, and return their paths; raises StorageError."""
+        """Write both files with `suffix` added to their names; return their paths. Raises StorageError."""
         self.times.append(self.max_timestamp, self.max_timestamp_offset)
         offsets_path = path_of(directory, base_offset, OFFSET_INDEX) + suffix
         times_path = path_of(directory, base_offset, TIME_INDEX) + suffix
@@ -80,7 +80,7 @@ class Indexes:
     ) -> Indexes:
         """Read both files for a segment of `size` bytes that ends before `next_offset`.
 
-        Raises CorruptIndexError if one is missing or cannot be right, StorageError.
+        Raises CorruptIndexError if a file is missing or inconsistent, or StorageError.
         """
         offsets = read_whole(storage, path_of(directory, base_offset, OFFSET_INDEX))
         times = read_whole(storage, path_of(directory, base_offset, TIME_INDEX))
@@ -105,7 +105,9 @@ def peek_largest_timestamp(
     storage: Storage, directory: str, base_offset: int, *, size: int, next_offset: int
 ) -> tuple[int, int]:
     """(timestamp, offset) of the last time index entry, after a sanity check of both index files.
-    A closed segment needs nothing more until it is read. Raises CorruptIndexError, StorageError."""
+
+    A closed segment needs nothing more until it is read. Raises CorruptIndexError, StorageError.
+    """
     try:
         with_offsets = storage.open(path_of(directory, base_offset, OFFSET_INDEX))
         offsets_size = with_offsets.size()

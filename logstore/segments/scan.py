@@ -1,4 +1,4 @@
-"""Reading a segment file batch by batch, a header at a time or with every checksum verified."""
+"""Scans a segment file batch by batch: headers only, or with every checksum verified."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ _NEAR = 8 * 1024
 _CHUNK = 1024 * 1024
 _AFTER_CRC_AT = 21
 MAX_SPAN = 2**31
-"""Offsets of a segment: relative ones are int32."""
+"""Limit of a segment's offset range: relative offsets are int32."""
 
 
 def scan_headers(
     file: File, position: int, end: int, *, chunk: int = _NEAR
 ) -> Iterator[tuple[int, BatchHeader]]:
     """Yield position and header of each whole batch from a batch's start to `end`, ignoring checksums.
+
     Reads `chunk` bytes at a time and seeks past longer batches. Raises StorageError, or KafkaError
     (CORRUPT_MESSAGE, UNSUPPORTED_FOR_MESSAGE_FORMAT) for an invalid header.
     """
@@ -54,7 +55,7 @@ def in_order(
 
 
 def scan_valid(file: File, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
-    """Like `scan_headers` with checksums: ends before the first batch that is not whole and right."""
+    """Like `scan_headers` with checksums: ends before the first batch that is incomplete or corrupt."""
     data = b""
     start = position
     while end - position >= BATCH_OVERHEAD:

@@ -1,4 +1,5 @@
 """One segment of a log: a file of record batches, its indexes and its aborted transactions.
+
 The positions of the newest batches are cached, so a tail read needs no lookup on disk. The active segment's
 indexes stay in memory and are saved when it is sealed. A closed segment's indexes are loaded on demand,
 checked against the log, and rebuilt on a mismatch.
@@ -22,7 +23,7 @@ from logstore.segments.scan import in_order, scan_headers
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
 RECENT_BATCHES = 4096
-"""Most batches at the end of the log whose places are kept in memory; half are forgotten at a time."""
+"""Limit of the newest batches whose positions are cached. Half of the cache is evicted at a time."""
 
 _RESUME_POINTS = 32
 _NO_LIMIT = 2**63 - 1
@@ -32,6 +33,7 @@ _Found = TypeVar("_Found")
 
 class Segment:
     """The batches in [`base_offset`, `next_offset`): `size` bytes in `file`.
+
     `next_offset` is the next segment's base offset, if any. `first_timestamp` (ms) is the first batch's
     timestamp. `opened_ms` and `written_ms` are the wall-clock times of the segment's opening and last known
     write.
@@ -74,7 +76,7 @@ class Segment:
         self.clear()
 
     def path(self, suffix: str) -> str:
-        """The path of one of its files."""
+        """The path of one of the segment's files."""
         return path_of(self._directory, self.base_offset, suffix)
 
     def clear(self) -> None:
@@ -88,7 +90,7 @@ class Segment:
         self._start_recent(self.base_offset)
 
     def _start_recent(self, floor: int) -> None:
-        # Every batch that ends past `_floor` has its end in `_nexts` and its place in `_positions`.
+        # Every batch that ends past `_floor` has its end in `_nexts` and its position in `_positions`.
         self._floor = floor
         self._nexts: list[int] = []
         self._positions: list[int] = []
@@ -132,8 +134,7 @@ class Segment:
             self._storage.remove(self.path(ABORTED_INDEX))
 
     def seal(self) -> list[str]:
-        """Save, and free the memory that only the active segment needs; returns the paths to sync.
-        Raises StorageError."""
+        """Save, and free the active segment's caches; return the paths to sync. Raises StorageError."""
         paths = self.save()
         self.release()
         self._start_recent(self.next_offset)
@@ -173,7 +174,7 @@ class Segment:
             self.release()
 
     def load_last(self) -> bool:
-        """Open for writing from saved indexes; False unless the file ends with a whole, right batch.
+        """Open for writing from saved indexes; False unless the file ends with a whole, valid batch.
 
         Raises CorruptIndexError if an index does not fit, StorageError, KafkaError.
         """
@@ -205,7 +206,9 @@ class Segment:
 
     def load_tail(self) -> bool:
         """Scan headers from the last index entry to find the segment's end and newest batches.
-        False if trailing bytes are not a whole batch. Raises CorruptIndexError, StorageError, KafkaError."""
+
+        False if trailing bytes are not a whole batch. Raises CorruptIndexError, StorageError, KafkaError.
+        """
         indexes = self.indexes
         first = next(scan_headers(self.file, 0, self.size), None)
         self.first_timestamp = first[1].largest_timestamp if first else NO_TIMESTAMP
@@ -283,7 +286,7 @@ class Segment:
         return scan_headers(self.file, position, self.size)
 
     def last_headers(self, entries: int, size: int, *, before: int = _NO_LIMIT) -> list[BatchHeader]:
-        """Headers of the last batches ahead of an offset: of `entries` in the index, and `size` bytes."""
+        """Headers of the last batches before an offset, within `entries` index entries and `size` bytes."""
 
         def read() -> list[BatchHeader]:
             offsets, end = self.indexes.offsets, self.locate(before)

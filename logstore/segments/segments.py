@@ -18,11 +18,11 @@ from logstore.segments.segment import Segment
 from logstore.segments.slices import EMPTY_SLICE, LogSlice
 
 _WARM_SEGMENTS = 4
-"""Most closed segments whose indexes stay in memory."""
+"""Limit of the closed segments whose indexes stay in memory."""
 
 
 class Segments:
-    """At least one segment; `active`, the last one, is written to."""
+    """A log's segments, at least one. Appends go to `active`, the last segment."""
 
     __slots__ = ("_bases", "_directory", "_storage", "_warm", "active", "all", "deleted")
 
@@ -50,7 +50,7 @@ class Segments:
     def must_roll(
         self, config: LogConfig, size: int, next_offset: int, max_timestamp: int, now_ms: int
     ) -> bool:
-        """Whether a batch of `size` bytes that ends before `next_offset` wants a new segment.
+        """Whether a batch of `size` bytes that ends before `next_offset` needs a new segment.
 
         Kafka's `LogSegment.shouldRoll`: by size, by age, by full indexes, or if relative offsets would
         overflow. The age comes from the batches' timestamps, or from the clock if they have none.
@@ -119,7 +119,7 @@ class Segments:
         return segment.base_offset < self._bases[0]
 
     def read_closed(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> LogSlice:
-        """Read from where `offset` is, or from the following segment where compaction left nothing."""
+        """Read from the segment of `offset`, or from a later segment if compaction left nothing there."""
         for number in range(self.holding(offset), len(self.all)):
             segment = self.all[number]
             if segment.base_offset >= up_to:
@@ -143,7 +143,7 @@ class Segments:
     def aborted_from(self, offset: int) -> Iterator[AbortedTransaction]:
         """The aborted transactions whose marker lies at or past `offset`, in the order of the markers."""
         for segment in self.all[self.holding(offset) :]:
-            if segment.aborted:  # most have none, and a log may have thousands of segments
+            if segment.aborted:  # most segments have none, and a log may have thousands
                 yield from segment.aborted.decided_from(offset)
 
     def keep_warm(self, segment: Segment) -> None:
@@ -175,7 +175,9 @@ class Segments:
 
     def truncate(self, offset: int) -> None:
         """Remove the batch that contains `offset` and all later batches; raises StorageError, KafkaError.
-        The first segment starts at or before `offset`."""
+
+        The first segment starts at or before `offset`.
+        """
         if self._bases[-1] > offset:
             while self._bases[-1] > offset:
                 self._delete(self.all[-1])
@@ -191,7 +193,7 @@ class Segments:
             truncate_before_damage(self.active, offset)
 
     def reset(self, offset: int, config: LogConfig, now_ms: int) -> None:
-        """Delete every segment and begin an empty one at `offset`; raises StorageError."""
+        """Delete every segment and begin an empty segment at `offset`; raises StorageError."""
         while self.all:
             self._delete(self.all[-1])
             del self.all[-1], self._bases[-1]

@@ -13,7 +13,7 @@ class LogSlice(NamedTuple):
     """Whole batches in one file: `size` bytes at `position`. Empty if `size` is 0.
 
     The file stays open and whole for `file_delete_delay_ms` after its segment was deleted. A truncation may
-    shorten it at once: then fewer bytes come out than `size` says.
+    shorten the file at once; a read then returns fewer than `size` bytes.
     """
 
     file: File
@@ -38,7 +38,7 @@ class _NoFile:
     path = ""
 
     def write_at(self, position: int, data: Buffer) -> None:
-        raise ValueError(f"no place for {len(data)} bytes at {position}")
+        raise ValueError(f"cannot write {len(data)} bytes at {position} of the empty slice")
 
     def read_at(self, position: int, size: int) -> bytes:
         del position, size
@@ -48,7 +48,7 @@ class _NoFile:
         return 0
 
     def truncate(self, size: int) -> None:
-        raise ValueError(f"no {size} bytes to keep")
+        raise ValueError(f"cannot truncate the empty slice to {size} bytes")
 
     def sync(self) -> None:
         """Nothing was written."""

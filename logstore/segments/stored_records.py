@@ -12,9 +12,9 @@ from kafkawire.records import BATCH_OVERHEAD, BatchHeader, RawRecord, raw_record
 from logstore.steps import RECORDS_PER_STEP, Aside, LogSteps, in_thread
 
 SMALL_SECTION = 32 * 1024
-"""Most bytes that a codec gets within a step; more go to a thread."""
+"""Limit of a codec's input bytes within a step. Larger input goes to a thread."""
 _SMALL_PAYLOAD = 256 * 1024
-"""Most bytes that are decompressed within a step."""
+"""Limit of the bytes that are decompressed within a step."""
 
 
 def visit_records(

@@ -13,8 +13,8 @@ from metadata.configs.network_keys import NETWORK
 from metadata.configs.node_keys import (
     CONSOLE,
     FAILURE_DETECTION,
+    IDENTITY,
     METRICS,
-    PLACE,
     broker_setting,
     controller_setting,
 )
@@ -96,14 +96,14 @@ REPLICA_FETCHING: Final = (
         "replica.fetch.min.bytes",
         _INT,
         1,
-        "Minimum size of a response to a follower's fetch. Accepted, without effect.",
+        "Minimum size of a reply to a follower's fetch. Accepted, without effect.",
         _NATURAL,
     ),
     broker_setting(
         "replica.fetch.max.bytes",
         _INT,
         1_048_576,
-        "Maximum size of a response to a follower's fetch. A larger batch is still sent.",
+        "Maximum size of a reply to a follower's fetch. A larger batch is still sent.",
         _NATURAL,
     ),
     broker_setting(
@@ -228,7 +228,7 @@ LOG_MANAGER: Final = (
         "log.scrub.interval.ms",
         _LONG,
         604_800_000,
-        "Ours. Interval between verifications of all stored checksums. The first one begins at start.",
+        "Ours. Interval between verifications of all stored checksums. The first runs at start-up.",
         _POSITIVE,
     ),
     broker_setting(
@@ -256,7 +256,7 @@ THREADS: Final = tuple(
         ("background.threads", 10, "for work in the background", _POSITIVE),
         ("log.cleaner.threads", 1, "that compact", _NATURAL),
         ("num.io.threads", 8, "that work on requests", _POSITIVE),
-        ("num.network.threads", 3, "that read requests and write answers", _POSITIVE),
+        ("num.network.threads", 3, "that read requests and write responses", _POSITIVE),
         ("num.recovery.threads.per.data.dir", 2, "that recover logs after an unclean stop", _POSITIVE),
         ("num.replica.fetchers", 1, "that fetch from each other broker", _POSITIVE),
     )
@@ -363,7 +363,7 @@ def _topic_key_synonyms(own: frozenset[str]) -> tuple[ConfigKey, ...]:
 
 
 _GROUPS: Final[tuple[tuple[str, tuple[ConfigKey, ...]], ...]] = (
-    ("Identity, addresses and directories", PLACE),
+    ("Identity, addresses and directories", IDENTITY),
     ("Failure detection and quorum", FAILURE_DETECTION),
     ("Topics", TOPICS),
     ("Replication", REPLICA_FETCHING),

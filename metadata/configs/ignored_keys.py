@@ -1,6 +1,6 @@
 """Kafka's broker keys that have no effect here, by reason.
 
-A key belongs here only if no user would miss its effect. The others are in `unsupported_keys`.
+A key belongs here only if no user would miss its effect. The other keys are in `unsupported_keys`.
 """
 
 from __future__ import annotations

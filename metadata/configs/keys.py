@@ -179,8 +179,10 @@ def broker_key(name: str) -> ConfigKey:
 
 
 def validate_topic_config(name: str, value: str) -> ConfigValue:
-    """The typed value of one topic key. Raises KafkaError(INVALID_CONFIG) for an unknown key or a bad
-    value."""
+    """The typed value of one topic key.
+
+    Raises KafkaError(INVALID_CONFIG) for an unknown key or a bad value.
+    """
     return parse_value(topic_key(name), value)
 
 
@@ -228,7 +230,7 @@ def _number(key: ConfigKey, layers: ConfigLayers) -> int:
 
 
 def resolve(key: ConfigKey, layers: ConfigLayers) -> ResolvedConfig:
-    """The value of a key in its layers. The texts must have been validated; a bad one raises KafkaError."""
+    """Resolve a key in its layers, which must have been validated. An invalid value raises KafkaError."""
     layer_values = list(_layer_values(key, layers))
     found = [ConfigSynonym(name, text, source) for name, text, source, _ in layer_values]
     if not layer_values:

@@ -68,7 +68,7 @@ def controller_setting(
     return broker_setting(name, kind, default, doc, limits, scope=Scope.CONTROLLER)
 
 
-PLACE: Final = (
+IDENTITY: Final = (
     node_setting("node.id", _INT, None, "Id of this node, unique in the cluster.", Between(0, INT_MAX)),
     node_setting("broker.id", _INT, -1, "Older name of `node.id`. If both are set, they must be equal."),
     node_setting(

@@ -248,7 +248,7 @@ class ConfigKey(msgspec.Struct, frozen=True):
 
     @property
     def sensitive(self) -> bool:
-        """The value is never disclosed."""
+        """Whether the value must never be disclosed."""
         return self.type in {ConfigType.PASSWORD, ConfigType.UNKNOWN}
 
     @property

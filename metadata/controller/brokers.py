@@ -58,7 +58,7 @@ def _why_not_registered(view: View, broker_id: int) -> str:
     if epoch is None:
         return f"No broker registration found for broker id {broker_id}"
     return (
-        f"broker {broker_id} was unregistered by an administrator. To take it back, start it "
+        f"broker {broker_id} was unregistered by an administrator. To let it rejoin, start it "
         f"with broker.rejoin.epoch={epoch}"
     )
 
@@ -123,7 +123,7 @@ def check_not_ahead(view: View, command: BrokerHeartbeat) -> Generator[Sequence[
     """Raise KafkaError(STALE_BROKER_EPOCH) for a broker that knows more metadata than the quorum has.
 
     The error stops the broker, so a record is committed first. A controller that is behind because it was
-    deposed cannot commit, and answers NOT_CONTROLLER.
+    deposed cannot commit, and replies NOT_CONTROLLER.
     """
     known = max(command.broker_epoch, command.current_metadata_offset)
     if known > view.image.offset:
@@ -176,7 +176,7 @@ def fence(view: View, broker_ids: frozenset[int]) -> list[MetadataRecord]:
 
 
 def unregister(view: View, sessions: Sessions, command: UnregisterBroker) -> Decision[EmptyReply]:
-    """Forget a broker. Raises KafkaError(BROKER_ID_NOT_REGISTERED)."""
+    """Remove a broker's registration. Raises KafkaError(BROKER_ID_NOT_REGISTERED)."""
     broker = view.image.brokers.get(command.broker_id)
     if broker is None:
         raise KafkaError(
@@ -248,7 +248,7 @@ def check_registration(
     if command.broker_id < 0 or not listeners or len(set(listeners)) < len(listeners):
         raise KafkaError(
             ErrorCode.INVALID_REGISTRATION,
-            "A broker registers with an id that is not negative and listeners of different names.",
+            "A broker needs a non-negative id, and listeners with distinct names.",
         )
     if command.broker_id in view.leaving:
         raise KafkaError(
@@ -263,7 +263,7 @@ def check_registration(
     ):
         raise KafkaError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION,
-            f"Another broker is registered with the id {command.broker_id}. If that one was restarted, this "
+            f"Another broker is registered with the id {command.broker_id}. If it was restarted, this "
             "resolves itself once its session expires.",
         )
 

@@ -258,7 +258,7 @@ class Controller:
     def _withdraw(
         self, view: View, leaving: frozenset[int], *, lost: bool = False
     ) -> Generator[Sequence[MetadataRecord], View, View]:
-        """Take brokers out of most of their partitions, so that little is left to the last step."""
+        """Remove brokers from most of their partitions, so that little is left to the last step."""
         with self._as_leaving(leaving):
             return (yield from withdraw(view, leaving, lost=lost))
 
@@ -292,7 +292,7 @@ class Controller:
         return Decision(elections, EmptyReply())
 
     def was_paused(self, now: float, paused: float) -> None:
-        """Report that this process was paused for `paused` seconds until `now`. Call before `tick`."""
+        """Report that this process did not run for the `paused` seconds before `now`. Call before `tick`."""
         self._sessions.extend_after_pause(now, paused)
 
     def metadata_offset(self, broker_id: int) -> int:
@@ -304,7 +304,7 @@ class Controller:
         return max(now, min(self._sessions.next_deadline(), self._next_balance))
 
     def _balance_soon(self, now: float) -> None:
-        """Bring the next round forward: a preferred leader may have rejoined an ISR."""
+        """Balance leaders earlier: a preferred leader may have rejoined an ISR."""
         if self.config.leader_balance_interval is not None:
             self._next_balance = min(self._next_balance, now + BALANCE_DELAY)
 

@@ -57,7 +57,7 @@ def step_is_full(done: int) -> bool:
 
 
 def config_items(values: Iterable[str | None]) -> int:
-    """The items of a step that parsing these config values costs. A list of replicas may have 32 KB."""
+    """The cost of parsing these config values, in items of a step. A list of replicas may have 32 KB."""
     return sum(1 + len(value or "") // _CHARACTERS_PER_ITEM for value in values)
 
 

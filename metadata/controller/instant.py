@@ -22,8 +22,11 @@ def _ignore(old: MetadataImage, new: MetadataImage) -> None:
 
 
 class InstantController:
-    """`observe(old, new)` is called after each change from the first command on. `log` has every record since
-    the start."""
+    """Decides commands, and applies their records to its own image.
+
+    `observe(old, new)` is called after each change from the first command on. `log` has every record since
+    the start.
+    """
 
     def __init__(
         self, config: ControllerConfig, random: RandomSource, now: float = 0.0, observe: OnImage = _ignore

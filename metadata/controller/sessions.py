@@ -52,7 +52,7 @@ class BrokerSession(msgspec.Struct, frozen=True):
 
 
 class Sessions:
-    """The session of every broker that may be alive, fenced ones included. Times are monotonic seconds."""
+    """The session of every broker that may be alive, fenced or not. Times are monotonic seconds."""
 
     def __init__(self, config: ControllerConfig, image: MetadataImage, now: float) -> None:
         self._config = config
@@ -67,7 +67,7 @@ class Sessions:
                 )
 
     def start(self, broker_id: int, epoch: int, now: float) -> None:
-        """A broker registered."""
+        """Start the session of a broker that has registered."""
         self._sessions[broker_id] = BrokerSession(epoch, self._alive(now))
 
     def record_heartbeat(self, broker_id: int, epoch: int, metadata_offset: int, now: float) -> None:
@@ -98,7 +98,7 @@ class Sessions:
         return -1 if session is None else session.metadata_offset
 
     def shutting_down(self, broker_id: int, offset: int) -> None:
-        """A controlled shutdown began, with records up to `offset`."""
+        """Record that a controlled shutdown began, with records up to `offset`."""
         self._sessions[broker_id] = replace(self._sessions[broker_id], shutdown_offset=offset)
 
     def may_stop(self, broker_id: int, image: MetadataImage) -> bool:
@@ -110,7 +110,7 @@ class Sessions:
         )
 
     def extend_after_pause(self, now: float, paused: float) -> None:
-        """Briefly extend sessions that expired while this controller was paused for `paused` seconds.
+        """Briefly extend sessions that expired while this controller did not run for `paused` seconds.
 
         Their heartbeats may still be unread.
         """

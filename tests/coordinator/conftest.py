@@ -134,14 +134,14 @@ def make_replica(clock: ManualClock) -> MakeReplica:
 
 
 class Waiting:
-    """A reply that has come or will come."""
+    """Holds a command's immediate or deferred reply."""
 
     def __init__(self) -> None:
         self.replies: list[Any] = []
 
     @property
     def reply(self) -> Any:
-        """The one reply."""
+        """The reply, which must have arrived exactly once."""
         (reply,) = self.replies
         return reply
 
@@ -226,8 +226,8 @@ class GroupWorld:
             self.tickets[decision.reply] = waiting
         else:
             waiting.replies.append(decision.reply)
-        for answer in decision.deferred_replies:
-            self.tickets.pop(answer.ticket).replies.append(answer.reply)
+        for deferred in decision.deferred_replies:
+            self.tickets.pop(deferred.ticket).replies.append(deferred.reply)
 
     def end_transaction(self, kind: ControlType, producer_id: int) -> None:
         marker = TransactionMarker(kind, producer_id, 0, 0)
@@ -322,7 +322,7 @@ class GroupWorld:
     # -- scenes -----------------------------------------------------------------------------------
 
     def settle(self, **fields: Any) -> tuple[str, int]:
-        """A stable group of one; returns its member and generation."""
+        """Form a stable group of one member; return its member and generation."""
         member_id, joining = self.enter(**fields)
         generation = joining.reply.generation
         synced = self.sync(member_id, generation, assignments={member_id: b"all"})

@@ -30,7 +30,7 @@ class SlowClock:
 
 
 class Busy:
-    """A shard with `left` pending tasks. Counts its records per event loop iteration."""
+    """A shard with `left` pending tasks. Counts its records per pass of the event loop."""
 
     passes = 0
 

@@ -106,7 +106,7 @@ async def test_a_heartbeat_that_has_to_be_written_keeps_its_member_as_well(scene
         assert len((await scene.beat(joined.epoch)).assignment or ()) == 5
 
 
-async def test_members_that_could_not_join_have_their_time_anew(scene: Scene) -> None:
+async def test_members_that_could_not_join_get_new_deadlines(scene: Scene) -> None:
     joined = await _join(scene, "")
     sync = SyncGroup("g", joined.generation, joined.member_id, assignments={joined.member_id: b"all"})
     await scene.committed(scene.coordinator.submit("g", lambda shard, *now: shard.sync(sync, *now)))

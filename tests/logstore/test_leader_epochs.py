@@ -14,7 +14,7 @@ def cache(*entries: tuple[int, int]) -> EpochCache:
 
 
 @pytest.mark.parametrize(
-    ("asked", "answer"),
+    ("asked", "expected"),
     [
         (-1, (-1, -1)),  # no epoch at all
         (1, (1, 10)),  # older than all known epochs: the log start
@@ -25,8 +25,8 @@ def cache(*entries: tuple[int, int]) -> EpochCache:
         (8, (-1, -1)),  # newer than all known epochs: undefined
     ],
 )
-def test_where_an_epoch_ended(asked: int, answer: tuple[int, int]) -> None:
-    assert cache((2, 10), (4, 20), (7, 25)).end_offset_for(asked, 99) == answer
+def test_where_an_epoch_ended(asked: int, expected: tuple[int, int]) -> None:
+    assert cache((2, 10), (4, 20), (7, 25)).end_offset_for(asked, 99) == expected
 
 
 def test_an_empty_cache_knows_nothing() -> None:

@@ -61,7 +61,7 @@ def test_segment_files_are_named_after_their_first_offset(memory: MemoryStorage,
     ]
 
 
-def test_names_that_are_none() -> None:
+def test_invalid_names() -> None:
     assert offset_in_name("00000000000000000007.log", ".log") == 7
     for name in ("7.log", "00000000000000000007.index", "0000000000000000000x.log", "\u0660" * 20 + ".log"):
         assert offset_in_name(name, ".log") is None

@@ -1,4 +1,4 @@
-"""A log against a list of batches: the same history, step by step, with restarts of every kind in between."""
+"""A log against a list of batches: the same operations on both, with restarts of every kind in between."""
 
 from __future__ import annotations
 

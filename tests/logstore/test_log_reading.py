@@ -179,7 +179,7 @@ def test_time_lookups(open_log: OpenLog) -> None:
     assert run(log.max_timestamp(8)) == (300, 7, 3)
 
 
-def test_what_lies_before_the_start_is_not_the_youngest(open_log: OpenLog) -> None:
+def test_the_max_timestamp_ignores_records_below_the_log_start(open_log: OpenLog) -> None:
     log = open_log()
     log.append_as_leader(build_batch([(900, None, b"a"), (300, None, b"b")]), 0, NOW_MS)
     log.append_as_leader(build_batch([(500, None, b"c")]), 0, NOW_MS)

@@ -69,7 +69,7 @@ def test_the_last_five_batches_are_recognised(open_log: OpenLog) -> None:
     assert send(log, 14).first_offset == 14
 
 
-def test_a_repetition_is_answered_with_its_log_append_time(open_log: OpenLog) -> None:
+def test_a_retry_is_answered_with_its_log_append_time(open_log: OpenLog) -> None:
     log = open_log(message_timestamp_type="LogAppendTime")
     data = build_batch([(0, None, b"x")], producer_id=7, producer_epoch=0, base_sequence=0)
     log.append_as_leader(data, 1, NOW_MS)
@@ -282,7 +282,7 @@ def test_a_producer_without_times_in_its_headers_is_known_for_as_long_as_others(
     assert log.expire_producers(NOW_MS + 1000) == 1
 
 
-def test_a_producer_without_any_times_is_known_from_the_first_look_on(open_log: OpenLog) -> None:
+def test_a_producer_without_any_times_is_known_from_the_first_expiry_check_on(open_log: OpenLog) -> None:
     log = open_log(producer_id_expiration_ms=1000)
     timeless(log, 0, when=-1)
     assert [log.expire_producers(NOW_MS + later) for later in (0, 999, 1000)] == [0, 0, 1]

@@ -65,7 +65,7 @@ def test_only_the_compression_changes(
 
 
 @pytest.mark.parametrize("wanted", NAMES)
-def test_a_batch_that_came_so_is_stored_as_it_is(open_log: OpenLog, wanted: str) -> None:
+def test_a_batch_with_the_right_codec_is_stored_as_it_is(open_log: OpenLog, wanted: str) -> None:
     log = open_log(compression_type=wanted)
     given_batch = bytearray(batch(compression=NAMES[wanted]))
     log.append_as_leader(given_batch, 0, NOW_MS)

@@ -55,7 +55,7 @@ def test_a_transaction_that_nobody_verified_does_not_begin(open_log: OpenLog) ->
     assert log.first_undecided() is None
 
 
-def test_one_leave_is_for_one_transaction(open_log: OpenLog) -> None:
+def test_one_verification_is_for_one_transaction(open_log: OpenLog) -> None:
     log = open_log()
     allow(log)
     send(log, 0)
@@ -68,7 +68,7 @@ def test_one_leave_is_for_one_transaction(open_log: OpenLog) -> None:
     send(log, 2)
 
 
-def test_a_repetition_needs_no_leave(open_log: OpenLog) -> None:
+def test_a_retry_needs_no_verification(open_log: OpenLog) -> None:
     log = open_log()
     allow(log)
     first = send(log, 0)
@@ -76,7 +76,7 @@ def test_a_repetition_needs_no_leave(open_log: OpenLog) -> None:
     assert send(log, 0) == structs.replace(first, duplicate=True)
 
 
-def test_the_leave_of_one_epoch_is_not_that_of_another(open_log: OpenLog) -> None:
+def test_the_verification_of_one_epoch_is_not_that_of_another(open_log: OpenLog) -> None:
     log = open_log()
     allow(log, epoch=1)
     refused(log, 0, epoch=0)
@@ -85,7 +85,7 @@ def test_the_leave_of_one_epoch_is_not_that_of_another(open_log: OpenLog) -> Non
     refused(log, 0, epoch=2)
 
 
-def test_a_marker_takes_back_a_question_that_is_on_its_way(open_log: OpenLog) -> None:
+def test_a_marker_revokes_a_pending_verification(open_log: OpenLog) -> None:
     log = open_log()
     verifications = log.producers.verifications
     question = verifications.start(7, 0)
@@ -95,7 +95,7 @@ def test_a_marker_takes_back_a_question_that_is_on_its_way(open_log: OpenLog) ->
     assert len(verifications) == 0
 
 
-def test_what_a_coordinator_writes_needs_no_leave(open_log: OpenLog) -> None:
+def test_a_coordinators_write_needs_no_verification(open_log: OpenLog) -> None:
     log = open_log()
     data = build_batch(
         [(NOW_MS, b"k", b"v")], producer_id=7, producer_epoch=0, base_sequence=0, transactional=True
@@ -104,7 +104,7 @@ def test_what_a_coordinator_writes_needs_no_leave(open_log: OpenLog) -> None:
     assert log.producers.has_open(7, 0)
 
 
-def test_questions_of_one_epoch_are_one() -> None:
+def test_a_pending_verification_of_the_same_epoch_is_reused() -> None:
     verifications = Verifications()
     question = verifications.start(7, 1)
     assert verifications.start(7, 1) is question

@@ -176,7 +176,7 @@ def test_keys_are_found_by_name_or_refused():
         broker_key("x")
 
 
-def test_the_strongest_layer_wins_and_all_are_told():
+def test_the_strongest_layer_wins_and_all_are_listed():
     layers = ConfigLayers(
         topic={"retention.ms": "1"},
         broker={"log.retention.ms": "2"},

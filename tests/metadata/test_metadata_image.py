@@ -81,7 +81,7 @@ def after(image: MetadataImage, *records: MetadataRecord) -> MetadataImage:
     return replay(image, records, image.next_offset)
 
 
-def test_clients_are_told_of_somebody_even_if_every_broker_is_fenced(base):
+def test_clients_get_a_broker_list_even_if_every_broker_is_fenced(base):
     assert [each.broker_id for each in base.brokers_for_clients()] == [1, 2]
     fenced = after(
         base,
@@ -407,7 +407,7 @@ def test_a_broken_image_is_noticed(base, changes, problem):
     assert any(problem in each for each in broken(sound, **changes))
 
 
-def test_broken_steps_are_noticed(base):
+def test_broken_transitions_are_noticed(base):
     topic = base.topics.by_name["t"]
 
     def with_partition(**changes: object) -> MetadataImage:

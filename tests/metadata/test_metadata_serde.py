@@ -251,7 +251,7 @@ def test_a_type_without_a_form_is_a_bug_and_says_so():
         ({"records": [[9, 0, {"topic_id": bytes(16)}]]}, "contradict"),
     ],
 )
-def test_a_snapshot_that_is_none_is_refused(change, message):
+def test_an_invalid_snapshot_is_refused(change, message):
     body = cbor2.loads(encode_snapshot(replace(EMPTY_IMAGE, offset=5)))
     with pytest.raises(MalformedError) as caught:
         decode_snapshot(cbor2.dumps({**body, **change}))

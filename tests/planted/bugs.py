@@ -62,7 +62,7 @@ BUGS = {
         "*(partitions_record([AddedPartitions(topic, index, [each])]) "
         "for topic, first, added in self._partitions for index, each in enumerate(added, first))",
         "metadata/controller/test_long_decisions.py",
-        "test_the_largest_topic_is_created_at_once_by_little",
+        "test_the_largest_topic_is_created_at_once_by_small_records",
     ),
     "fencing-in-one-step": PlantedEdit(
         "metadata.controller.partitions.bulk_changes:change_in_steps",
@@ -104,7 +104,7 @@ BUGS = {
         "not self._content.segments.has_deleted(segment)",
         "True",
         "logstore/compaction/test_compaction.py",
-        "test_a_cleaning_goes_on_with_what_retention_leaves[2-100]",
+        "test_a_cleaning_continues_with_what_retention_leaves[2-100]",
     ),
     "all-protocols-count": PlantedEdit(
         "coordinator.group.classic.group:ClassicGroup.least_size_with",
@@ -233,6 +233,6 @@ BUGS = {
         "self._owned_in_epoch(progress, command)",
         "False",
         "coordinator/group/test_consumer_groups.py",
-        "test_a_member_commits_under_its_last_epoch_what_was_its_own_then",
+        "test_a_member_commits_under_its_last_epoch_the_partitions_it_owned_then",
     ),
 }

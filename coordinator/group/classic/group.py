@@ -62,7 +62,7 @@ DEAD: Final = Removed()
 
 
 _MEMBER_OVERHEAD: Final = 24
-"""Bytes of a member in the group's record beside its texts: their lengths, and two timeouts."""
+"""Bytes of a member in the group's record besides its strings: their lengths, and two timeouts."""
 
 
 def metadata_sizes(protocols: tuple[Protocol, ...]) -> dict[str, int]:
@@ -71,7 +71,10 @@ def metadata_sizes(protocols: tuple[Protocol, ...]) -> dict[str, int]:
 
 
 class ClassicGroupMember(msgspec.Struct):
-    """A member. While `is_new`, before its first rebalance ends, it lacks its id and sends no heartbeats."""
+    """A member of a classic group.
+
+    A member `is_new` until its first rebalance ends. A new member lacks its id and sends no heartbeats.
+    """
 
     member_id: str
     instance_id: str | None
@@ -178,7 +181,7 @@ class ClassicGroup(msgspec.Struct):
         protocol_type = self.protocol_type or ""
         return GroupValue(protocol_type, self.generation, self.protocol, self.leader, self.since_ms, members)
 
-    # -- what is the case -------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------
 
     @property
     def uses_consumer_protocol(self) -> bool:
@@ -303,7 +306,7 @@ class ClassicGroup(msgspec.Struct):
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
         return member
 
-    # -- what changes -----------------------------------------------------------------------------
+    # -- changes ----------------------------------------------------------------------------------
 
     def transition_to(self, state: ClassicState, now_ms: int) -> None:
         """Change the state."""

@@ -40,7 +40,7 @@ from coordinator.group.outcome import Effects
 from kafkawire.errors import ErrorCode, KafkaError
 
 _CLIENT_ID_KEPT = 256
-"""Characters of a client id that become part of a member id: the whole has to fit into a record."""
+"""Characters of a client id that become part of a member id. The member id must fit into a record."""
 
 _RENEWED_BY_COMMITS = Stable | PreparingRebalance
 _MAX_PENDING = 10_000
@@ -61,7 +61,7 @@ class ClassicGroups:
         self._new_id = new_id
         self.rebalancing = Rebalancing(config, room)
 
-    # -- what the log says ------------------------------------------------------------------------
+    # -- replay -----------------------------------------------------------------------------------
 
     def put(self, group: ClassicGroup) -> None:
         """Add or replace a group, and count its members' memory."""
@@ -391,6 +391,6 @@ class ClassicGroups:
         return ErrorCode.NONE
 
     def committed(self, group: ClassicGroup, member: ClassicGroupMember, now: float) -> None:
-        """A commit keeps a session alive."""
+        """Renew a member's session after its offset commit."""
         if isinstance(group.state, _RENEWED_BY_COMMITS):
             self.rebalancing.renew_session(group, member, now)

@@ -232,7 +232,7 @@ class Rebalancing:
                 self.renew_session(group, member, now)
 
     def distribute_assignments(self, group: ClassicGroup, out: Effects, now: float, now_ms: int) -> None:
-        """Write the leader's assignments, and answer the waiting members."""
+        """Write the leader's assignments, and reply to the waiting members."""
         group.transition_to(STABLE, now_ms)
         self.write(group, out)
         for member_id, ticket in group.syncing.items():

@@ -78,7 +78,7 @@ def _assign_alike(members: list[Assignee], topics: Mapping[bytes, int]) -> Work[
         yield 2 + len(member.previous)
         given[member.member_id] = sorted(each for each in member.previous if each in free)
     share, extra = divmod(len(free), len(given))
-    # The members with the most partitions keep the extra ones.
+    # The members with the most partitions keep the extra partitions.
     order = sorted(given, key=lambda member_id: -len(given[member_id]))
     shares = {member_id: share + (position < extra) for position, member_id in enumerate(order)}
     for member_id, partitions in given.items():

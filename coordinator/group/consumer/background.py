@@ -2,10 +2,10 @@
 
 1. Match the group's regular expressions against the topics.
 2. Run the assignor on the members of the present group epoch.
-3. Write each changed target as a decision of its own, so that the whole need not fit into a batch.
+3. Write each changed target as a separate decision: all targets together may not fit into a batch.
 4. Write the target epoch. Members receive their partitions with their next heartbeats.
 
-Members that come or go meanwhile raise the group epoch, so another round follows. A half-written target is
+Members that join or leave meanwhile raise the group epoch, so another round follows. A half-written target is
 safe: reconciliation gives a partition to a member only when no other member owns it.
 """
 

@@ -1,6 +1,6 @@
 """Serves classic-protocol members of a KIP-848 group during a migration.
 
-Such a member's generation is its member epoch. JoinGroup takes one reconciliation step and returns without
+Such a member's generation is its member epoch. JoinGroup reconciles the member once and returns without
 waiting for other members. SyncGroup returns the current assignment, and heartbeats trigger the next rejoin.
 Error codes and their order follow Kafka's `GroupMetadataManager.classicGroup…ToConsumerGroup`.
 """

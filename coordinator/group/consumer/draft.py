@@ -86,7 +86,7 @@ class Draft:
             self.begin_epoch(self.group.metadata_hash)
 
     def reconcile(self, member_id: str, owned: PartitionSet | None) -> None:
-        """Take a member's next reconciliation step. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
+        """Move a member towards its target assignment. Raises KafkaError(FENCED_MEMBER_EPOCH)."""
         group = self.group
         target = group.target_of(member_id)
         progress = group.progress_of(member_id)
@@ -135,7 +135,7 @@ class Draft:
         return True
 
     def ensure_target(self) -> None:
-        """Give a new group an empty target until the real one is computed: members need an epoch above 0."""
+        """Give a new group an empty target until the assignor has run: members need an epoch above 0."""
         if self.group.target_epoch == 0:
             self.write(TargetEpochChange(self.group_id, self.group.epoch))
             self.begin_epoch(self.group.metadata_hash)

@@ -234,7 +234,7 @@ def _value(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
 
 
 def _tagged(value: bytes | None, read: Callable[[FieldReader], T]) -> T | None:
-    """`read` reads the tagged fields at the end as well."""
+    """Decode a value with `read`, which must also read the trailing tagged fields."""
     if value is None:
         return None
     version: int = _INT16.unpack_from(value)[0]

@@ -1,4 +1,4 @@
-"""A KIP-848 group: changed by records alone (Kafka's `ConsumerGroup`)."""
+"""The state of a KIP-848 group, which only records change (Kafka's `ConsumerGroup`)."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ConsumerGroup:
         other.classic_count = self.classic_count
         return other
 
-    # -- what changes -----------------------------------------------------------------------------
+    # -- changes ----------------------------------------------------------------------------------
 
     def apply(self, change: GroupChange) -> None:
         """Apply a change; repeating a change has no effect. The caller handles the group's deletion."""
@@ -147,7 +147,7 @@ class ConsumerGroup:
             self.progress[member_id] = progress
             self.owners.update(dict.fromkeys(owned, member_id))
 
-    # -- what is the case -------------------------------------------------------------------------
+    # -- queries ----------------------------------------------------------------------------------
 
     @property
     def state(self) -> str:

@@ -42,7 +42,7 @@ TOMBSTONES = 3
 
 
 REMOVALS_PER_DECISION = 100
-"""Members that one decision removes at most, which takes a few milliseconds."""
+"""Limit of the members that one decision removes. Removing that many takes a few milliseconds."""
 
 REMOVAL_BACKOFF = 5.0
 """Seconds before a removal that did not fit into a batch is retried."""
@@ -60,7 +60,8 @@ class ConsumerGroupWorld(msgspec.Struct, frozen=True):
 class ConsumerGroups:
     """The groups of a shard.
 
-    `on_evicted(draft, member ids, now, now_ms)` removes lost members, or converts their group to classic.
+    `on_evicted(draft, member ids, now, now_ms)` removes departed or expired members, or converts their group
+    to classic.
     """
 
     def __init__(
@@ -81,7 +82,7 @@ class ConsumerGroups:
         self._late: dict[str, list[Due]] = {}
         """Expired members that are not removed yet."""
 
-    # -- what the log says ------------------------------------------------------------------------
+    # -- replay -----------------------------------------------------------------------------------
 
     def replay(self, record: LogRecord) -> str | None:
         """Apply a record; return the id of a group that it deleted.
@@ -144,7 +145,7 @@ class ConsumerGroups:
         return members if members < rounds else rounds  # noqa: FURB136 - called after every request
 
     def tick(self, now: float, now_ms: int, bytes_at_once: int) -> Iterator[ShardDecision[None]]:
-        """Remove expired members, as many per decision as fit, since each pass over a large group is slow.
+        """Remove expired members, as many per decision as fit, since each scan of a large group is slow.
 
         The caller may stop after any decision.
         """
@@ -249,7 +250,7 @@ class ConsumerGroups:
             self.expect_revocation(group_id, member, progress, now)
 
     def check_room(self, group: ConsumerGroup, member_id: str) -> None:
-        """Raises KafkaError(GROUP_MAX_SIZE_REACHED)."""
+        """Raise KafkaError(GROUP_MAX_SIZE_REACHED) if the member is new and the group is full."""
         if len(group.members) >= self.config.max_size and member_id not in group.members:
             raise KafkaError(
                 ErrorCode.GROUP_MAX_SIZE_REACHED,
@@ -300,7 +301,7 @@ class ConsumerGroups:
     def _owned_in_epoch(self, progress: Progress, command: CommitOffsets) -> bool:
         """Whether the member owns all committed partitions, and already did in the given epoch.
 
-        It may have fetched the records before it learned its next epoch.
+        The member may have fetched the records before it learned its next epoch.
         """
         for each in command.offsets:
             topic = self.topics.get(each.topic)
@@ -321,7 +322,7 @@ class ConsumerGroups:
         _check_member_epoch(group, member, command.member_epoch, knows_epochs=True)
 
     def topics_in_use(self, group_id: str) -> Callable[[str], bool]:
-        """Tests whether a member subscribes to a topic. An unresolved regex may match any topic."""
+        """A predicate for the subscribed topics. An unresolved regex may match any topic."""
         group = self.groups[group_id]
         if any(regex not in group.regexes for regex in group.regex_users):
             return lambda _: True
@@ -333,7 +334,7 @@ class ConsumerGroups:
         return group_id in self.groups
 
     def is_empty(self, group_id: str) -> bool:
-        """Whether the group has no members: then it may be deleted."""
+        """Whether the group has no members, and so may be deleted."""
         return not self.groups[group_id].members
 
     def empty_since_ms(self, group_id: str) -> int | None:

@@ -19,7 +19,10 @@ from kafkawire.errors import ErrorCode, KafkaError
 
 
 def check_heartbeat(command: ConsumerHeartbeat, config: ConsumerGroupConfig, topics: KnownTopics) -> None:
-    """Raises KafkaError: INVALID_REQUEST, UNSUPPORTED_ASSIGNOR, INVALID_REGULAR_EXPRESSION."""
+    """Validate a heartbeat's fields.
+
+    Raises KafkaError: INVALID_REQUEST, UNSUPPORTED_ASSIGNOR, INVALID_REGULAR_EXPRESSION.
+    """
     if command.group_id == "":
         raise _invalid("GroupId can't be empty.")
     if command.instance_id == "":

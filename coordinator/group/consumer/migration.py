@@ -56,7 +56,7 @@ class Migration:
         self._classic = classic
         self._policy = world.config.migration_policy
 
-    # -- who joins --------------------------------------------------------------------------------
+    # -- routing ----------------------------------------------------------------------------------
 
     def heartbeat(
         self, command: ConsumerHeartbeat, now: float, now_ms: int

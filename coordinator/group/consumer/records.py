@@ -17,8 +17,10 @@ class GroupEpoch(NamedTuple):
 
 
 class Resolved(NamedTuple):
-    """The sorted topic names that match an expression, with the metadata version and wall-clock
-    milliseconds."""
+    """The sorted topic names that match an expression.
+
+    The metadata version and the wall-clock time (milliseconds) are those of the match.
+    """
 
     topics: tuple[str, ...]
     version: int

@@ -43,7 +43,7 @@ class Timeouts:
             self.expect(group_id, member_id, wait, deadline)
 
     def expect_revocation(self, group_id: str, member_id: str, progress: Progress, deadline: float) -> None:
-        """Update the revocation deadline after a reconciliation step."""
+        """Update the revocation deadline after a member was reconciled."""
         if progress.state is MemberState.UNREVOKED_PARTITIONS:
             self.expect(group_id, member_id, Wait.REVOKE, deadline)
         else:

@@ -266,7 +266,7 @@ class AlterPartitionReply(msgspec.Struct, frozen=True):
 
 
 class AllocateProducerIds(msgspec.Struct, frozen=True):
-    """A broker wants a block of producer ids (KIP-730), all above `above`. Raises STALE_BROKER_EPOCH."""
+    """A broker requests a block of producer ids (KIP-730), all above `above`. Raises STALE_BROKER_EPOCH."""
 
     broker_id: int
     broker_epoch: int
@@ -274,7 +274,7 @@ class AllocateProducerIds(msgspec.Struct, frozen=True):
 
 
 class AllocateProducerIdsReply(msgspec.Struct, frozen=True):
-    """The ids `first_producer_id` up to, not including, `first_producer_id + length` are the broker's."""
+    """The broker's block: `length` ids, starting at `first_producer_id`."""
 
     first_producer_id: int
     length: int

@@ -1,4 +1,4 @@
-"""The command that changes configs, and its reply. `all_commands` has the rest."""
+"""The command that changes configs, and its reply. See also `all_commands`."""
 
 from __future__ import annotations
 
@@ -28,8 +28,10 @@ class ConfigAlteration(NamedTuple):
 
 
 class AlterConfigsResource(msgspec.Struct, frozen=True):
-    """The changes of one resource: a topic or a group by name, a broker by its id as text, or all
-    brokers by ''."""
+    """The changes of one resource.
+
+    A topic or group is identified by its name, a broker by its id as text, and all brokers by ''.
+    """
 
     type: int
     name: str

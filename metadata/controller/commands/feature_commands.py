@@ -1,4 +1,4 @@
-"""The command that changes finalized features, and its reply. `all_commands` has the rest."""
+"""The command that changes finalized features. See also `all_commands`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Commands that create, delete and grow topics, and their replies. `all_commands` has the
-rest."""
+"""Commands that create, delete and grow topics, and their replies. See also `all_commands`."""
 
 from __future__ import annotations
 

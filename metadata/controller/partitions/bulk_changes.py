@@ -93,7 +93,7 @@ class BulkChanges:
         return self.effort >= EFFORT_PER_STEP
 
     def records(self) -> list[MetadataRecord]:
-        """All changes."""
+        """The records of all changes."""
         return self._shared.records()
 
 

@@ -77,7 +77,7 @@ def last_copy(
     copies = with_copies(members, replicas, brokers)
     is_reassigned = partition.adding or partition.removing or tuple(replicas) != partition.replicas
     if copies and is_reassigned and all(map(brokers.have_lost, members)):
-        return None  # an election could complete the reassignment, and remove a disk that is only not mounted
+        return None  # an election could complete the reassignment, and remove a disk that is merely unmounted
     return next(filter(brokers.may_lead, copies[:1] or replicas), None)
 
 

@@ -70,7 +70,7 @@ def _not_supported(image: MetadataImage, update: FeatureUpdate) -> str | None:
     """
     fixed = _FIXED.get(update.name)
     if fixed is not None:
-        return None if update.level == fixed else f"This release has it at {fixed} and no other."
+        return None if update.level == fixed else f"This release supports only level {fixed}."
     ranges = {
         broker.broker_id: (feature.min_version, feature.max_version)
         for broker in image.brokers.values()

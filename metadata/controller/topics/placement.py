@@ -26,7 +26,7 @@ ReplicaIds = tuple[int, ...]
 _MAX_ROUND_PARTITIONS: Final = 1000
 """Limit of the partitions in one placement round, unless there are more brokers."""
 _MAX_BALANCING_ITERATIONS: Final = 20
-"""Limit of the leader balancing passes. A few suffice in practice."""
+"""Limit of the leader balancing iterations. A few suffice in practice."""
 
 
 def check_replication_factor(brokers: Sequence[BrokerImage], factor: int) -> None:

@@ -48,8 +48,10 @@ class TakenNames:
         self._by_plain: dict[str, str] | None = None
 
     def check(self, name: str) -> None:
-        """Raise KafkaError(INVALID_TOPIC_EXCEPTION) if another name differs only by '.' and '_', which
-        collide in metric names."""
+        """Raise KafkaError(INVALID_TOPIC_EXCEPTION) if another name differs only by '.' and '_'.
+
+        These characters collide in metric names.
+        """
         if not _is_ambiguous(name):
             return
         if self._by_plain is None:

@@ -196,7 +196,7 @@ class Topics:
 
 
 class _ShownConfigs:
-    """The configs of new topics in a response. The defaults are resolved once for all topics."""
+    """The configs of new topics in a reply. The defaults are resolved once for all topics."""
 
     def __init__(self, view: View) -> None:
         self._view = view

@@ -56,7 +56,7 @@ def test_an_id_that_does_not_come_back_is_forgotten(groups: Any) -> None:
         ({"instance_id": ""}, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_a_join_that_makes_no_sense_is_refused_and_leaves_no_trace(
+def test_an_invalid_join_is_refused_and_leaves_no_trace(
     groups: Any, fields: dict[str, Any], code: ErrorCode
 ) -> None:
     assert groups.join(**fields).reply is code
@@ -64,22 +64,22 @@ def test_a_join_that_makes_no_sense_is_refused_and_leaves_no_trace(
     assert groups.log == []
 
 
-def test_one_who_offers_nothing_in_common_is_refused(groups: Any) -> None:
+def test_a_member_without_a_common_protocol_is_refused(groups: Any) -> None:
     member_id, generation = groups.settle(protocols={"range": b"", "sticky": b""})
     assert groups.join(protocols={"other": b""}).reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     assert groups.join(protocol_type="connect").reply is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     assert groups.heartbeat(member_id, generation) is ErrorCode.NONE
 
 
-def test_the_protocol_is_what_most_like_best_of_what_all_offer(groups: Any) -> None:
+def test_the_most_preferred_common_protocol_is_elected(groups: Any) -> None:
     first, waiting = groups.enter(protocols={"a": b"1", "b": b"2", "c": b"3"})
     second, other = groups.enter(protocols={"c": b"4", "b": b"5"})
     again = groups.join(first, protocols={"a": b"1", "c": b"2", "b": b"3"})
     assert waiting.reply.generation == 1
     assert again.reply.protocol == other.reply.protocol == "c"
-    told = {member.member_id: member.metadata for member in again.reply.members}
-    assert told == {first: b"2", second: b"4"}
-    assert other.reply.members == (), "only the leader is told"
+    listed = {member.member_id: member.metadata for member in again.reply.members}
+    assert listed == {first: b"2", second: b"4"}
+    assert other.reply.members == (), "only the leader gets the members"
 
 
 def test_a_protocol_that_is_named_twice_is_offered_once(groups: Any) -> None:
@@ -114,7 +114,7 @@ def test_a_full_group_takes_nobody_else(make_groups: Any) -> None:
     assert len(groups.describe().members) == 2
 
 
-def test_ids_that_nobody_came_back_with_take_no_place(make_groups: Any) -> None:
+def test_pending_members_do_not_count_towards_the_size_limit(make_groups: Any) -> None:
     groups = make_groups(max_size=2)
     for _ in range(3):
         assert groups.join().reply.error is ErrorCode.MEMBER_ID_REQUIRED
@@ -126,7 +126,7 @@ def test_ids_that_nobody_came_back_with_take_no_place(make_groups: Any) -> None:
     assert second in groups.shard.classic.groups["g"].members
 
 
-def test_nobody_waits_for_one_whose_place_others_took(make_groups: Any) -> None:
+def test_a_rebalance_does_not_wait_for_a_member_that_a_full_group_rejected(make_groups: Any) -> None:
     groups = make_groups(max_size=2)
     slow, _ = groups.settle()
     *newcomers, too_many = [groups.join().reply.member_id for _ in range(3)]
@@ -153,7 +153,7 @@ def test_a_group_has_room_for_what_it_writes(make_groups: Any) -> None:
     assert len(groups.describe().members) == 100
 
 
-def test_nobody_waits_for_one_that_says_too_much(make_groups: Any) -> None:
+def test_a_rebalance_does_not_wait_for_a_member_with_oversized_metadata(make_groups: Any) -> None:
     groups = make_groups(room=2000)
     protocols = {"range": b"x" * 600}
     known, _ = groups.settle(protocols=protocols)
@@ -166,14 +166,14 @@ def test_nobody_waits_for_one_that_says_too_much(make_groups: Any) -> None:
     assert newcomer.reply.generation == again.reply.generation == 2
 
 
-def test_members_that_say_too_much_find_no_room(make_groups: Any) -> None:
+def test_members_with_oversized_metadata_are_refused(make_groups: Any) -> None:
     groups = make_groups(room=1000)
     member_id, generation = groups.settle(protocols={"range": b"x" * 600})
     assert groups.join(protocols={"range": b"x" * 600}).reply is ErrorCode.GROUP_MAX_SIZE_REACHED
     assert groups.heartbeat(member_id, generation) is ErrorCode.NONE
 
 
-def test_who_joins_a_large_group_takes_as_little_work_as_in_a_small_one(make_groups: Any) -> None:
+def test_joining_a_large_group_takes_as_little_work_as_in_a_small_one(make_groups: Any) -> None:
     groups = make_groups(initial_rebalance_delay_ms=3000)
     groups.enter(protocols={"range": b"a", "sticky": b"b"})
     small = calls_of(lambda: groups.enter(protocols={"range": b"a", "sticky": b"b"}))
@@ -202,7 +202,7 @@ def test_a_second_member_makes_everybody_join_again(groups: Any) -> None:
     assert [member.assignment for member in groups.describe().members] == [b"a", b"b"]
 
 
-def test_whoever_does_not_join_again_in_time_is_out(groups: Any) -> None:
+def test_a_member_that_does_not_rejoin_in_time_is_evicted(groups: Any) -> None:
     first, generation = groups.settle(rebalance_timeout_ms=8000, session_timeout_ms=10_000)
     second, waiting = groups.enter(rebalance_timeout_ms=8000)
     for _ in range(15):
@@ -239,7 +239,7 @@ def test_the_last_one_to_leave_writes_an_empty_group(groups: Any) -> None:
     assert (described.state, described.members) == ("Empty", ())
 
 
-def test_one_who_leaves_makes_the_others_join_again_at_once(groups: Any) -> None:
+def test_a_member_that_leaves_makes_the_others_join_again_at_once(groups: Any) -> None:
     first, _ = groups.settle()
     second, _ = groups.enter()
     groups.join(first)
@@ -249,7 +249,7 @@ def test_one_who_leaves_makes_the_others_join_again_at_once(groups: Any) -> None
     assert groups.join(first).reply.generation == 3
 
 
-def test_one_who_never_asks_for_its_assignment_is_out(groups: Any) -> None:
+def test_a_member_that_never_syncs_is_evicted(groups: Any) -> None:
     first, _ = groups.settle(rebalance_timeout_ms=6000)
     second, _ = groups.enter(rebalance_timeout_ms=6000)
     groups.join(first, rebalance_timeout_ms=6000)
@@ -295,7 +295,7 @@ def test_a_member_that_waits_for_others_is_not_lost(groups: Any) -> None:
     assert groups.join(first).reply.generation == waiting.reply.generation == 3
 
 
-def test_a_join_that_is_sent_again_takes_the_place_of_the_first(groups: Any) -> None:
+def test_a_retried_join_replaces_the_first(groups: Any) -> None:
     first, _ = groups.settle()
     second, waiting = groups.enter()
     again = groups.join(second)
@@ -359,7 +359,7 @@ def test_a_sync_has_to_agree_on_the_protocol(groups: Any) -> None:
     assert (reply.error, reply.assignment) == (ErrorCode.NONE, b"all")
 
 
-def test_a_sync_during_a_rebalance_is_told_so(groups: Any) -> None:
+def test_a_sync_during_a_rebalance_gets_rebalance_in_progress(groups: Any) -> None:
     member_id, generation = groups.settle()
     groups.enter()
     assert groups.sync(member_id, generation).reply is ErrorCode.REBALANCE_IN_PROGRESS
@@ -396,13 +396,13 @@ def test_a_static_member_comes_back_without_a_rebalance(groups: Any) -> None:
     assert [member.member_id for member in groups.describe().members] == [back.member_id]
 
 
-def test_an_old_static_leader_is_not_told_that_it_leads(groups: Any) -> None:
+def test_an_old_static_leader_does_not_learn_that_it_leads(groups: Any) -> None:
     old = settle_static(groups)
     back = groups.join(instance_id="one", skips_assignment=False).reply
     assert (back.leader, back.members, back.skip_assignment) == (old, (), False)
 
 
-def test_the_one_whose_place_was_taken_is_fenced(groups: Any) -> None:
+def test_a_replaced_static_member_is_fenced(groups: Any) -> None:
     old = settle_static(groups)
     groups.join(instance_id="one")
     assert groups.heartbeat(old, 1, "one") is ErrorCode.FENCED_INSTANCE_ID
@@ -413,7 +413,7 @@ def test_the_one_whose_place_was_taken_is_fenced(groups: Any) -> None:
     assert groups.heartbeat("x", 1, "two") is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_one_who_waits_is_fenced_when_its_place_is_taken(groups: Any) -> None:
+def test_a_member_that_waits_is_fenced_when_it_is_replaced(groups: Any) -> None:
     groups.settle()
     waiting = groups.join(instance_id="one")
     groups.join(instance_id="one")
@@ -460,7 +460,7 @@ def test_a_static_member_that_is_away_stays_until_its_session_ends(groups: Any) 
 # -- taking over ----------------------------------------------------------------------------------
 
 
-def test_a_stable_group_goes_on_under_another_coordinator(groups: Any) -> None:
+def test_a_stable_group_continues_under_another_coordinator(groups: Any) -> None:
     member_id, generation = groups.settle(protocols={"range": subscription("t")})
     before = groups.describe()
     groups.reload()

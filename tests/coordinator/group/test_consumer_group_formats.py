@@ -124,7 +124,7 @@ CHANGES = st.one_of(
 
 
 @given(CHANGES)
-def test_what_is_written_is_read(change: Any) -> None:
+def test_records_survive_a_round_trip(change: Any) -> None:
     assert decode(*encode(change)) == change
 
 
@@ -152,7 +152,7 @@ def test_a_record_that_is_cut_off_is_corrupt(change: Any, data: st.DataObject) -
     assert caught.value.code is ErrorCode.CORRUPT_MESSAGE
 
 
-def test_what_later_versions_say_is_skipped() -> None:
+def test_fields_of_later_versions_are_skipped() -> None:
     # Kafka 4.3 writes when the group was made (KIP-1282), and the epoch of each assignment (KIP-1251).
     value = b"\0\0\0\0\0\x07\x02\0\x08\0\0\0\0\0\0\0\x05\x01\x08\0\0\0\0\0\0\0\x09"
     assert decode(b"\0\x03\0\x01g", value) == EpochChange("g", GroupEpoch(7, 5))

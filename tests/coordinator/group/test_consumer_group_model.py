@@ -1,4 +1,4 @@
-"""Random histories of one KIP-848 group, checked against invariants.
+"""Random event sequences for one KIP-848 group, checked against invariants.
 
 Members join, stop, miss replies and crash; topics grow; the coordinator moves. Clients follow KIP-848 with
 arbitrary delays.
@@ -122,7 +122,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         group = self.group()
         return set(group.members) if group is not None else set()
 
-    # -- what happens -----------------------------------------------------------------------------
+    # -- rules ------------------------------------------------------------------------------------
 
     @rule(target=clients, subscription=SUBSCRIPTIONS, instance=st.sampled_from([None, None, "i", "j"]))
     def appear(self, subscription: dict[str, Any], instance: str | None) -> Client:
@@ -231,7 +231,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         }
         assert set(group.owners) == wanted
 
-    # -- what always holds ------------------------------------------------------------------------
+    # -- invariants -------------------------------------------------------------------------------
 
     @invariant()
     def no_partition_has_two_owners(self) -> None:
@@ -291,7 +291,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
 
 @pytest.mark.parametrize(("step_cost", "examples"), [(work.STEP_COST, 100), (TINY_STEPS, 50)])
-def test_random_histories_of_a_group(
+def test_random_events_of_a_group(
     make_groups: Any, monkeypatch: pytest.MonkeyPatch, step_cost: int, examples: int
 ) -> None:
     monkeypatch.setattr(work, "STEP_COST", step_cost)

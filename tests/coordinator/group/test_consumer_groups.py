@@ -1,4 +1,4 @@
-"""KIP-848 groups: responses, errors, timeouts, static members, topics and offsets."""
+"""KIP-848 groups: replies, errors, timeouts, static members, topics and offsets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ IDS = {"old": UUID(int=8), "new": UUID(int=9)}
 
 @pytest.fixture
 def world(make_groups: Any) -> Any:
-    """A topic `t` of four partitions, and one `u` of two."""
+    """A topic `t` of four partitions, and a topic `u` of two."""
     world = make_groups()
     world.set_topics(t=4, u=2)
     return world
@@ -58,7 +58,7 @@ def settle(
     return {each: (group.progress_of(each).epoch, owned.get(each, [])) for each in members}
 
 
-# -- how partitions are shared --------------------------------------------------------------------
+# -- assignment -----------------------------------------------------------------------------------
 
 
 def test_the_first_member_gets_everything_at_once(world: Any) -> None:
@@ -72,8 +72,8 @@ def test_a_second_member_gets_what_the_first_gives_up(world: Any) -> None:
     world.come("a")
     second = world.come("b")
     assert second.assignment == frozenset()
-    told = world.beat("a", 1, owned=[("t", number) for number in range(4)])
-    assert (told.epoch, named(world, told.assignment)) == (1, [("t", 0), ("t", 1)])
+    reconciled = world.beat("a", 1, owned=[("t", number) for number in range(4)])
+    assert (reconciled.epoch, named(world, reconciled.assignment)) == (1, [("t", 0), ("t", 1)])
     assert world.beat("b", second.epoch).assignment is None, "the first still has them"
     assert world.beat("a", 1, owned=[("t", 0), ("t", 1)]).epoch == 2
     assert named(world, world.beat("b", 2).assignment) == [("t", 2), ("t", 3)]
@@ -95,8 +95,8 @@ def test_a_member_may_want_nothing_until_it_says_otherwise(world: Any) -> None:
     second = world.come("b", topics=None, regex="")
     assert (second.epoch, second.assignment) == (1, frozenset())
     assert world.shard.consumer.groups["g"].state == "Stable"
-    told = world.beat("a", 1, topics=("t",), owned=[])
-    assert (told.epoch, len(told.assignment)) == (2, 4)
+    reconciled = world.beat("a", 1, topics=("t",), owned=[])
+    assert (reconciled.epoch, len(reconciled.assignment)) == (2, 4)
     assert settle(world, "a", "b")["b"] == (2, [])
 
 
@@ -107,7 +107,7 @@ def test_the_assignor_that_most_ask_for_is_used(world: Any) -> None:
     assert world.shard.consumer.describe("g").assignor == "range"
 
 
-def test_a_reply_that_was_lost_is_told_again(world: Any) -> None:
+def test_a_reply_that_was_lost_is_repeated(world: Any) -> None:
     world.come("a")
     world.come("b")
     world.beat("a", 1, owned=[])  # revoked everything; the response with epoch 2 is lost
@@ -180,14 +180,14 @@ def test_an_expression_that_only_another_coordinator_understood_harms_nobody(wor
 def test_a_partition_comes_back_while_it_is_being_given_up(world: Any) -> None:
     world.come("a")
     world.come("b")
-    told = world.beat("a", 1, owned=[("t", number) for number in range(4)])
-    assert len(told.assignment) == 2
+    reconciled = world.beat("a", 1, owned=[("t", number) for number in range(4)])
+    assert len(reconciled.assignment) == 2
     world.beat("b", -1)
-    again = world.beat("a", 1, owned=named(world, told.assignment))
+    again = world.beat("a", 1, owned=named(world, reconciled.assignment))
     assert len(again.assignment) == 4, "nobody else has the others"
 
 
-def test_a_member_commits_under_its_last_epoch_what_was_its_own_then(world: Any) -> None:
+def test_a_member_commits_under_its_last_epoch_the_partitions_it_owned_then(world: Any) -> None:
     world.come("a")
     world.come("b")
     world.beat("a", 1, owned=[("t", number) for number in range(4)])
@@ -241,7 +241,7 @@ def test_an_administrator_takes_out_members(world: Any) -> None:
         ({"regex": "((a{100}){100}){100}"}, ErrorCode.INVALID_REGULAR_EXPRESSION),
     ],
 )
-def test_a_heartbeat_that_makes_no_sense(world: Any, fields: dict[str, Any], code: ErrorCode) -> None:
+def test_an_invalid_heartbeat_is_refused(world: Any, fields: dict[str, Any], code: ErrorCode) -> None:
     values = {"topics": ("t",), "owned": [], "rebalance_timeout_ms": 1000, **fields}
     assert world.beat(values.pop("member_id", "a"), values.pop("epoch", 0), **values) is code
     assert not world.log
@@ -284,7 +284,7 @@ def test_a_group_has_no_more_members_than_it_may(make_groups: Any) -> None:
 # -- static members -------------------------------------------------------------------------------
 
 
-def test_a_static_member_comes_back_to_what_it_had(world: Any) -> None:
+def test_a_static_member_returns_to_its_assignment(world: Any) -> None:
     world.come("a", instance_id="one")
     world.come("b", instance_id="two")
     had = settle(world, "a", "b")
@@ -299,7 +299,7 @@ def test_a_static_member_comes_back_to_what_it_had(world: Any) -> None:
     assert world.beat("a", 2).assignment is None, "nobody else notices"
 
 
-def test_a_static_member_that_stays_away_loses_its_place(world: Any) -> None:
+def test_a_static_member_that_stays_away_is_evicted(world: Any) -> None:
     world.come("a", instance_id="one")
     world.beat("a", -2, instance_id="one")
     world.pass_time(44)
@@ -311,7 +311,7 @@ def test_a_static_member_that_stays_away_loses_its_place(world: Any) -> None:
 # -- times ----------------------------------------------------------------------------------------
 
 
-def test_a_member_that_is_not_heard_of_is_out_after_its_session(world: Any) -> None:
+def test_a_silent_member_is_evicted_after_its_session(world: Any) -> None:
     world.come("a")
     world.come("b")
     settle(world, "a", "b")
@@ -324,7 +324,7 @@ def test_a_member_that_is_not_heard_of_is_out_after_its_session(world: Any) -> N
     assert world.beat("b", 2) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_a_member_that_does_not_give_up_is_out_after_its_rebalance_timeout(world: Any) -> None:
+def test_a_member_that_does_not_revoke_is_evicted_after_its_rebalance_timeout(world: Any) -> None:
     had = [("t", number) for number in range(4)]
     world.come("a")
     world.come("b")
@@ -349,7 +349,9 @@ def test_very_many_members_go_in_several_decisions(world: Any) -> None:
     assert left == [150, 50, 0]
 
 
-def test_members_whose_time_is_over_at_once_go_together(world: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_that_expire_at_once_are_removed_together(
+    world: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name in "abcdefgh":
         world.come(name)
     epoch = world.shard.consumer.groups["g"].epoch
@@ -435,7 +437,7 @@ def test_a_transaction_that_names_no_member_is_not_asked_for_its_epoch(world: An
     assert world.commit(instance_id="i", **fields) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_offsets_are_told_to_members_of_the_epoch_and_to_administrators(world: Any) -> None:
+def test_offsets_are_returned_to_members_of_the_epoch_and_to_administrators(world: Any) -> None:
     world.come("a")
 
     def code(member_id: str | None, epoch: int) -> ErrorCode:
@@ -451,7 +453,7 @@ def test_offsets_are_told_to_members_of_the_epoch_and_to_administrators(world: A
     assert code("b", 1) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_only_offsets_of_topics_that_nobody_wants_are_deleted(world: Any) -> None:
+def test_only_offsets_of_unsubscribed_topics_are_deleted(world: Any) -> None:
     world.come("a")
     world.commit("t", member_id="a", generation=1)
     world.commit("u", member_id="a", generation=1)
@@ -515,7 +517,7 @@ def test_a_group_whose_members_are_away_for_a_moment_keeps_what_it_committed_lon
     assert world.committed("t") == 5
 
 
-def test_members_are_looked_at_once_for_all_offsets(world: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_are_scanned_once_for_all_offsets(world: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     world.come("a", topics=("t",))
     world.beat("a", 1)
     for number in range(10):

@@ -41,7 +41,7 @@ def test_the_key_of_a_group() -> None:
     assert decode_key(key) == GroupKey("grp")
 
 
-def test_keys_of_other_kinds_are_told_by_their_version() -> None:
+def test_keys_of_other_kinds_are_recognised_by_their_version() -> None:
     assert decode_key(bytes.fromhex("0005ffff")) == OtherKey(5)
 
 

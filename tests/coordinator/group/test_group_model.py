@@ -1,4 +1,4 @@
-"""Random histories of one classic group, checked against invariants.
+"""Random event sequences for one classic group, checked against invariants.
 
 Members join, stop, send wrong generations and crash; the coordinator moves. Clients behave correctly unless a
 rule says otherwise.
@@ -56,7 +56,7 @@ class GroupModel(RuleBasedStateMachine):
     def supported_by_all(self) -> set[str] | None:
         """The assignors that all members support; None without members.
 
-        After a coordinator move only the chosen assignor is known, since only it is persisted.
+        After a coordinator move only the chosen assignor is known, since no other assignor is stored.
         """
         group = self.group()
         members = list(group.members.values()) if group else []
@@ -164,7 +164,7 @@ class GroupModel(RuleBasedStateMachine):
         else:
             assert reply is ErrorCode.NON_EMPTY_GROUP
 
-    # -- what always holds ------------------------------------------------------------------------
+    # -- invariants -------------------------------------------------------------------------------
 
     @invariant()
     def committed_offsets_are_found(self) -> None:
@@ -236,7 +236,7 @@ class GroupModel(RuleBasedStateMachine):
             )
 
 
-def test_random_histories_of_a_group(make_groups: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_random_events_of_a_group(make_groups: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GroupModel, "make_groups", staticmethod(make_groups), raising=False)
     run_state_machine_as_test(
         GroupModel,

@@ -100,7 +100,7 @@ def test_a_transactions_offsets_count_when_it_commits(groups: Any, kind: Control
     assert groups.committed() == expected
 
 
-def test_what_was_committed_outside_later_is_newer_than_the_transaction(groups: Any) -> None:
+def test_a_later_plain_commit_is_newer_than_the_transaction(groups: Any) -> None:
     groups.commit(offset=9, producer=TransactionOwner(77, 0))
     groups.commit(offset=12)
     groups.end_transaction(ControlType.COMMIT, 77)
@@ -113,7 +113,7 @@ def test_a_group_that_only_transactions_know_appears_with_the_commit(groups: Any
     assert groups.describe().state == "Empty"
 
 
-# -- the end of offsets ---------------------------------------------------------------------------
+# -- expiry and deletion --------------------------------------------------------------------------
 
 
 def test_offsets_of_consumers_without_a_group_expire_after_the_commit(groups: Any) -> None:
@@ -144,7 +144,7 @@ def test_offsets_of_a_group_expire_after_its_last_member_left(groups: Any) -> No
     assert groups.committed() == -1
 
 
-def test_offsets_that_are_committed_after_the_last_member_left_have_their_time(groups: Any) -> None:
+def test_offsets_that_are_committed_after_the_last_member_left_get_the_full_retention(groups: Any) -> None:
     member_id, _ = groups.settle()
     groups.leave((member_id, None))
     groups.clock.advance(RETENTION - 1)
@@ -230,7 +230,7 @@ def test_an_offset_without_a_topic_id_goes_if_its_topic_is_gone(groups: Any) -> 
     assert (groups.committed("gone"), groups.committed("there")) == (-1, 5)
 
 
-def test_what_is_committed_for_the_next_topic_of_a_name_stays(groups: Any) -> None:
+def test_a_commit_for_a_recreated_topic_stays(groups: Any) -> None:
     groups.set_topics(t=1)
     groups.commit("t", offset=5)
     groups.commit("t", partition=1, offset=5)
@@ -254,7 +254,7 @@ def test_a_transaction_commits_for_the_next_topic_of_a_name(groups: Any) -> None
     assert groups.committed("t") == 1
 
 
-def test_housekeeping_goes_on_where_it_was_interrupted(groups: Any) -> None:
+def test_housekeeping_continues_where_it_was_interrupted(groups: Any) -> None:
     for number in range(20):
         groups.commit("gone", group_id=f"g{number}")
     groups.shard.topics_deleted({"gone"})

@@ -38,7 +38,7 @@ def test_each_key_is_due_once_and_at_its_time(steps: list[tuple[str, int, int]])
         assert timers.earliest <= min(model.values(), default=float("inf"))
 
 
-def test_what_is_dropped_again_and_again_takes_no_room() -> None:
+def test_dropped_timers_do_not_accumulate() -> None:
     timers: Timers[int] = Timers()
     for key in range(10_000):
         timers.put(key, 1000.0 + key)

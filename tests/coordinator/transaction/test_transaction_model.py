@@ -1,4 +1,4 @@
-"""Random histories of the transaction coordinator's core.
+"""Random event sequences for the transaction coordinator's core.
 
 Producers restart, lag and retry; brokers fail over; markers get lost; time passes. The model has no
 transaction states. It tracks granted epochs, added partitions, reported outcomes and each partition's
@@ -46,11 +46,11 @@ some_partitions = st.frozensets(st.sampled_from(PARTITIONS), min_size=1)
 
 @dataclass
 class OpenTransaction:
-    """The partitions confirmed for a transaction, and `fate` once its outcome is reported."""
+    """The partitions confirmed for a transaction, and `outcome` once its outcome is reported."""
 
     producer: TransactionOwner
     partitions: frozenset[PartitionName]
-    fate: ControlType | None = None
+    outcome: ControlType | None = None
     marked: dict[PartitionName, set[ControlType]] = field(default_factory=lambda: defaultdict(set))
 
 
@@ -77,12 +77,12 @@ class Transactions(RuleBasedStateMachine):
         self.shard.loaded(self.now, self.now_ms)
         self.present: dict[str, TransactionOwner] = {}
         self.given: set[tuple[str, TransactionOwner]] = set()
-        self.answers: dict[tuple[str, TransactionOwner], Any] = {}
+        self.init_replies: dict[tuple[str, TransactionOwner], Any] = {}
         self.open: dict[str, OpenTransaction] = {}
         self.pending: list[Decided] = []
         self.ends: dict[tuple[str, TransactionOwner], tuple[ControlType, TransactionOwner]] = {}
 
-    # -- what happens -----------------------------------------------------------------------------
+    # -- rules ------------------------------------------------------------------------------------
 
     def _take(self, decision: ShardDecision[Any]) -> Any:
         for record in decision.records:
@@ -102,8 +102,8 @@ class Transactions(RuleBasedStateMachine):
             assert transaction is None or self._is_over(transaction)
             transaction = self.open[decided.transactional_id] = OpenTransaction(decided.producer, frozenset())
         assert transaction is not None
-        assert transaction.fate in (None, decided.kind), "one transaction, two fates"
-        transaction.fate = decided.kind
+        assert transaction.outcome in (None, decided.kind), "one transaction, two outcomes"
+        transaction.outcome = decided.kind
         assert decided.partitions == transaction.partitions
         assert decided.coordinator_epoch == self.epoch
         if decided not in self.pending:
@@ -129,7 +129,7 @@ class Transactions(RuleBasedStateMachine):
 
     @staticmethod
     def _is_over(transaction: OpenTransaction) -> bool:
-        return transaction.fate is not None and set(transaction.marked) == transaction.partitions
+        return transaction.outcome is not None and set(transaction.marked) == transaction.partitions
 
     @rule(target=producers, transactional_id=ids)
     def start(self, transactional_id: str) -> Any:
@@ -148,10 +148,10 @@ class Transactions(RuleBasedStateMachine):
         last = self.open.get(transactional_id)
         ended_itself = (
             last is not None
-            and last.fate is not None
+            and last.outcome is not None
             and (
                 (who in self.ends and self.ends[who][1] == present)
-                or (last.producer == producer and isinstance(self.answers.get(who), Decided))
+                or (last.producer == producer and isinstance(self.init_replies.get(who), Decided))
             )
         )
         try:
@@ -160,9 +160,9 @@ class Transactions(RuleBasedStateMachine):
             assert len(self.log) == before
             return self._not_now(error, ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.PRODUCER_FENCED)
         assert not isinstance(reply, ProducerIdNeeded)
-        repeated = reply == present == self.answers.get(who)
+        repeated = reply == present == self.init_replies.get(who)
         assert producer == present or repeated or ended_itself, "an epoch that was fenced succeeded"
-        self.answers[who] = reply
+        self.init_replies[who] = reply
         return (transactional_id, reply) if isinstance(reply, TransactionOwner) else multiple()
 
     @rule(who=producers, partitions=some_partitions, version=st.sampled_from([0, TRANSACTION_V2]))
@@ -182,7 +182,7 @@ class Transactions(RuleBasedStateMachine):
             return
         assert self.present.get(transactional_id) == producer, "an epoch that was fenced succeeded"
         transaction = self.open.get(transactional_id)
-        if transaction is None or transaction.fate is not None:
+        if transaction is None or transaction.outcome is not None:
             assert transaction is None or self._is_over(transaction)
             self.open[transactional_id] = OpenTransaction(producer, partitions)
         else:
@@ -197,12 +197,12 @@ class Transactions(RuleBasedStateMachine):
         except KafkaError as error:
             if error.code is ErrorCode.INVALID_TXN_STATE:
                 transaction = self.open.get(transactional_id)
-                assert transaction is None or transaction.fate not in (None, kind)
+                assert transaction is None or transaction.outcome not in (None, kind)
             self._refused(who, error, before)
             return
         assert self.present.get(transactional_id) == producer, "an epoch that was fenced succeeded"
         transaction = self.open[transactional_id]
-        assert transaction.fate is kind
+        assert transaction.outcome is kind
         assert isinstance(reply, Decided) or self._is_over(transaction)
 
     @rule(target=producers, who=producers, kind=kinds)
@@ -221,7 +221,7 @@ class Transactions(RuleBasedStateMachine):
             self._refused(who, error, before)
             return multiple()
         if isinstance(reply, TransactionOwner):
-            assert self.ends[who] == (kind, reply), "another answer than the first"
+            assert self.ends[who] == (kind, reply), "the retry got a different reply"
             assert self.present.get(transactional_id) == reply
             return transactional_id, reply
         assert self.present.get(transactional_id) == producer, "an epoch that was fenced succeeded"
@@ -243,7 +243,7 @@ class Transactions(RuleBasedStateMachine):
         assert self.present.get(transactional_id) == producer
         transaction = self.open.get(transactional_id)
         added = (
-            transaction.partitions if transaction is not None and transaction.fate is None else frozenset()
+            transaction.partitions if transaction is not None and transaction.outcome is None else frozenset()
         )
         assert {each for each, code in zip(PARTITIONS, codes, strict=True) if code is ErrorCode.NONE} == added
 
@@ -296,7 +296,7 @@ class Transactions(RuleBasedStateMachine):
                 if decision is None:
                     continue
                 reply = decision.reply
-                timed_out = isinstance(reply, Decided) and self.open[reply.transactional_id].fate is None
+                timed_out = isinstance(reply, Decided) and self.open[reply.transactional_id].outcome is None
                 self._take(decision)
                 if timed_out:
                     self._timed_out(reply)
@@ -326,7 +326,7 @@ class Transactions(RuleBasedStateMachine):
     def a_producer_is_gone(self, who: tuple[str, TransactionOwner]) -> None:
         """A producer disappears permanently."""
 
-    # -- what always holds ------------------------------------------------------------------------
+    # -- invariants -------------------------------------------------------------------------------
 
     @invariant()
     def everything_sealed_is_on_its_way(self) -> None:

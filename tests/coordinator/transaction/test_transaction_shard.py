@@ -136,13 +136,13 @@ def test_a_producer_may_ask_for_its_next_epoch_again(desk: Desk) -> None:
     producer = desk.init(spare=9)
     bumped = desk.init(producer)
     assert bumped == TransactionOwner(9, 1)
-    assert desk.init(producer) == bumped, "the answer was lost"
+    assert desk.init(producer) == bumped, "the reply was lost"
     assert desk.init(bumped) == TransactionOwner(9, 2)
     with refusal(ErrorCode.PRODUCER_FENCED):
         desk.init(producer)
 
 
-def test_a_repetition_does_not_outlive_another_start(desk: Desk) -> None:
+def test_a_retry_does_not_outlive_another_start(desk: Desk) -> None:
     producer = desk.init(spare=9)
     desk.init(producer)
     desk.init()
@@ -150,7 +150,7 @@ def test_a_repetition_does_not_outlive_another_start(desk: Desk) -> None:
         desk.init(producer)
 
 
-def test_a_late_repetition_does_not_abort_what_its_successor_began(desk: Desk) -> None:
+def test_a_late_retry_does_not_abort_what_its_successor_began(desk: Desk) -> None:
     producer = desk.init(spare=9)
     bumped = desk.init(producer)
     desk.add(bumped, P0)
@@ -166,7 +166,7 @@ def test_epochs_used_up_lead_to_another_producer_id(desk: Desk) -> None:
     assert desk.init(producer) == ProducerIdNeeded()
     rotated = desk.init(producer, spare=10)
     assert rotated == TransactionOwner(10, 0)
-    assert desk.init(producer, spare=11) == rotated, "the answer was lost"
+    assert desk.init(producer, spare=11) == rotated, "the reply was lost"
     with refusal(ErrorCode.INVALID_PRODUCER_ID_MAPPING):
         desk.add(producer, P0)
     desk.restart()
@@ -244,7 +244,7 @@ def test_a_partition_that_is_there_already_costs_no_record(desk: Desk) -> None:
     assert len(desk.log) == before
 
 
-def test_nothing_goes_on_while_partitions_are_being_told(desk: Desk) -> None:
+def test_requests_are_refused_while_markers_are_written(desk: Desk) -> None:
     producer = desk.init(spare=9)
     desk.add(producer, P0)
     decided = desk.end(producer, COMMIT)
@@ -260,7 +260,7 @@ def test_nothing_goes_on_while_partitions_are_being_told(desk: Desk) -> None:
             attempt()
 
 
-def test_a_second_end_has_no_effect_and_another_fate_is_refused(desk: Desk) -> None:
+def test_a_second_end_has_no_effect_and_another_outcome_is_refused(desk: Desk) -> None:
     producer = desk.init(spare=9)
     desk.add(producer, P0)
     decided = desk.end(producer, COMMIT)
@@ -358,7 +358,7 @@ def test_a_transaction_that_takes_too_long_is_aborted_under_another_epoch(desk: 
         desk.init(producer)
 
 
-def test_a_producer_of_version_2_that_took_too_long_can_abort_and_go_on(desk: Desk) -> None:
+def test_a_producer_of_version_2_that_took_too_long_can_abort_and_continue(desk: Desk) -> None:
     producer = desk.init(spare=9, timeout_ms=5_000)
 
     def add(who: TransactionOwner) -> None:
@@ -414,7 +414,7 @@ def test_an_end_stops_the_clock(desk: Desk) -> None:
     assert desk.advance(6) == []
 
 
-def test_whoever_takes_over_tells_the_partitions_again(desk: Desk) -> None:
+def test_a_new_coordinator_resends_the_markers(desk: Desk) -> None:
     producer = desk.init(spare=9)
     desk.add(producer, P0, P1)
     desk.end(producer, COMMIT)
@@ -426,7 +426,7 @@ def test_whoever_takes_over_tells_the_partitions_again(desk: Desk) -> None:
     assert desk.restart() == []
 
 
-def test_whoever_takes_over_goes_on_with_the_timeout(desk: Desk) -> None:
+def test_a_new_coordinator_resumes_the_timeout(desk: Desk) -> None:
     producer = desk.init(spare=9, timeout_ms=5_000)
     desk.add(producer, P0)
     desk.advance(3)
@@ -453,7 +453,7 @@ def test_ids_that_are_not_used_are_forgotten(desk: Desk) -> None:
     assert desk.log[-1] == LogRecord(encode_key("pay"), None)
     with refusal(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND):
         desk.status()
-    assert desk.init(producer, spare=12) == TransactionOwner(12, 0), "who comes back begins anew"
+    assert desk.init(producer, spare=12) == TransactionOwner(12, 0), "a returning producer gets a new id"
 
 
 def test_a_transaction_has_room_for_its_end(desk: Desk) -> None:
@@ -487,7 +487,7 @@ def test_many_ids_are_forgotten_bit_by_bit(desk: Desk) -> None:
     assert ticks == [1000, 1000, 500]
 
 
-# -- looking --------------------------------------------------------------------------------------
+# -- queries --------------------------------------------------------------------------------------
 
 
 def test_lists_are_filtered(desk: Desk) -> None:

@@ -94,7 +94,7 @@ def test_a_new_follower_copies_what_is_left(
     assert follower.end_offset == leader.end_offset
 
 
-def test_a_follower_compacts_by_itself_and_goes_on(
+def test_a_follower_compacts_by_itself_and_continues(
     open_log: OpenLog, elsewhere: Callable[..., Log], do_all: DoAll
 ) -> None:
     leader, follower = open_log(config=CONFIG), elsewhere()

@@ -102,7 +102,7 @@ def test_the_last_record_of_each_key_stays_where_it_was(open_log: OpenLog, do_al
     fill(log)
     assert log.segment_count == 4
     do_all(cleaning(log))
-    # Offsets 9 to 11 are in the active segment; 6 to 8 are the last ones of the closed three.
+    # Offsets 9 to 11 are in the active segment; 6 to 8 are the last of the three closed segments.
     assert offsets(log) == [6, 7, 8, 9, 10, 11]
     assert log.compaction.cleaned_to == 9
     assert (log.start_offset, log.end_offset) == (0, 12)
@@ -124,14 +124,14 @@ def test_nothing_of_the_active_segment_or_past_what_is_committed_is_touched(
     assert offsets(log) == list(range(3, 12))
 
 
-def test_nothing_goes_for_the_sake_of_what_is_not_synced(open_log: OpenLog, do_all: DoAll) -> None:
+def test_an_unsynced_record_replaces_no_record(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     assert do_all(log.compaction.clean(12, NOW_MS, memory=MEMORY)) == 0
     assert offsets(log) == list(range(12))
 
 
-def test_a_producer_is_known_after_what_it_wrote_last_was_taken_back(
+def test_a_producer_is_known_after_its_last_batch_was_truncated(
     open_log: OpenLog, do_all: DoAll, memory: MemoryStorage
 ) -> None:
     """The producer's last committed batch stays, although an uncommitted batch follows."""
@@ -160,7 +160,7 @@ def test_an_open_transaction_holds_cleaning_up(open_log: OpenLog, do_all: DoAll)
     assert log.compaction.cleaned_to == 6
 
 
-def test_a_cleaning_goes_on_where_memory_ended(open_log: OpenLog, do_all: DoAll) -> None:
+def test_a_cleaning_continues_where_memory_ended(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     seen = []
@@ -202,7 +202,7 @@ def test_a_tombstone_stays_for_its_time(open_log: OpenLog, do_all: DoAll) -> Non
     assert 1 in offsets(log)
 
 
-def test_a_tombstone_that_memory_had_no_room_for_stays_for_its_time_after_what_it_replaces(
+def test_retention_of_a_tombstone_beyond_the_key_map_starts_when_its_predecessors_are_removed(
     open_log: OpenLog, do_all: DoAll
 ) -> None:
     log = open_log(config=CONFIG)
@@ -215,10 +215,10 @@ def test_a_tombstone_that_memory_had_no_room_for_stays_for_its_time_after_what_i
     fill(log, 3)
     do_all(cleaning(log, memory=2 * ENTRY_BYTES))
     assert log.compaction.cleaned_to == 3
-    assert offsets(log)[:4] == [0, 1, 2, 3], "who is told now that there was a k"
+    assert offsets(log)[:4] == [0, 1, 2, 3], "a consumer can still read the old value of k"
     later = NOW_MS + DAY
     do_all(cleaning(log, later))
-    assert offsets(log)[:3] == [1, 2, 3], "has a day from now on to be told that there is none"
+    assert offsets(log)[:3] == [1, 2, 3], "the tombstone stays for another day"
     fill(log, 6)
     do_all(cleaning(log, later + DAY))
     assert 3 not in offsets(log)
@@ -630,7 +630,7 @@ def test_a_truncation_takes_the_mark_back(open_log: OpenLog, do_all: DoAll) -> N
 
 @pytest.mark.parametrize("chunk", [100, 10_000])
 @pytest.mark.parametrize("segments", [1, 2, 4])
-def test_a_cleaning_goes_on_with_what_retention_leaves(
+def test_a_cleaning_continues_with_what_retention_leaves(
     open_log: OpenLog, memory: MemoryStorage, do_all: DoAll, segments: int, chunk: int
 ) -> None:
     """Retention deletes the first segments, and closes their files, after each possible step."""
@@ -680,7 +680,7 @@ def test_closing_or_failing_ends_a_cleaning(open_log: OpenLog, memory: MemorySto
     assert offsets(log) == list(range(12))
 
 
-def test_appends_and_reads_go_on(open_log: OpenLog, do_all: DoAll) -> None:
+def test_appends_and_reads_continue(open_log: OpenLog, do_all: DoAll) -> None:
     log = open_log(config=CONFIG)
     fill(log)
     before = log.read(0, 1000, up_to=12)

@@ -34,7 +34,7 @@ from tests.rotten_logs import (
 
 
 @given(data=st.data())
-def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataObject) -> None:
+def test_no_flipped_bit_is_read_and_each_is_repaired(do_all: DoAll, data: st.DataObject) -> None:
     rotten, healthy = filled(SMALL, SMALL)
     wanted = batches_of(healthy.log)
     aborted = rotten.log.aborted_transactions(0, rotten.log.end_offset)
@@ -77,7 +77,7 @@ def test_no_flipped_bit_is_read_and_each_is_mended(do_all: DoAll, data: st.DataO
     assert not [name for name in rotten.storage.list(DIRECTORY) if name.endswith((".cleaned", ".swap"))]
 
 
-def test_what_is_not_committed_is_not_the_same_everywhere(do_all: DoAll) -> None:
+def test_uncommitted_records_are_not_repaired(do_all: DoAll) -> None:
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[1], 70)
     verify_all(rotten.log, do_all)
@@ -104,7 +104,7 @@ def test_the_segment_that_is_written_to_is_closed_first(do_all: DoAll) -> None:
     assert batches_of(log)[:-1] == batches_of(healthy.log)
 
 
-def test_a_source_that_is_damaged_as_well_mends_nothing(do_all: DoAll) -> None:
+def test_a_source_that_is_damaged_as_well_repairs_nothing(do_all: DoAll) -> None:
     rotten, other = filled(SMALL, SMALL)
     for replica in (rotten, other):
         rot(replica, replica.segments()[0], 70)
@@ -121,7 +121,7 @@ def test_a_source_that_is_damaged_as_well_mends_nothing(do_all: DoAll) -> None:
 
 
 @pytest.mark.parametrize("cut", ["truncate", "retain"])
-def test_a_log_that_is_cut_meanwhile_is_let_alone(do_all: DoAll, cut: str) -> None:
+def test_a_log_that_is_cut_meanwhile_is_not_repaired(do_all: DoAll, cut: str) -> None:
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
     log = rotten.log
@@ -159,7 +159,7 @@ def test_a_compacted_log_takes_all_that_lies_before_from_the_same_source(do_all:
     do_all(log.compaction.clean(log.end_offset, NOW_MS, memory=1 << 20))
 
 
-def test_everything_can_be_looked_at_anew(do_all: DoAll) -> None:
+def test_the_whole_log_can_be_verified_again(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
     assert not replica.log.integrity.unverified, "this process has verified what it wrote"
     replica.storage.flip_bit(replica.segments()[0], 8 * 70)
@@ -179,7 +179,7 @@ def with_gaps(do_all: DoAll) -> Replica:
     return replica
 
 
-def test_who_reads_over_a_gap_does_not_disturb_who_looks(do_all: DoAll) -> None:
+def test_a_read_over_a_gap_does_not_disturb_a_scrub(do_all: DoAll) -> None:
     log = with_gaps(do_all).log
     for step in log.integrity.scrub(100):
         if step is not None:
@@ -191,7 +191,7 @@ def test_who_reads_over_a_gap_does_not_disturb_who_looks(do_all: DoAll) -> None:
     assert not log.integrity.unverified
 
 
-def test_a_gap_costs_a_look_at_what_lies_around_it() -> None:
+def test_a_read_over_a_gap_verifies_only_nearby_batches() -> None:
     """Scanning a whole segment would block all other requests."""
     leader, follower = Replica(), Replica(LogConfig(index_interval_bytes=150))
     for number in range(400):
@@ -227,7 +227,7 @@ def test_a_damaged_batch_at_the_end_of_a_segment_is_not_passed_over(do_all: DoAl
 
 
 @pytest.mark.parametrize("taken", range(2, 6))
-def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, taken: int) -> None:
+def test_a_segment_may_be_compacted_away_while_it_is_scrubbed(do_all: DoAll, taken: int) -> None:
     """A segment closed in the meantime is not a disk failure."""
     (replica,) = filled(COMPACTED)
     replica.close_cleanly()
@@ -246,7 +246,7 @@ def test_a_segment_may_be_compacted_away_while_it_is_looked_at(do_all: DoAll, ta
     assert not log.integrity.unverified
 
 
-def test_a_look_goes_on_while_retention_deletes_segments_before_it(do_all: DoAll) -> None:
+def test_a_scrub_continues_while_retention_deletes_segments_before_it(do_all: DoAll) -> None:
     (replica,) = filled(SMALL)
     replica.close_cleanly()
     replica.reopen()
@@ -263,7 +263,7 @@ def test_a_look_goes_on_while_retention_deletes_segments_before_it(do_all: DoAll
     assert len(log.integrity.unverified) == doubts - 1
 
 
-def test_what_was_cut_meanwhile_is_looked_at_from_the_start(do_all: DoAll) -> None:
+def test_a_segment_truncated_meanwhile_is_scrubbed_from_the_start(do_all: DoAll) -> None:
     config = LogConfig(index_interval_bytes=150)
     (replica,) = filled(config)
     replica.close_cleanly()
@@ -318,7 +318,7 @@ def test_a_compacted_log_keeps_nothing_ahead_of_the_damage(do_all: DoAll) -> Non
     assert not any(b"gone" in data for data in batches_of(rotten.log))
 
 
-def test_between_a_segment_that_was_mended_and_the_next_is_no_gap(do_all: DoAll) -> None:
+def test_between_a_segment_that_was_repaired_and_the_next_is_no_gap(do_all: DoAll) -> None:
     """Recovery would treat a gap as unwritten data and drop everything after it."""
     rotten, healthy = filled(SMALL, SMALL)
     rot(rotten, rotten.segments()[0], 70)
@@ -344,7 +344,7 @@ def test_a_batch_of_another_leader_is_not_taken(do_all: DoAll) -> None:
         repair(rotten.log, other.log, do_all)
 
 
-def test_what_is_too_much_for_one_segment_is_let_alone(do_all: DoAll) -> None:
+def test_a_range_too_large_for_one_segment_is_not_repaired(do_all: DoAll) -> None:
     replica = Replica(COMPACTED)
     for number in range(24):
         data = bytearray(build_batch([(NOW_MS, b"k", b"v" * 20)]))
@@ -353,7 +353,7 @@ def test_what_is_too_much_for_one_segment_is_let_alone(do_all: DoAll) -> None:
     rot(replica, replica.segments()[-2], 70)
     verify_all(replica.log, do_all)
     assert replica.log.integrity.damaged
-    with pytest.raises(RepairAborted, match="too much"):
+    with pytest.raises(RepairAborted, match="too many offsets"):
         repair(replica.log, replica.log, do_all)
 
 

@@ -48,7 +48,7 @@ def test_an_append_to_a_full_disk_leaves_no_trace(memory: MemoryStorage, open_lo
     assert log.read(0, 10_000, up_to=2).verify()
 
 
-def test_an_append_that_cannot_be_taken_back_is_the_last(memory: MemoryStorage, open_log: OpenLog) -> None:
+def test_an_append_that_cannot_be_undone_fails_the_log(memory: MemoryStorage, open_log: OpenLog) -> None:
     log = open_log()
     log.append_as_leader(batch(), 1, NOW_MS)
     memory.fail_writes(2, path=".log")
@@ -73,7 +73,7 @@ def test_an_append_that_cannot_be_taken_back_is_the_last(memory: MemoryStorage, 
 
 
 @pytest.mark.parametrize("suffix", [".snapshot", ".index", ".timeindex"])
-def test_a_segment_that_cannot_be_closed_goes_on(
+def test_a_segment_that_cannot_be_closed_continues(
     memory: MemoryStorage, open_log: OpenLog, suffix: str
 ) -> None:
     log = open_log(segment_bytes=250)
@@ -271,7 +271,7 @@ def test_a_closed_log_takes_nothing(open_log: OpenLog) -> None:
         log.append_as_leader(batch(), 1, NOW_MS)
 
 
-def test_a_closed_log_keeps_nothing_open_for_a_sync_that_nobody_told_the_end_of(open_log: OpenLog) -> None:
+def test_a_closed_log_keeps_nothing_open_for_an_unfinished_sync(open_log: OpenLog) -> None:
     log = open_log(segment_bytes=250)
     for _ in range(4):
         log.append_as_leader(batch(), 1, NOW_MS)

@@ -1,5 +1,7 @@
-"""Strict POSIX durability: a create, rename or unlink is durable only after a sync of its directory, not of a
-file."""
+"""Strict POSIX durability of names.
+
+A create, rename or unlink is durable only after a sync of its directory, not of a file.
+"""
 
 from __future__ import annotations
 

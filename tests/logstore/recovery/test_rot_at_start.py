@@ -33,7 +33,7 @@ def batch_at(replica: Replica, path: str, place: str) -> int:
 @pytest.mark.parametrize("clean", [True, False])
 @pytest.mark.parametrize("place", ["first", "middle", "last"])
 @pytest.mark.parametrize("segment", [1, -1])
-def test_a_flipped_bit_in_any_byte_of_a_header_is_mended(
+def test_a_flipped_bit_in_any_byte_of_a_header_is_repaired(
     do_all: DoAll, segment: int, place: str, clean: bool
 ) -> None:
     (healthy,) = filled(SMALL)

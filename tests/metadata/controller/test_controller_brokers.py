@@ -74,7 +74,7 @@ def test_the_same_incarnation_keeps_its_epoch_and_may_change_its_endpoints(clust
         ({"endpoints": (Endpoint("A", "h", 1), Endpoint("A", "h", 2))}, ErrorCode.INVALID_REGISTRATION),
     ],
 )
-def test_a_registration_that_cannot_be_is_refused(cluster, change, code):
+def test_an_invalid_registration_is_refused(cluster, change, code):
     assert cluster.refused(replace(cluster.registration(4), **change)).code is code
 
 
@@ -173,8 +173,8 @@ def test_brokers_that_expire_together_do_not_inherit_from_each_other(cluster):
     assert set(partition.elr) == {1, 2}
 
 
-def test_row_8_a_zombie_is_turned_away_whatever_it_asks(cluster):
-    """Every request of a replaced process tells it that it was replaced."""
+def test_a_zombie_is_rejected_whatever_it_asks(cluster):
+    """Every request of a replaced incarnation is rejected as stale."""
     cluster.create("t", (1, 2, 3))
     stale = cluster.epochs[1]
     cluster.ask(BrokerDisconnected(1, stale))
@@ -221,7 +221,7 @@ def test_a_fenced_broker_may_stop(make_cluster):
     assert (reply.should_shutdown, reply.is_fenced) == (True, True)
 
 
-def test_a_controlled_shutdown_goes_on_under_another_controller(cluster):
+def test_a_controlled_shutdown_continues_under_another_controller(cluster):
     cluster.create("t", (1, 2, 3))
     cluster.heartbeat(1, want_shutdown=True)
     cluster.controller.take_over(cluster.now)
@@ -247,8 +247,8 @@ def test_a_new_controller_gives_brokers_a_moment_to_find_it(cluster):
     assert [cluster.broker(broker).active for broker in (1, 2, 3)] == [True, True, False]
 
 
-def test_a_controller_that_was_away_gives_brokers_a_moment_to_be_heard(cluster):
-    """Only once, since their heartbeats are still unread.
+def test_a_paused_controller_briefly_extends_sessions(cluster):
+    """Sessions are extended once, since heartbeats are still unread.
 
     A broker whose stream broke earlier has had its grace.
     """
@@ -265,7 +265,7 @@ def test_a_controller_that_was_away_gives_brokers_a_moment_to_be_heard(cluster):
     assert [cluster.broker(broker).active for broker in (1, 2)] == [True, False]
 
 
-def test_after_a_takeover_a_broker_that_has_not_been_heard_from_may_be_replaced(cluster):
+def test_after_a_takeover_a_broker_without_contact_may_be_replaced(cluster):
     cluster.controller.take_over(cluster.now)
     assert cluster.register(1) > 0
     cluster.heartbeat(2)

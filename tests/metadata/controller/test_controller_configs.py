@@ -244,7 +244,7 @@ def test_the_clusters_minimum_of_replicas_is_never_gone(scene, replace):
         ),
     ],
 )
-def test_what_cannot_be_is_refused(scene, resource, code, message):
+def test_an_invalid_request_is_refused(scene, resource, code, message):
     before = scene.image
     (result,) = alter(scene, resource)
     assert result.error_code is code

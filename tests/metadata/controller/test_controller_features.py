@@ -43,11 +43,11 @@ def test_a_level_goes_up_and_down_and_away(featured: Any) -> None:
     [(3, UP), (-1, UP), (1, SAFE), (1, 0), (1, 4), (1, -1)],
     ids=["too high for one", "negative", "up by downgrade", "no kind", "unknown kind", "negative kind"],
 )
-def test_what_no_feature_can_become(featured: Any, level: int, kind: int) -> None:
+def test_invalid_feature_updates_are_refused(featured: Any, level: int, kind: int) -> None:
     assert featured.refused(update(("x", level, kind))).code is ErrorCode.INVALID_UPDATE_VERSION
 
 
-def test_going_down_has_to_be_said(featured: Any) -> None:
+def test_a_downgrade_must_be_explicit(featured: Any) -> None:
     featured.ask(update(("x", 2, UP)))
     assert featured.refused(update(("x", 1, UP))).code is ErrorCode.INVALID_UPDATE_VERSION
 
@@ -69,7 +69,7 @@ def test_validation_changes_nothing(featured: Any) -> None:
     assert featured.image is before
 
 
-def test_what_comes_with_the_release_stays(featured: Any) -> None:
+def test_levels_fixed_by_the_release_cannot_change(featured: Any) -> None:
     (name, level), *_ = [(feature.name, feature.finalized) for feature in FEATURES]
     before = featured.image
     assert featured.ask(update((name, level, UP))) == EmptyReply()

@@ -1,5 +1,7 @@
-"""The controller against a model of brokers with logs: a cleanly elected leader always has every committed
-record."""
+"""The controller against a model of brokers with logs.
+
+A cleanly elected leader always has every committed record.
+"""
 
 from __future__ import annotations
 
@@ -393,7 +395,7 @@ class Cluster(RuleBasedStateMachine):
     @precondition(lambda self: self.leading())
     @rule(data=st.data(), stale=st.sampled_from([0, 0, 0, 1]))
     def alter_isr(self, data: st.DataObject, stale: int) -> None:
-        """A leader proposes an ISR: any members may leave, those who caught up may join."""
+        """A leader proposes an ISR: any members may leave, caught-up replicas may join."""
         key, partition = data.draw(st.sampled_from(self.leading()))
         members = data.draw(st.lists(st.sampled_from(self.caught_up(key, partition)), unique=True))
         self.propose(key, partition, members, stale)

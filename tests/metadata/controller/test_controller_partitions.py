@@ -66,7 +66,7 @@ def test_a_proposal_that_changes_nothing_leaves_no_record(scene):
         ((), (0, 0), None, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_a_proposal_is_refused_and_told_the_state(scene, isr, epochs, sender, code):
+def test_a_refused_proposal_gets_the_current_state(scene, isr, epochs, sender, code):
     scene.fence(1)
     scene.heartbeat(1)
     scene.alter_isr(scene.proposal((2, 1, 3)))
@@ -93,14 +93,14 @@ def test_a_proposal_about_something_else_is_refused(scene, changes, code):
     assert scene.alter_isr(scene.proposal((1,), **changes)).error_code is code
 
 
-def test_row_6_a_fenced_replica_is_not_added(scene):
+def test_a_fenced_replica_is_not_added(scene):
     scene.fence(3)
     assert scene.alter_isr(scene.proposal((1, 2, 3))).error_code is ErrorCode.INELIGIBLE_REPLICA
     scene.heartbeat(3)
     assert scene.alter_isr(scene.proposal((1, 2, 3))).error_code is ErrorCode.NONE
 
 
-def test_row_6_a_replica_that_shuts_down_is_not_added_back(scene):
+def test_a_replica_that_shuts_down_is_not_added_back(scene):
     scene.create("other", (3, 1))
     scene.heartbeat(3, want_shutdown=True)
     assert scene.broker(3).in_controlled_shutdown
@@ -108,7 +108,7 @@ def test_row_6_a_replica_that_shuts_down_is_not_added_back(scene):
     assert scene.alter_isr(scene.proposal((1, 2, 3))).error_code is ErrorCode.INELIGIBLE_REPLICA
 
 
-def test_row_7_a_replica_that_restarted_is_not_added_by_a_proposal_under_way(scene):
+def test_a_replica_that_restarted_is_not_added_by_a_proposal_under_way(scene):
     scene.fence(3)
     under_way = IsrMember(3, scene.epochs[3])
     scene.restart(3, clean=False)
@@ -137,7 +137,7 @@ def test_proposals_of_one_request_see_each_other(scene):
     assert reply.partitions[1].isr == (1, 2)
 
 
-def test_row_8_the_partition_epoch_is_compare_and_set(scene):
+def test_the_partition_epoch_is_compare_and_set(scene):
     """A proposal that was made before the ISR changed does not undo the change."""
     before = scene.proposal((1, 2, 3))
     scene.alter_isr(scene.proposal((1, 2)))
@@ -171,7 +171,7 @@ def test_an_eligible_replica_is_elected_and_the_others_stay_eligible(scene):
     assert (partition.elr, partition.last_known_elr) == ((), ())
 
 
-def test_row_9_the_last_in_sync_replica_that_lost_its_tail_is_not_elected(scene):
+def test_the_last_in_sync_replica_that_lost_its_tail_is_not_elected(scene):
     scene.fence(3)
     scene.fence(2)
     scene.fence(1)
@@ -184,7 +184,7 @@ def test_row_9_the_last_in_sync_replica_that_lost_its_tail_is_not_elected(scene)
     assert not scene.partition().recovering
 
 
-def test_row_9_a_clean_restart_stays_eligible(scene):
+def test_a_clean_restart_stays_eligible(scene):
     scene.fence(3, 2, 1)
     scene.restart(1, clean=True)
     assert scene.partition().elr == (1, 2)
@@ -202,7 +202,7 @@ def test_an_unclean_registration_leaves_the_isr_without_becoming_eligible(scene)
     assert (partition.leader, partition.isr, partition.elr) == (3, (3,), ())
 
 
-def test_when_nobody_is_left_the_last_leader_is_taken_back_and_says_so(scene):
+def test_when_nobody_is_left_the_last_leader_is_reelected_and_says_so(scene):
     scene.fence(3)
     scene.fence(2)
     scene.fence(1)

@@ -119,7 +119,7 @@ def test_a_reassignment_that_is_given_up_leaves_no_trace(wide: Any) -> None:
     assert reassign(wide) is ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
 
 
-def test_another_target_takes_the_place_of_the_first(wide: Any) -> None:
+def test_another_target_replaces_the_first(wide: Any) -> None:
     reassign(wide, 4, 2, 3)
     wide.alter_isr(wide.proposal((1, 2, 3, 4)))
     assert moves(wide.partition()) == ((4, 2, 3), (), ())
@@ -131,7 +131,7 @@ def test_another_target_takes_the_place_of_the_first(wide: Any) -> None:
     assert moves(wide.partition()) == ((5, 2, 3), (), ())
 
 
-def test_what_was_being_added_and_is_still_wanted_goes_on_being_added(wide: Any) -> None:
+def test_what_was_being_added_and_is_still_wanted_keeps_being_added(wide: Any) -> None:
     reassign(wide, 4, 2, 3)
     reassign(wide, 4, 5, 3)
     assert moves(wide.partition()) == ((4, 5, 3, 1, 2), (4, 5), (1, 2))
@@ -177,7 +177,7 @@ def test_giving_up_may_lose_where_the_topic_allows_it(make_cluster: Callable[...
         ((), ErrorCode.NO_REASSIGNMENT_IN_PROGRESS),
     ],
 )
-def test_what_no_partition_can_become(wide: Any, replicas: tuple[int, ...], code: ErrorCode) -> None:
+def test_invalid_targets_are_refused(wide: Any, replicas: tuple[int, ...], code: ErrorCode) -> None:
     assert reassign(wide, *replicas) is code
 
 
@@ -195,7 +195,7 @@ def test_the_number_of_replicas_stays_if_it_must(wide: Any) -> None:
 
 
 @pytest.mark.parametrize(("topic", "number"), [("u", 0), ("t", 1), ("t", -1)])
-def test_what_is_not_there(wide: Any, topic: str, number: int) -> None:
+def test_unknown_partitions_are_refused(wide: Any, topic: str, number: int) -> None:
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert reassign(wide, 1, topic=topic, number=number) is unknown
     assert reassign(wide, topic=topic, number=number) is unknown

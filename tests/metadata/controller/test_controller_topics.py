@@ -84,9 +84,9 @@ def test_thousands_of_new_topics_fit_into_one_reply(cluster):
     reply = cluster.ask(CreateTopics(topics, validate_only=True))
     assert isinstance(reply, CreateTopicsReply)
     assert len(cbor2.dumps(to_wire(reply))) < 100 * len(topics)
-    told = [{each.name: each.value for each in reply.configs_of(result)} for result in reply.topics[-2:]]
-    assert [each["retention.ms"] for each in told] == ["604800000", "1000"]
-    assert told[0].keys() == told[1].keys()
+    reported = [{each.name: each.value for each in reply.configs_of(result)} for result in reply.topics[-2:]]
+    assert [each["retention.ms"] for each in reported] == ["604800000", "1000"]
+    assert reported[0].keys() == reported[1].keys()
 
 
 def test_an_error_does_not_repeat_a_long_name(cluster):
@@ -169,7 +169,7 @@ def test_validation_alone_creates_nothing_and_finds_what_is_wrong(cluster):
         ),
     ],
 )
-def test_a_topic_that_cannot_be_is_refused(cluster, topic, code, message):
+def test_an_invalid_topic_is_refused(cluster, topic, code, message):
     cluster.create("there", (1,))
     cluster.create("a.b", (1,))
     (result,) = create(cluster, topic)
@@ -309,7 +309,7 @@ def test_a_topic_grows(cluster):
         (NewPartitions("t", 3, assigned((1, 8))), ErrorCode.INVALID_REPLICA_ASSIGNMENT, "broker 8"),
     ],
 )
-def test_growth_that_cannot_be_is_refused(cluster, change, code, message):
+def test_invalid_growth_is_refused(cluster, change, code, message):
     cluster.create("t", (1, 2), (2, 3))
     before = cluster.image
     reply = cluster.ask(CreatePartitions((change,)))

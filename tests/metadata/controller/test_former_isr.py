@@ -41,7 +41,7 @@ def test_an_empty_disk_does_not_win_over_full_copies(cluster, min_isr):
     assert (partition.leader, partition.isr, partition.recovering) == (2, (2,), True)
 
 
-def test_the_last_leader_is_taken_back_with_its_disk(cluster):
+def test_the_last_leader_is_reelected_with_its_disk(cluster):
     everybody_dies(cluster, 1, 1, 2, 3)
     come_back(cluster, 1, 2, 3)
     assert cluster.partition().leader == 3
@@ -158,7 +158,7 @@ def test_unregistering_the_last_in_sync_broker_elects_no_stale_replica(cluster):
     assert cluster.partition().leader == 3
 
 
-def test_an_unclean_election_goes_on_without_an_unregistered_broker(cluster):
+def test_an_unclean_election_continues_without_an_unregistered_broker(cluster):
     everybody_dies(cluster, 1, 1, 2, 3)
     come_back(cluster, 1, 2)
     assert cluster.partition().leader == NO_LEADER

@@ -50,13 +50,13 @@ def crowded(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
 
 def successor(cluster: Cluster) -> Controller:
-    """A controller that has just taken over, and has heard of brokers 2 and 3."""
+    """A controller that has just taken over, and has heartbeats from brokers 2 and 3."""
     controller = Controller(
         cluster.controller.config, cluster.image, 9, cluster.now, cluster.controller._random
     )
     for broker_id in (2, 3):
-        heard = BrokerHeartbeat(broker_id, cluster.epochs[broker_id], cluster.image.offset)
-        controller.decide(cluster.image, heard, cluster.now + LATER, 0).step(cluster.image)
+        heartbeat = BrokerHeartbeat(broker_id, cluster.epochs[broker_id], cluster.image.offset)
+        controller.decide(cluster.image, heartbeat, cluster.now + LATER, 0).step(cluster.image)
     return controller
 
 
@@ -166,7 +166,7 @@ def test_a_broker_with_thousands_of_partitions_is_forgotten(crowded: Cluster) ->
     assert held(crowded.image, 1) == 0
 
 
-def test_the_largest_topic_is_created_at_once_by_little(cluster: Cluster) -> None:
+def test_the_largest_topic_is_created_at_once_by_small_records(cluster: Cluster) -> None:
     before = len(cluster.controller.log)
     cluster.ask(CreateTopics((NewTopic("t", 10_000, 3),)))
     records = cluster.controller.log[before:]

@@ -44,7 +44,7 @@ def test_a_broker_with_logs_of_other_metadata_is_refused(cluster, theirs):
     cluster.ask(replace(cluster.registration(4), metadata_id=cluster.image.metadata_id))
 
 
-def test_producer_ids_go_on_above_those_that_brokers_know(cluster):
+def test_producer_ids_continue_above_those_that_brokers_know(cluster):
     """The controllers were restored from a copy: ids up to 7,000 were given out since."""
     cluster.ask(replace(cluster.registration(4), next_producer_id=7000))
     cluster.ask(replace(cluster.registration(5), next_producer_id=5000))
@@ -63,7 +63,7 @@ def test_a_broker_that_has_applied_more_than_there_is_must_begin_anew(cluster):
     assert cluster.controller.log[before:] == [NoOpRecord()]
 
 
-def test_leader_epochs_go_on_above_those_in_the_logs(cluster):
+def test_leader_epochs_continue_above_those_in_the_logs(cluster):
     """The brokers have seen more elections than these controllers, which led at epoch 1 already."""
     cluster.create("t", (1, 2, 3), (2, 3, 1), min_insync_replicas="2")
     end = cluster.image.leader_epochs_end + 50

@@ -10,7 +10,9 @@ TWO = {"min.insync.replicas": "2"}
 Make = Callable[..., Any]
 
 
-def test_when_all_disks_hang_together_one_broker_rests_and_the_others_go_on(make_cluster: Make) -> None:
+def test_when_all_disks_hang_together_one_broker_is_fenced_and_the_others_continue(
+    make_cluster: Make,
+) -> None:
     cluster = make_cluster()
     cluster.start(1, 2, 3)
     cluster.create("t", (1, 2, 3), (2, 3, 1), (3, 1, 2), **TWO)
@@ -20,7 +22,7 @@ def test_when_all_disks_hang_together_one_broker_rests_and_the_others_go_on(make
     assert not cluster.heartbeat(1).is_fenced
 
 
-def test_a_broker_that_rests_comes_back_when_another_one_dies(make_cluster: Make) -> None:
+def test_a_stalled_broker_comes_back_when_another_one_dies(make_cluster: Make) -> None:
     cluster = make_cluster()
     cluster.start(1, 2, 3)
     cluster.create("t", (1, 2, 3), **TWO)
@@ -29,7 +31,9 @@ def test_a_broker_that_rests_comes_back_when_another_one_dies(make_cluster: Make
     assert not cluster.heartbeat(1, limps=True).is_fenced
 
 
-def test_partitions_that_nobody_else_has_neither_hold_a_broker_nor_make_it_rest(make_cluster: Make) -> None:
+def test_unreplicated_partitions_neither_prevent_nor_cause_the_fencing_of_a_stalled_broker(
+    make_cluster: Make,
+) -> None:
     cluster = make_cluster()
     cluster.start(1, 2)
     cluster.create("alone", (1,))
