@@ -41,5 +41,5 @@ def may_send() -> bool:
 def test_a_planted_bug_that_does_not_fit_is_not_found(monkeypatch: pytest.MonkeyPatch) -> None:
     misfit = Mutant("held back no more", ((guard, "may_send", may_send),))
     monkeypatch.setitem(MUTANTS, "misfit", misfit)  # type: ignore[arg-type]
-    with pytest.raises(MisfitError, match=r"^misfit does not fit the code: seed 0 came to TypeError: "):
+    with pytest.raises(MisfitError, match=r"^misfit does not fit the code: seed 0 failed with TypeError: "):
         find("quorum", "misfit", 0, 1, jobs=1)
