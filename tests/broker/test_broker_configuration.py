@@ -35,7 +35,7 @@ def image_with(*configs: tuple[ConfigResourceType, str, str, str]) -> MetadataIm
         ((BROKER, "2", "producer.id.expiration.ms", "5"), "producer_id_expiration_ms", 86_400_000),
     ],
 )
-def test_what_is_changed_while_a_broker_runs_counts(config: Any, field: str, expected: int) -> None:
+def test_dynamic_configs_take_effect(config: Any, field: str, expected: int) -> None:
     configuration = BrokerConfiguration(1, {})
     assert getattr(configuration.log_config(image_with(), "t"), field) != 5
     assert getattr(configuration.log_config(image_with(config), "t"), field) == expected
@@ -50,7 +50,7 @@ def test_topics_that_come_and_go_leave_nothing_behind() -> None:
     assert len(configuration._topics) < 200
 
 
-def test_topics_without_settings_of_their_own_share_what_was_worked_out() -> None:
+def test_topics_without_overrides_share_their_resolved_settings() -> None:
     image = image_with((TOPIC, "special", "segment.ms", "500"))
     broker = BrokerConfiguration(1, {"log.roll.ms": "9000"})
     assert broker.log_config(image, "orders") is broker.log_config(image, "payments")
@@ -59,7 +59,7 @@ def test_topics_without_settings_of_their_own_share_what_was_worked_out() -> Non
     assert broker.log_config(image, "orders").segment_ms == 9000
 
 
-def test_a_default_of_the_cluster_that_changes_is_heard_by_all() -> None:
+def test_a_changed_cluster_default_applies_to_all_topics() -> None:
     broker = BrokerConfiguration(1, {"min.insync.replicas": "1"})
     assert broker.replication_settings(EMPTY_IMAGE, "orders").min_insync_replicas == 1
     image = image_with((BROKER, CLUSTER_DEFAULT, "min.insync.replicas", "2"))
@@ -76,7 +76,7 @@ def test_a_default_of_the_cluster_that_changes_is_heard_by_all() -> None:
         ("log.cleaner.io.max.bytes.per.second", "5.5", {"bytes_per_second": 5.5}),
     ],
 )
-def test_the_cleaner_hears_what_is_changed_while_it_runs(name: str, text: str, changed: Any) -> None:
+def test_the_cleaner_follows_dynamic_configs(name: str, text: str, changed: Any) -> None:
     configuration = BrokerConfiguration(1, {name: "9"})
     before = CleanerSettings.of(configuration, EMPTY_IMAGE)
     after = CleanerSettings.of(configuration, image_with((BROKER, CLUSTER_DEFAULT, name, text)))

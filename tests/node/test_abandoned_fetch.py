@@ -22,7 +22,9 @@ from replication.partition import LocalReplica
 TOPIC = "waited-for"
 
 
-async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int], Awaitable[Any]]) -> None:
+async def test_a_partition_forgets_an_abandoned_fetch(
+    start_nodes: Callable[[int, int], Awaitable[Any]],
+) -> None:
     nodes = await start_nodes(1, 1)
     async with ClusterClient(nodes.plan.bootstrap) as client:
         await Admin(client).create_topic(TOPIC, partitions=1, replication_factor=1)
@@ -41,10 +43,10 @@ async def test_the_partition_forgets_who_waited(start_nodes: Callable[[int, int]
                 assert struct.unpack(">ii", await reader.readexactly(8))[1] == 7
             hasty.close()
         async with asyncio.timeout(10):
-            while len(partition.watchers) != 1:  # noqa: ASYNC110 - it is the loop that has to go round
+            while len(partition.watchers) != 1:  # noqa: ASYNC110 - polls each pass
                 await asyncio.sleep(0)
             writer.close()
-            while partition.watchers:  # noqa: ASYNC110 - as above
+            while partition.watchers:  # noqa: ASYNC110 - polls each pass
                 await asyncio.sleep(0)
 
 

@@ -68,7 +68,7 @@ def refused(bootstrap: str, *arguments: str) -> str:
     return line
 
 
-def test_what_a_cluster_refuses_is_one_line_and_changes_nothing(tmp_path: Path) -> None:
+def test_a_refused_command_prints_one_line_and_changes_nothing(tmp_path: Path) -> None:
     with dev_cluster(temporary=tmp_path) as (_, said):
         bootstrap = bootstrap_in(said)
         kraft(bootstrap, "topics", "create", "orders", "--partitions", "3")

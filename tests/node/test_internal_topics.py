@@ -22,9 +22,9 @@ async def ask(port: int, key: ApiKey, version: int, request: Any) -> Any:
     writer.write(encode_request(key, version, 1, request))
     async with asyncio.timeout(15):
         (size,) = struct.unpack(">i", await reader.readexactly(4))
-        answer = decode_response(key, version, await reader.readexactly(size))
+        response = decode_response(key, version, await reader.readexactly(size))
     writer.close()
-    return answer
+    return response
 
 
 async def topic_of(port: int, name: str, *, create: bool) -> Any:
@@ -48,7 +48,7 @@ async def test_a_reader_comes_first(start_nodes: Callable[[int, int], Awaitable[
         assert (await Admin(cluster).topic_configs(name))["cleanup.policy"] == "compact"
 
 
-async def test_they_get_the_replicas_that_they_lacked_when_more_brokers_come(
+async def test_internal_topics_get_missing_replicas_when_brokers_join(
     start_nodes: Callable[..., Awaitable[Any]],
 ) -> None:
     """The topics also honour their min.insync.replicas."""

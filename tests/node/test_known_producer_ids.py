@@ -39,7 +39,7 @@ async def test_an_id_that_a_log_knows_is_not_given_out_again(tmp_path: Path) -> 
         await Admin(client).create_topic("t", partitions=1)
         assert await new_producer_id(client) < KNOWN
         await nodes.stop()
-        # The release before kept no checkpoint of the metadata.
+        # The previous release kept no checkpoint of the metadata.
         (data / METADATA_CHECKPOINT).unlink()
         log = Log.open(LocalStorage(), str(data / "t-0"), LogConfig(), now_ms=NOW_MS, clean=True)
         for known in (KNOWN, INVENTED):

@@ -40,7 +40,7 @@ async def until_led_by_another(admin: Admin, leader: int) -> int:
                 return partition.leader
 
 
-async def test_the_leader_on_it_gives_way_and_comes_back(start_nodes: Start) -> None:
+async def test_a_leader_on_a_stalled_disk_gives_way_and_returns(start_nodes: Start) -> None:
     nodes = await start_nodes(1, 2)
     async with ClusterClient(nodes.plan.bootstrap) as client:
         admin = Admin(client)

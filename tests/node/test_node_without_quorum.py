@@ -34,13 +34,13 @@ async def ask(port: int, path: str) -> tuple[int, Any]:
     async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession() as session:
         while True:
             try:
-                async with session.get(f"http://127.0.0.1:{port}{path}") as answer:
-                    return answer.status, await answer.json()
+                async with session.get(f"http://127.0.0.1:{port}{path}") as response:
+                    return response.status, await response.json()
             except aiohttp.ClientConnectionError:
                 await backoff.pause()
 
 
-async def until_said(nodes: LocalCluster, node_id: int, event: str) -> str:
+async def until_logged(nodes: LocalCluster, node_id: int, event: str) -> str:
     """Wait for a line in a node's log, which must occur once."""
     path = nodes.processes[node_id].log_path
     backoff = Backoff()
@@ -69,8 +69,10 @@ async def test_a_broker_waits_for_a_quorum(nodes: LocalCluster) -> None:
     with pytest.raises(OSError, match="Connect call failed"):
         await asyncio.open_connection("127.0.0.1", kafka)
     assert not broker.done()
-    assert "broker.waits_for_controller reason=" in await until_said(nodes, 1, "broker.waits_for_controller")
-    missing = await until_said(nodes, 101, "quorum.missing")
+    assert "broker.waits_for_controller reason=" in await until_logged(
+        nodes, 1, "broker.waits_for_controller"
+    )
+    missing = await until_logged(nodes, 101, "quorum.missing")
     assert "reachable=1 needed=2 voters=3" in missing
 
     await nodes.processes[102].start()
@@ -79,7 +81,7 @@ async def test_a_broker_waits_for_a_quorum(nodes: LocalCluster) -> None:
     assert (await ask(ports[1], "/health"))[0] == 200
     active = [(await ask(ports[each], "/status"))[1]["controller"]["active"] for each in (101, 102)]
     assert sorted(active) == [False, True]
-    await until_said(nodes, 101, "quorum.found leader=")
+    await until_logged(nodes, 101, "quorum.found leader=")
     for process in nodes.processes.values():
         if process.log_path.exists():
             assert "Traceback" not in process.log_path.read_text()
@@ -94,7 +96,7 @@ async def test_a_quorum_that_is_lost_changes_nothing_and_serves_what_there_is(no
         await client.refresh(["there"])
         assert await produce(client, b"before") == 0
         await second.kill()
-        await until_said(nodes, 101, "quorum.missing")
+        await until_logged(nodes, 101, "quorum.missing")
         impatient = Admin(client, timeout=0.5)
         for change in (
             impatient.create_topic("in-vain", partitions=1, replication_factor=1),

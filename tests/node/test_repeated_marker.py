@@ -1,5 +1,4 @@
-"""A marker retried after a lost acknowledgement must not end the producer's next transaction (KIP-890, part
-2)."""
+"""A marker retried after a lost acknowledgement must not end the next transaction (KIP-890, part 2)."""
 
 from __future__ import annotations
 
@@ -78,7 +77,7 @@ class Client:
 
 
 @pytest.mark.parametrize("kind", list(ControlType)[:2])
-async def test_it_does_not_end_the_next_transaction(
+async def test_a_repeated_marker_does_not_end_the_next_transaction(
     start_nodes: Callable[[int, int], Awaitable[Any]], kind: ControlType
 ) -> None:
     topic = f"marked-{kind.name}"
@@ -101,6 +100,6 @@ async def test_it_does_not_end_the_next_transaction(
         assert (partition.log.first_undecided(), partition.log.end_offset) == (2, 3)
         await client.commit()
         async with asyncio.timeout(10):
-            while partition.log.first_undecided() is not None:  # noqa: ASYNC110 - the loop has to go round
+            while partition.log.first_undecided() is not None:  # noqa: ASYNC110 - polls each pass
                 await asyncio.sleep(0)
         assert partition.log.end_offset == 4

@@ -23,7 +23,7 @@ VERSION = 12
 
 
 async def fetch(port: int, offset: int) -> tuple[int, list[int]]:
-    """Error code and base offsets of what a fetch finds."""
+    """The error code and the base offsets of a fetch's result."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     wanted = [FetchPartition(TOPIC, 0, -1, offset, -1, -1, 1_000_000)]
     writer.write(
@@ -31,13 +31,13 @@ async def fetch(port: int, offset: int) -> tuple[int, list[int]]:
     )
     async with asyncio.timeout(10):
         (size,) = struct.unpack(">i", await reader.readexactly(4))
-        answer = decode_fetch_response(VERSION, memoryview(await reader.readexactly(size)))
+        response = decode_fetch_response(VERSION, memoryview(await reader.readexactly(size)))
     writer.close()
-    (result,) = answer.results
+    (result,) = response.results
     return result.error_code, [header.base_offset for _, header in headers(result.records.view)]
 
 
-async def test_the_batches_around_it_are_served(
+async def test_the_batches_around_a_corrupt_batch_are_served(
     start_nodes: Callable[[int, int], Awaitable[Any]],
 ) -> None:
     nodes = await start_nodes(1, 1)

@@ -133,7 +133,7 @@ BUGS = {
         "now() < until",
         "True",
         "broker/network/test_turns.py",
-        "test_all_long_requests_together_take_one_slice_of_a_pass",
+        "test_all_long_requests_share_the_budget_of_a_pass",
     ),
     "configs-resolved-for-each-topic": PlantedEdit(
         "kraft.broker.handlers.configs.describe_configs:DescribeConfigsHandler._result",
@@ -191,7 +191,7 @@ BUGS = {
         "self._settings.removal",
         "300",
         "broker/disks/test_durability.py",
-        "test_deleted_segments_do_not_wait_for_the_next_look_at_retention",
+        "test_deleted_segments_do_not_wait_for_the_next_retention_check",
     ),
     "unbounded-jitter": PlantedEdit(
         "logstore.segments.segments:Segments.must_roll",

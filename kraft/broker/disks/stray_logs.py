@@ -54,6 +54,7 @@ class StrayLogs:
         checkpoints: Mapping[str, Mapping[PartitionName, int]],
     ) -> str:
         """Rename `directory` to `stem` plus an unused suffix; returns the new name.
+
         `checkpoints` has the log directory's checkpoints by file name. The copies are not synced: there may
         be thousands. If they are lost, a restored log is verified in full.
         """

@@ -19,8 +19,10 @@ SLOW_INTERVAL: Final = 0.05
 SLOW_AFTER: Final = 50
 """Polls after which SLOW_INTERVAL replaces INTERVAL, until a connection sends another request or closes."""
 POLL_THRESHOLD: Final = 200
-"""Number of quiet connections from which polling starts: about 70 heartbeats a second at Kafka's default
-interval of three seconds."""
+"""Number of quiet connections from which polling starts.
+
+So many connections send about 70 heartbeats a second at Kafka's default interval of three seconds.
+"""
 _READS_PER_PASS: Final = 64
 """Connections that are read in one pass of the event loop."""
 

@@ -83,9 +83,9 @@ class Counters:
     def call(self, name: bytes) -> ShardDecision[int]:
         """Count, and answer all parked requests."""
         decision = self.count(name)
-        answers = tuple(DeferredReply(ticket, f"called by {name.decode()}") for ticket in self.parked)
+        replies = tuple(DeferredReply(ticket, f"called by {name.decode()}") for ticket in self.parked)
         self.parked = []
-        return ShardDecision(decision.records, decision.reply, answers)
+        return ShardDecision(decision.records, decision.reply, replies)
 
 
 def count(name: bytes) -> Callable[[Counters, float, int], ShardDecision[int]]:
@@ -96,29 +96,29 @@ def value(name: bytes) -> Callable[[Counters, float, int], int]:
     return lambda shard, now, now_ms: shard.values.get(name, 0)
 
 
-class Followed:
+class Observer:
     """Records the runtime's notifications."""
 
     def __init__(self) -> None:
         self.events: list[tuple[str, Any]] = []
-        self.told = asyncio.Event()
+        self.notified = asyncio.Event()
 
     def loaded(self, index: int, shard: Counters) -> None:
         self.events.append(("loaded", shard.epoch))
-        self.told.set()
+        self.notified.set()
 
     def unloaded(self, index: int) -> None:
         self.events.append(("unloaded", index))
 
     def committed(self, index: int, reply: Any) -> None:
         self.events.append(("committed", reply))
-        self.told.set()
+        self.notified.set()
 
     async def wait_for(self, event: tuple[str, Any]) -> None:
         async with asyncio.timeout(5):
             while event not in self.events:
-                self.told.clear()
-                await self.told.wait()
+                self.notified.clear()
+                await self.notified.wait()
 
 
 class Scene:
@@ -126,7 +126,7 @@ class Scene:
 
     def __init__(self, replica: Any, clock: Any) -> None:
         self.replica = replica
-        self.followed = Followed()
+        self.followed = Observer()
         self.failures: list[BaseException] = []
         self.leads = True
         self.world = RuntimeWorld(clock, self._led, self.failures.append, commit_timeout=5.0)
@@ -173,13 +173,13 @@ async def error_of(future: asyncio.Future[Any]) -> ErrorCode:
     return caught.value.code
 
 
-async def turn() -> None:
+async def run_callbacks() -> None:
     """Run all due callbacks."""
     for _ in range(5):
         await asyncio.sleep(0)
 
 
-async def test_who_does_not_lead_does_not_coordinate(scene: Scene) -> None:
+async def test_only_the_leader_coordinates(scene: Scene) -> None:
     assert await error_of(scene.runtime.submit(0, count(b"a"))) is ErrorCode.NOT_COORDINATOR
     assert await error_of(scene.runtime.observe(0, value(b"a"))) is ErrorCode.NOT_COORDINATOR
 
@@ -189,7 +189,7 @@ async def test_a_reply_comes_when_its_records_are_committed(pair: Scene) -> None
     pair.replica.follow()
     future = pair.runtime.submit(0, count(b"a"))
     read = pair.runtime.observe(0, value(b"a"))
-    await turn()
+    await run_callbacks()
     assert not future.done()
     assert not read.done(), "it would tell what may yet be lost"
     pair.replica.follow()
@@ -197,7 +197,7 @@ async def test_a_reply_comes_when_its_records_are_committed(pair: Scene) -> None
     assert await read == 1
 
 
-async def test_decisions_of_one_turn_share_a_batch_and_see_each_other(scene: Scene) -> None:
+async def test_decisions_of_one_pass_share_a_batch_and_see_each_other(scene: Scene) -> None:
     scene.lead()
     futures = [scene.runtime.submit(0, count(b"a")) for _ in range(10)]
     assert await asyncio.gather(*futures) == list(range(1, 11))
@@ -233,7 +233,7 @@ async def test_a_decision_that_fits_into_no_batch_leaves_nobody_waiting(
     assert await error_of(parked) is ErrorCode.UNKNOWN_SERVER_ERROR
 
 
-async def test_an_error_of_the_core_reaches_who_asked(scene: Scene) -> None:
+async def test_an_error_of_the_core_reaches_the_caller(scene: Scene) -> None:
     def refuse(shard: Counters, now: float, now_ms: int) -> ShardDecision[int]:
         raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 
@@ -245,10 +245,10 @@ async def test_a_ticket_is_answered_by_a_later_decision_once_that_is_committed(p
     pair.lead()
     pair.replica.follow()
     parked = pair.runtime.submit(0, lambda shard, now, now_ms: shard.park())
-    await turn()
+    await run_callbacks()
     assert not parked.done()
     calling = pair.runtime.submit(0, lambda shard, now, now_ms: shard.call(b"b"))
-    await turn()
+    await run_callbacks()
     assert not parked.done()
     pair.replica.follow()
     assert await parked == "called by b"
@@ -260,7 +260,7 @@ async def test_losing_the_leadership_answers_everybody(pair: Scene) -> None:
     pair.replica.follow()
     writing = pair.runtime.submit(0, count(b"a"))
     parked = pair.runtime.submit(0, lambda shard, now, now_ms: shard.park())
-    await turn()
+    await run_callbacks()
     pair.lose()
     assert await error_of(writing) is ErrorCode.NOT_COORDINATOR
     assert await error_of(parked) is ErrorCode.NOT_COORDINATOR
@@ -295,12 +295,12 @@ async def test_a_load_is_given_up_when_the_leadership_goes(scene: Scene) -> None
     scene.lead()
     scene.lose()
     async with running(scene.runtime.run()):
-        await turn()
+        await run_callbacks()
         assert scene.runtime.indices() == []
         assert scene.followed.events == [("loaded", 1), ("unloaded", 0)]
 
 
-async def test_a_load_waits_until_what_is_damaged_is_mended(scene: Scene) -> None:
+async def test_a_load_waits_for_the_repair_of_a_corrupt_segment(scene: Scene) -> None:
     scene.lead()
     for _ in range(3):
         await scene.runtime.submit(0, count(b"a"))
@@ -312,8 +312,8 @@ async def test_a_load_waits_until_what_is_damaged_is_mended(scene: Scene) -> Non
     scene.lead()
     async with running(scene.runtime.run()):
         while not log.integrity.damaged:
-            await turn()
-        await turn()
+            await run_callbacks()
+        await run_callbacks()
         loading = await error_of(scene.runtime.observe(0, value(b"a")))
         assert loading is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         scene.replica.storage.flip_bit(path, 8 * 70)
@@ -322,16 +322,16 @@ async def test_a_load_waits_until_what_is_damaged_is_mended(scene: Scene) -> Non
         assert await scene.runtime.observe(0, value(b"a")) == 3
 
 
-async def test_what_was_loaded_counts_only_when_it_is_committed(pair: Scene) -> None:
+async def test_loaded_state_counts_only_when_it_is_committed(pair: Scene) -> None:
     pair.lead()
     pair.replica.follow()
     pair.runtime.submit(0, count(b"a"))
-    await turn()
+    await run_callbacks()
     pair.lead()
     async with running(pair.runtime.run()):
         await pair.followed.wait_for(("loaded", 2))
         read = pair.runtime.observe(0, value(b"a"))
-        await turn()
+        await run_callbacks()
         assert not read.done()
         pair.replica.follow()
         assert await read == 1
@@ -344,7 +344,7 @@ async def test_without_enough_replicas_nothing_is_decided_and_reads_still_work(
     scene.lead()
     scene.replica.follow()
     writing = scene.runtime.submit(0, count(b"a"))
-    await turn()
+    await run_callbacks()
     scene.replica.follow()
     assert await writing == 1
     scene.replica.shrink(0)
@@ -356,7 +356,7 @@ async def test_time_runs_out_while_followers_are_silent(pair: Scene, clock: Any)
     pair.lead()
     pair.replica.follow()
     writing = pair.runtime.submit(0, count(b"a"))
-    await turn()
+    await run_callbacks()
     clock.advance(5.1)
     pair.replica.expire()
     assert await error_of(writing) is ErrorCode.COORDINATOR_NOT_AVAILABLE
@@ -380,7 +380,7 @@ async def test_after_a_failed_append_the_shard_is_loaded_again(scene: Scene) -> 
     await error_of(scene.runtime.submit(0, count(b"a")))
     async with running(scene.runtime.run()):
         await scene.followed.wait_for(("unloaded", 0))
-        await turn()
+        await run_callbacks()
         assert await scene.runtime.observe(0, value(b"a")) == 1, "and not the 2 that was never written"
 
 
@@ -392,7 +392,7 @@ async def test_after_somebody_elses_batch_the_shard_is_loaded_again(scene: Scene
     assert await error_of(scene.runtime.submit(0, count(b"b"))) is ErrorCode.NOT_COORDINATOR
     async with running(scene.runtime.run()):
         await scene.followed.wait_for(("unloaded", 0))
-        await turn()
+        await run_callbacks()
         assert await scene.runtime.observe(0, value(b"a")) == 7
 
 
@@ -403,7 +403,7 @@ async def test_a_shard_acts_on_time(scene: Scene, clock: Any) -> None:
     scene.lead()
     async with running(scene.runtime.run()):
         await scene.runtime.observe(0, plan)
-        await turn()
+        await run_callbacks()
         assert await scene.runtime.observe(0, value(b"ticks")) == 0
         clock.advance(0.02)
         await scene.followed.wait_for(("committed", 2))
@@ -441,7 +441,7 @@ async def test_a_marker_behind_a_batch_under_way_is_committed_by_itself(pair: Sc
     read = pair.runtime.observe(0, value(b"a"))
     pair.replica.follow(1)
     assert await inside == 5
-    await turn()
+    await run_callbacks()
     assert not marker.done(), "a failover may take it back, and nobody would write it again"
     assert not read.done(), "it would tell what may yet be lost"
     pair.replica.follow()

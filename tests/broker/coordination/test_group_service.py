@@ -107,7 +107,7 @@ async def scene(make_replica: Any, clock: Any) -> Scene:
 
 
 async def test_an_assignment_is_refused_that_the_topic_has_no_room_for(scene: Scene) -> None:
-    """The group must not go on under a generation that its log does not have."""
+    """The group must not continue in a generation that its log does not have."""
     joined = await scene.join()
     synced = await scene.sync(joined.member_id, joined.generation, b"x" * 1000)
     assert synced.error is ErrorCode.UNKNOWN_SERVER_ERROR
@@ -118,7 +118,7 @@ async def test_an_assignment_is_refused_that_the_topic_has_no_room_for(scene: Sc
     assert await scene.state() == "Stable"
 
 
-async def test_what_the_topic_just_has_room_for_is_written(scene: Scene) -> None:
+async def test_an_assignment_that_just_fits_is_written(scene: Scene) -> None:
     """The size check is exact: every accepted write fits into the log."""
     errors = []
     for length in range(600, 1000):
@@ -132,7 +132,7 @@ async def test_what_the_topic_just_has_room_for_is_written(scene: Scene) -> None
     assert set(errors) == {ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR}
 
 
-async def test_members_find_room_by_what_the_topic_says_now(scene: Scene) -> None:
+async def test_the_size_limit_of_members_follows_the_topic_config(scene: Scene) -> None:
     with pytest.raises(KafkaError) as refused:
         await scene.join(metadata=b"x" * 2000)
     assert refused.value.code is ErrorCode.GROUP_MAX_SIZE_REACHED
@@ -140,7 +140,7 @@ async def test_members_find_room_by_what_the_topic_says_now(scene: Scene) -> Non
     assert (await scene.join(metadata=b"x" * 2000)).error is ErrorCode.NONE
 
 
-async def test_a_static_member_that_says_too_much_for_the_topic_makes_it_rebalance(scene: Scene) -> None:
+async def test_oversized_metadata_of_a_static_member_cause_a_rebalance(scene: Scene) -> None:
     joined = await scene.join(instance_id="one")
     await scene.sync(joined.member_id, joined.generation, b"x" * 300)
     scene.replica.partition.log.config = LogConfig(max_message_bytes=400)
@@ -168,9 +168,9 @@ async def test_offsets_go_with_a_topic_that_is_deleted_while_they_load(
     for change in later:
         scene.coordinator.metadata_changed(MetadataDelta(*change))
     async with asyncio.timeout(5), running(scene.coordinator.runtime.run()):
-        while (found := await scene.committed("t", "u")) is None:  # noqa: ASYNC110 - the loop has to go round
+        while (found := await scene.committed("t", "u")) is None:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
-        while scene.replica.partition.log.end_offset == end:  # noqa: ASYNC110 - the same
+        while scene.replica.partition.log.end_offset == end:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         found = await scene.committed("t", "u")
     assert found == (-1, 1)

@@ -88,7 +88,7 @@ def test_replicas_are_added_evenly_and_none_is_taken_away(
         assert set(each.replicas) <= racks.keys()
 
 
-def test_what_is_added_falls_evenly_on_the_brokers_that_came() -> None:
+def test_added_replicas_are_spread_evenly_over_new_brokers() -> None:
     image, topic = cluster(dict.fromkeys(range(1, 6)), [(1,)] * 50)
     held = Counter(replica for replicas in added(image, topic) for replica in replicas or ())
     assert held == {1: 50, 2: 25, 3: 25, 4: 25, 5: 25}
@@ -103,7 +103,7 @@ def test_other_racks_come_first() -> None:
     assert second[1] in (1, 2)
 
 
-def test_what_is_being_moved_and_who_is_fenced_are_left_alone() -> None:
+def test_reassigning_partitions_and_fenced_brokers_are_skipped() -> None:
     image, _ = cluster({1: None, 2: None}, [(1,), (1,)])
     image = replay(
         image,

@@ -18,7 +18,7 @@ from metadata.image import CONSUMER_OFFSETS
 from replication.replicas import Replicas
 
 
-class Here:
+class AllLocal:
     """Reports every partition as local."""
 
     def find(self, topic: str, index: int) -> Any:
@@ -42,7 +42,7 @@ class Refusing:
 
 
 @pytest.mark.parametrize(
-    ("code", "told"),
+    ("code", "expected"),
     [
         (ErrorCode.NOT_COORDINATOR, ErrorCode.NOT_LEADER_OR_FOLLOWER),
         (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_LEADER_OR_FOLLOWER),
@@ -51,13 +51,13 @@ class Refusing:
         (ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.TRANSACTION_COORDINATOR_FENCED),
     ],
 )
-async def test_whoever_writes_markers_is_told_of_no_coordinator(code: ErrorCode, told: ErrorCode) -> None:
+async def test_a_marker_sender_gets_no_coordinator_errors(code: ErrorCode, expected: ErrorCode) -> None:
     def fail(failure: BaseException) -> None:
         raise failure
 
-    writer = MarkerWriter(cast("Replicas", Here()), Refusing(code), cast("Clock", None), fail)
+    writer = MarkerWriter(cast("Replicas", AllLocal()), Refusing(code), cast("Clock", None), fail)
     marker = Marker(TransactionOwner(9, 0), ControlType.ABORT, 0, ((CONSUMER_OFFSETS, 3),))
-    assert await writer.write([marker]) == [[told]]
+    assert await writer.write([marker]) == [[expected]]
 
 
 async def test_the_markers_of_a_large_transaction_are_written_in_steps(make_replica: Any, clock: Any) -> None:

@@ -43,7 +43,7 @@ class Connection:
     """Records the response."""
 
     def __init__(self) -> None:
-        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self.released = False
 
     def defer(self, *, hold: bool) -> Connection:
@@ -56,8 +56,8 @@ class Connection:
     def release(self) -> None:
         self.released = True
 
-    def send(self, segments: Sequence[bytes]) -> None:
-        self.answer.set_result(b"".join(segments))
+    def send(self, parts: Sequence[bytes]) -> None:
+        self.response.set_result(b"".join(parts))
 
 
 class Groups:
@@ -95,8 +95,8 @@ def begin(metadata: MetadataCache, every_topic: TopicsImage | None = None, body:
     return connection
 
 
-def code_of(answer: bytes) -> int:
-    code: int = struct.unpack(">h", answer[-2:])[0]
+def code_of(response: bytes) -> int:
+    code: int = struct.unpack(">h", response[-2:])[0]
     return code
 
 
@@ -104,36 +104,36 @@ async def test_a_commit_waits_for_the_metadata_of_its_partition() -> None:
     metadata = MetadataCache()
     connection = begin(metadata)
     await asyncio.sleep(0)
-    assert not connection.answer.done()
+    assert not connection.response.done()
     assert not connection.released, "what comes next on this connection must not overtake it"
     metadata.publish(MetadataImage(topics=TOPICS))
-    assert code_of(await connection.answer) == ErrorCode.NONE
+    assert code_of(await connection.response) == ErrorCode.NONE
     assert connection.released
 
 
 async def test_offsets_are_committed_while_their_topics_logs_are_being_opened() -> None:
     connection = begin(MetadataCache(), every_topic=TOPICS)
-    assert code_of(await connection.answer) == ErrorCode.NONE
+    assert code_of(await connection.response) == ErrorCode.NONE
 
 
-async def test_a_partition_that_nobody_hears_of_does_not_exist(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_partition_whose_metadata_never_arrive_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(offset_commit, "METADATA_TIMEOUT", 0.01)
     connection = begin(MetadataCache())
-    assert code_of(await connection.answer) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert code_of(await connection.response) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 async def test_a_long_commit_is_read_and_answered_in_steps() -> None:
-    await begin(MetadataCache(), TOPICS, BODY + bytes(10_000)).answer  # compiles the codec
+    await begin(MetadataCache(), TOPICS, BODY + bytes(10_000)).response  # compiles the codec
     count = 10_000
     body = BODY[:-18] + struct.pack(">i", count) + BODY[-14:] * count
     tracemalloc.start()
     try:
         connection, before = begin(MetadataCache(), TOPICS, body), 0
-        while not connection.answer.done():
+        while not connection.response.done():
             await asyncio.sleep(0)
             assert tracemalloc.get_traced_memory()[1] - before < 300_000
             before = tracemalloc.get_traced_memory()[0]
             tracemalloc.reset_peak()
     finally:
         tracemalloc.stop()
-    assert connection.answer.result().endswith(struct.pack(">i", count) + bytes(6) * count)
+    assert connection.response.result().endswith(struct.pack(">i", count) + bytes(6) * count)

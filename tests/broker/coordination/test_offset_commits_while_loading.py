@@ -44,7 +44,7 @@ class Loading:
 
 
 @pytest.mark.parametrize("version", range(_API.min_version, _API.max_version + 1))
-async def test_only_those_who_know_of_loading_are_told_of_it(version: int) -> None:
+async def test_only_versions_that_know_the_loading_error_get_it(version: int) -> None:
     make = request_class(ApiKey.TXN_OFFSET_COMMIT)
     topic = make.TxnOffsetCommitRequestTopic
     part = topic.TxnOffsetCommitRequestPartition(
@@ -62,6 +62,6 @@ async def test_only_those_who_know_of_loading_are_told_of_it(version: int) -> No
     )
     handler = TxnOffsetCommitHandler(cast("BrokerContext", Loading()))
     request = cast("Request", SimpleNamespace(version=version))
-    answer: Any = await handler(request, message)
+    response: Any = await handler(request, message)
     expected = ErrorCode.COORDINATOR_NOT_AVAILABLE if version < 2 else ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-    assert answer.topics[0].partitions[0].error_code == expected
+    assert response.topics[0].partitions[0].error_code == expected

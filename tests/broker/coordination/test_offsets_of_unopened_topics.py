@@ -52,7 +52,7 @@ def topic(name: str, number: int, epoch: int = 0) -> TopicImage:
     return TopicImage(name, UUID(int=number), (PartitionImage((1,), (1,), 1, epoch, epoch),))
 
 
-class Place:
+class Broker:
     """The group-coordinating parts of broker 1."""
 
     def __init__(self) -> None:
@@ -68,10 +68,10 @@ class Place:
         self.groups = group_coordinator(
             configuration, clock, replicas, self.metadata, self.failures.append, UUID(int=9)
         )
-        self.changes = ReplicaChanges(replicas, clock, self._show, self.groups.runtime.reconcile)
+        self.changes = ReplicaChanges(replicas, clock, self._publish, self.groups.runtime.reconcile)
         self._offset = 0
 
-    def _show(self, image: MetadataImage) -> None:
+    def _publish(self, image: MetadataImage) -> None:
         delta = MetadataDelta(self.metadata.image, image)
         self.metadata.publish(image)
         self.groups.metadata_changed(delta)
@@ -106,37 +106,37 @@ def committed(shard: GroupShard) -> int:
     return found.offset
 
 
-async def until_tidied(place: Place) -> None:
+async def until_tidied(broker: Broker) -> None:
     """Wait until the coordinator has loaded, and looked for offsets of deleted topics."""
     is_busy = True
     while is_busy:
         await asyncio.sleep(0)
         with suppress(KafkaError):  # the coordinator is loading
-            is_busy = await place.ask(lambda shard: shard.next_deadline() <= 0)
+            is_busy = await broker.ask(lambda shard: shard.next_deadline() <= 0)
 
 
 @pytest.mark.parametrize("topic_id", [UUID(int=3).bytes, NO_TOPIC_ID], ids=["id", "no id"])
 async def test_offsets_outlive_the_opening_of_their_topics_logs(topic_id: bytes) -> None:
-    place = Place()
-    async with place.running():
-        place.take(topic(CONSUMER_OFFSETS, 2))
-        assert await place.metadata.wait_until(lambda image: CONSUMER_OFFSETS in image.topics, TIMEOUT)
+    broker = Broker()
+    async with broker.running():
+        broker.take(topic(CONSUMER_OFFSETS, 2))
+        assert await broker.metadata.wait_until(lambda image: CONSUMER_OFFSETS in image.topics, TIMEOUT)
         value = encode_offset(CommittedOffset(7, 0, "", 1, topic_id=topic_id))
-        await place.write(LogRecord(encode_offset_key("g", "new", 0), value))
-        place.take(topic(CONSUMER_OFFSETS, 2, epoch=1), topic("new", 3))
-        await until_tidied(place)
-        assert "new" not in place.metadata.image.topics
-        assert await place.ask(committed) == 7
-    assert not place.failures
+        await broker.write(LogRecord(encode_offset_key("g", "new", 0), value))
+        broker.take(topic(CONSUMER_OFFSETS, 2, epoch=1), topic("new", 3))
+        await until_tidied(broker)
+        assert "new" not in broker.metadata.image.topics
+        assert await broker.ask(committed) == 7
+    assert not broker.failures
 
 
 async def test_a_commit_says_the_id_of_a_topic_whose_logs_are_being_opened() -> None:
-    place = Place()
-    async with place.running():
-        place.take(topic(CONSUMER_OFFSETS, 2))
-        assert await place.metadata.wait_until(lambda image: CONSUMER_OFFSETS in image.topics, TIMEOUT)
-        place.take(topic(CONSUMER_OFFSETS, 2), topic("new", 3))
+    broker = Broker()
+    async with broker.running():
+        broker.take(topic(CONSUMER_OFFSETS, 2))
+        assert await broker.metadata.wait_until(lambda image: CONSUMER_OFFSETS in image.topics, TIMEOUT)
+        broker.take(topic(CONSUMER_OFFSETS, 2), topic("new", 3))
         command = CommitOffsets("g", (NewOffset("new", 0, 7),))
-        await place.groups.submit("g", lambda shard, *now: shard.commit(command, *now))
-        ((_, found),) = await place.ask(lambda shard: list(shard.offsets.of("g")))
+        await broker.groups.submit("g", lambda shard, *now: shard.commit(command, *now))
+        ((_, found),) = await broker.ask(lambda shard: list(shard.offsets.of("g")))
         assert (found.offset, found.topic_id) == (7, UUID(int=3).bytes)

@@ -52,12 +52,12 @@ class Node:
 
     async def _send(self, broker: int, markers: Sequence[Marker]) -> Sequence[Sequence[ErrorCode]]:
         assert broker == 7
-        answers = []
+        replies = []
         for marker in markers:
-            answer: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
-            self.sent.put_nowait((marker, answer))
-            answers.append(answer)
-        return [[await answer] for answer in answers]
+            reply: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
+            self.sent.put_nowait((marker, reply))
+            replies.append(reply)
+        return [[await reply] for reply in replies]
 
     async def committed(self, future: asyncio.Task[Any]) -> Any:
         """The result of `future` after the follower has replicated the write."""
@@ -100,7 +100,7 @@ async def node(make_replica: Callable[..., Any], clock: Any) -> AsyncIterator[No
     assert node.failures == []
 
 
-async def test_markers_leave_when_the_fate_is_committed_and_not_before(node: Node) -> None:
+async def test_markers_leave_only_after_the_outcome_is_committed(node: Node) -> None:
     producer = await node.begin()
     ending = node.end(producer)
     for _ in range(20):
@@ -108,10 +108,10 @@ async def test_markers_leave_when_the_fate_is_committed_and_not_before(node: Nod
     assert node.sent.empty()
     assert not ending.done()
     await node.committed(ending)
-    marker, answer = await node.sent.get()
+    marker, reply = await node.sent.get()
     assert marker == Marker(producer, ControlType.COMMIT, node.replica.epoch, (PLACE,))
     assert await node.status() is TransactionStatus.PREPARE_COMMIT
-    answer.set_result(ErrorCode.NONE)
+    reply.set_result(ErrorCode.NONE)
     while await node.status() is not TransactionStatus.COMPLETE_COMMIT:
         pass
 
@@ -143,7 +143,7 @@ async def test_markers_leave_though_the_commit_took_too_long_for_the_client(node
     assert marker.producer == producer
 
 
-async def test_the_next_leader_tells_what_the_last_one_sealed(node: Node) -> None:
+async def test_the_next_leader_sends_the_markers_of_prepared_transactions(node: Node) -> None:
     producer = await node.begin()
     await node.committed(node.end(producer, ControlType.ABORT))
     first, late = await node.sent.get()
@@ -162,7 +162,7 @@ async def test_the_next_leader_tells_what_the_last_one_sealed(node: Node) -> Non
         await asyncio.sleep(0)
     again, _ = await node.sent.get()
     assert again == first._replace(coordinator_epoch=node.replica.epoch)
-    assert await node.status() is TransactionStatus.PREPARE_ABORT, "an answer to the deposed one counts not"
+    assert await node.status() is TransactionStatus.PREPARE_ABORT, "a reply to the old leader is ignored"
 
 
 async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) -> None:
@@ -171,24 +171,24 @@ async def test_a_successor_is_asked_to_wait_and_the_abort_is_sent(node: Node) ->
     with pytest.raises(KafkaError) as caught:
         await node.committed(init)
     assert caught.value.code is ErrorCode.CONCURRENT_TRANSACTIONS
-    marker, answer = await node.sent.get()
+    marker, reply = await node.sent.get()
     assert marker.kind is ControlType.ABORT
     assert marker.producer == TransactionOwner(producer.producer_id, producer.producer_epoch + 1)
-    answer.set_result(ErrorCode.NONE)
+    reply.set_result(ErrorCode.NONE)
     while await node.status() is not TransactionStatus.COMPLETE_ABORT:
         pass
     fresh = asyncio.ensure_future(node.coordinator.init_producer(InitProducer("pay", 60_000)))
     assert await node.committed(fresh) == TransactionOwner(producer.producer_id, producer.producer_epoch + 2)
 
 
-async def test_a_transaction_that_is_over_is_not_told_again(node: Node) -> None:
+async def test_a_completed_transaction_gets_no_further_markers(node: Node) -> None:
     """A repeated marker would end the next transaction, which looks the same to the partition."""
     producer = await node.begin()
     await node.committed(node.end(producer))
-    _, answer = await node.sent.get()
+    _, reply = await node.sent.get()
     (shard,) = node.coordinator._shards.values()
     (over,) = shard.undelivered()
-    answer.set_result(ErrorCode.NONE)
+    reply.set_result(ErrorCode.NONE)
     while await node.status() is not TransactionStatus.COMPLETE_COMMIT:
         pass
     await node.committed(node.add(producer))
@@ -207,18 +207,18 @@ async def test_the_next_transaction_waits_for_the_end_of_the_one_before(node: No
     """The producer got its response when the outcome was decided. A rejection would cause a long backoff."""
     producer = await node.begin()
     await node.committed(node.end(producer))
-    _, answer = await node.sent.get()
+    _, reply = await node.sent.get()
     adding = node.add(producer)
     for _ in range(20):
         await asyncio.sleep(0)
     assert not adding.done()
-    answer.set_result(ErrorCode.NONE)
+    reply.set_result(ErrorCode.NONE)
     await node.committed(adding)
     assert await node.status() is TransactionStatus.ONGOING
     assert not node.coordinator._endings
 
 
-async def test_a_transaction_whose_predecessor_does_not_end_is_sent_away(node: Node) -> None:
+async def test_a_transaction_whose_predecessor_does_not_end_is_refused(node: Node) -> None:
     producer = await node.begin()
     await node.committed(node.end(producer))
     adding = node.add(producer)
@@ -228,7 +228,7 @@ async def test_a_transaction_whose_predecessor_does_not_end_is_sent_away(node: N
     assert await node.status() is TransactionStatus.PREPARE_COMMIT
 
 
-async def test_who_waits_for_an_end_hears_that_another_broker_coordinates_now(node: Node) -> None:
+async def test_a_waiting_transaction_learns_that_its_coordinator_has_moved(node: Node) -> None:
     producer = await node.begin()
     await node.committed(node.end(producer))
     adding = node.add(producer)
@@ -244,7 +244,7 @@ async def test_who_waits_for_an_end_hears_that_another_broker_coordinates_now(no
 
 
 async def test_a_partition_that_has_just_been_lost_is_left_out_of_the_list(node: Node) -> None:
-    """The partition's next coordinator lists it; the other local partitions are unaffected."""
+    """The partition's next coordinator lists its transactions; the other local partitions are unaffected."""
     await node.begin()
     node.replica.lose()
     assert await node.coordinator.listing(ListFilter()) == []

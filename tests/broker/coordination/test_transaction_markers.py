@@ -26,7 +26,7 @@ def always(_: int) -> bool:
     return True
 
 
-class Map:
+class Leaders:
     """Partition leaders according to the metadata."""
 
     def __init__(self, leaders: dict[PartitionName, int]) -> None:
@@ -45,11 +45,11 @@ def queue() -> MarkerQueue:
 
 
 @pytest.fixture
-def leaders() -> Map:
-    return Map({A: 1, B: 2, C: 1})
+def leaders() -> Leaders:
+    return Leaders({A: 1, B: 2, C: 1})
 
 
-def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders: Map) -> None:
+def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A, B, C))
     queue.add(INDEX, decided(A, producer=10))
     calls = dict(queue.take(leaders, always))
@@ -60,23 +60,23 @@ def test_each_broker_gets_its_partitions_in_one_call(queue: MarkerQueue, leaders
     assert queue.take(leaders, always) == []
 
 
-def test_a_transaction_is_told_when_its_last_partition_is(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_transaction_completes_with_its_last_marker(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A, B))
     (_, (first,)), (_, (second,)) = queue.take(leaders, always)
     queue.on_reply(first, [ErrorCode.NONE])
     assert queue.take_acknowledged() == []
     queue.on_reply(second, [ErrorCode.NONE])
-    (told,) = queue.take_acknowledged()
-    assert (told.index, told.decided) == (INDEX, decided(A, B))
+    (acknowledged,) = queue.take_acknowledged()
+    assert (acknowledged.index, acknowledged.decided) == (INDEX, decided(A, B))
     assert len(queue) == 0
 
 
-def test_a_transaction_without_partitions_is_told_at_once(queue: MarkerQueue) -> None:
+def test_a_transaction_without_partitions_completes_at_once(queue: MarkerQueue) -> None:
     queue.add(INDEX, decided())
     assert [each.decided for each in queue.take_acknowledged()] == [decided()]
 
 
-def test_what_is_under_way_is_not_begun_again(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_delivery_in_progress_is_not_started_again(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A))
     assert len(queue.take(leaders, always)) == 1
     queue.add(INDEX, decided(A))
@@ -95,8 +95,8 @@ def test_what_is_under_way_is_not_begun_again(queue: MarkerQueue, leaders: Map) 
         ErrorCode.NOT_COORDINATOR,
     ],
 )
-def test_a_partition_that_moved_is_told_at_its_new_leader(
-    queue: MarkerQueue, leaders: Map, code: ErrorCode
+def test_a_moved_partition_gets_its_marker_at_the_new_leader(
+    queue: MarkerQueue, leaders: Leaders, code: ErrorCode
 ) -> None:
     queue.add(INDEX, decided(A, C))
     ((_, (entry,)),) = queue.take(leaders, always)
@@ -108,14 +108,14 @@ def test_a_partition_that_moved_is_told_at_its_new_leader(
     assert len(queue.take_acknowledged()) == 1
 
 
-def test_a_call_without_an_answer_is_made_again(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_call_without_a_reply_is_retried(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A))
     ((_, (entry,)),) = queue.take(leaders, always)
     queue.lost(entry)
     assert len(queue.take(leaders, always)) == 1
 
 
-def test_a_topic_that_is_gone_needs_no_marker(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_topic_that_is_gone_needs_no_marker(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A, B))
     del leaders.leaders[B]
     ((_, (entry,)),) = queue.take(leaders, always)
@@ -125,7 +125,7 @@ def test_a_topic_that_is_gone_needs_no_marker(queue: MarkerQueue, leaders: Map) 
     assert len(queue.take_acknowledged()) == 1
 
 
-def test_a_topic_that_newer_metadata_have_gets_its_marker(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_topic_that_newer_metadata_have_gets_its_marker(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A))
     del leaders.leaders[A]
     assert queue.take(leaders, always) == []
@@ -137,7 +137,7 @@ def test_a_topic_that_newer_metadata_have_gets_its_marker(queue: MarkerQueue, le
     assert (broker, entry.marker.partitions) == (2, (A,))
 
 
-def test_a_partition_without_a_leader_waits_for_one(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_partition_without_a_leader_waits_for_one(queue: MarkerQueue, leaders: Leaders) -> None:
     leaders.leaders[A] = NO_LEADER
     queue.add(INDEX, decided(A))
     assert queue.take(leaders, always) == []
@@ -146,7 +146,7 @@ def test_a_partition_without_a_leader_waits_for_one(queue: MarkerQueue, leaders:
     assert len(queue.take(leaders, always)) == 1
 
 
-def test_a_coordinator_that_was_deposed_stops(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_coordinator_that_was_deposed_stops(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A, B))
     (_, (first,)), (_, (second,)) = queue.take(leaders, always)
     queue.on_reply(first, [ErrorCode.TRANSACTION_COORDINATOR_FENCED])
@@ -156,16 +156,14 @@ def test_a_coordinator_that_was_deposed_stops(queue: MarkerQueue, leaders: Map) 
     assert len(queue) == 0
 
 
-def test_a_partition_where_a_later_epoch_wrote_is_through_with_this_one(
-    queue: MarkerQueue, leaders: Map
-) -> None:
+def test_a_partition_with_a_later_epoch_needs_no_marker(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A))
     ((_, (entry,)),) = queue.take(leaders, always)
     queue.on_reply(entry, [ErrorCode.INVALID_PRODUCER_EPOCH])
     assert len(queue.take_acknowledged()) == 1
 
 
-def test_what_another_broker_coordinates_now_is_forgotten(queue: MarkerQueue, leaders: Map) -> None:
+def test_markers_of_an_unloaded_shard_are_dropped(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A))
     queue.add(5, decided(B))
     ((_, (entry,)), _) = queue.take(leaders, always)
@@ -175,7 +173,7 @@ def test_what_another_broker_coordinates_now_is_forgotten(queue: MarkerQueue, le
     assert len(queue) == 1
 
 
-def test_a_late_answer_is_not_that_of_the_next_attempt(queue: MarkerQueue, leaders: Map) -> None:
+def test_a_late_reply_does_not_count_for_the_next_attempt(queue: MarkerQueue, leaders: Leaders) -> None:
     queue.add(INDEX, decided(A, B))
     (_, (old,)), _ = queue.take(leaders, always)
     queue.forget(INDEX)
@@ -191,7 +189,7 @@ def test_a_late_answer_is_not_that_of_the_next_attempt(queue: MarkerQueue, leade
 
 def test_a_call_is_bounded(queue: MarkerQueue) -> None:
     many = [("t", index) for index in range(MAX_PARTITIONS + 1)]
-    leaders = Map(dict.fromkeys(many, 1))
+    leaders = Leaders(dict.fromkeys(many, 1))
     queue.add(INDEX, decided(*many))
     ((_, (entry,)),) = queue.take(leaders, always)
     assert len(entry.marker.partitions) == MAX_PARTITIONS
@@ -207,22 +205,22 @@ class Brokers:
 
     def __init__(self) -> None:
         self.calls: asyncio.Queue[tuple[int, Sequence[Marker], asyncio.Future[ErrorCode]]] = asyncio.Queue()
-        self.told: asyncio.Queue[Decided] = asyncio.Queue()
+        self.acknowledged: asyncio.Queue[Decided] = asyncio.Queue()
         self.asked: asyncio.Queue[asyncio.Future[None]] = asyncio.Queue()
 
     async def send(self, broker: int, markers: Sequence[Marker]) -> Sequence[Sequence[ErrorCode]]:
-        answer: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
-        self.calls.put_nowait((broker, markers, answer))
-        code = await answer
+        reply: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()
+        self.calls.put_nowait((broker, markers, reply))
+        code = await reply
         return [[code] * len(marker.partitions) for marker in markers]
 
     async def catch_up(self) -> None:
-        answer: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.asked.put_nowait(answer)
-        await answer
+        reply: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.asked.put_nowait(reply)
+        await reply
 
-    def on_told(self, _: int, which: Decided) -> None:
-        self.told.put_nowait(which)
+    def on_acknowledged(self, _: int, which: Decided) -> None:
+        self.acknowledged.put_nowait(which)
 
 
 @pytest.fixture
@@ -231,15 +229,17 @@ def brokers() -> Brokers:
 
 
 @pytest.fixture
-async def sender(brokers: Brokers, leaders: Map) -> AsyncIterator[MarkerSender]:
-    sender = MarkerSender(leaders, brokers.send, brokers.on_told, brokers.catch_up)
+async def sender(brokers: Brokers, leaders: Leaders) -> AsyncIterator[MarkerSender]:
+    sender = MarkerSender(leaders, brokers.send, brokers.on_acknowledged, brokers.catch_up)
     task = asyncio.create_task(sender.run())
     yield sender
     task.cancel()
     await asyncio.wait([task])
 
 
-async def test_the_sender_asks_until_everybody_has_answered(sender: MarkerSender, brokers: Brokers) -> None:
+async def test_the_sender_retries_until_all_markers_are_acknowledged(
+    sender: MarkerSender, brokers: Brokers
+) -> None:
     sender.deliver(INDEX, decided(A))
     _, _, first = await brokers.calls.get()
     first.set_exception(KafkaError(ErrorCode.NETWORK_EXCEPTION))
@@ -248,7 +248,7 @@ async def test_the_sender_asks_until_everybody_has_answered(sender: MarkerSender
     _, markers, third = await brokers.calls.get()
     assert [marker.partitions for marker in markers] == [(A,)]
     third.set_result(ErrorCode.NONE)
-    assert await brokers.told.get() == decided(A)
+    assert await brokers.acknowledged.get() == decided(A)
     assert len(sender) == 0
 
 
@@ -260,12 +260,10 @@ async def test_a_partition_that_waits_does_not_hold_back_the_others(
     sender.deliver(INDEX, decided(C, producer=10))
     _, _, second = await brokers.calls.get()
     second.set_result(ErrorCode.NONE)
-    assert (await brokers.told.get()).producer == TransactionOwner(10, 0)
+    assert (await brokers.acknowledged.get()).producer == TransactionOwner(10, 0)
 
 
-async def test_what_is_decided_while_a_broker_is_busy_goes_together(
-    sender: MarkerSender, brokers: Brokers
-) -> None:
+async def test_markers_for_a_busy_broker_are_batched(sender: MarkerSender, brokers: Brokers) -> None:
     busy = []
     for number in range(MAX_CALLS):
         sender.deliver(INDEX, decided(A, producer=number))
@@ -281,7 +279,7 @@ async def test_what_is_decided_while_a_broker_is_busy_goes_together(
 
 
 async def test_a_partition_is_given_up_by_newer_metadata_alone(
-    sender: MarkerSender, brokers: Brokers, leaders: Map
+    sender: MarkerSender, brokers: Brokers, leaders: Leaders
 ) -> None:
     leaders.leaders = {}
     sender.deliver(INDEX, decided(A))
@@ -290,17 +288,17 @@ async def test_a_partition_is_given_up_by_newer_metadata_alone(
     assert len(sender) == 1
     leaders.leaders = {A: 1}
     asked.set_result(None)
-    _, markers, answer = await brokers.calls.get()
+    _, markers, reply = await brokers.calls.get()
     assert [marker.partitions for marker in markers] == [(A,)]
-    answer.set_result(ErrorCode.NONE)
-    assert await brokers.told.get() == decided(A)
+    reply.set_result(ErrorCode.NONE)
+    assert await brokers.acknowledged.get() == decided(A)
 
 
 async def test_a_partition_that_newer_metadata_lack_is_gone(
-    sender: MarkerSender, brokers: Brokers, leaders: Map
+    sender: MarkerSender, brokers: Brokers, leaders: Leaders
 ) -> None:
     leaders.leaders = {}
     sender.deliver(INDEX, decided(A))
     (await brokers.asked.get()).set_result(None)
-    assert await brokers.told.get() == decided(A)
+    assert await brokers.acknowledged.get() == decided(A)
     assert len(sender) == 0

@@ -153,7 +153,7 @@ class Opening:
         return self.opened.get(topic)
 
 
-async def test_a_partition_that_opens_while_others_are_asked_for_is_asked_for_next() -> None:
+async def test_a_partition_that_opens_during_a_verification_is_verified_next() -> None:
     coordinator, replicas = Coordinator(), Opening()
     coordinator.leader = 1
     verification = TransactionVerification(
@@ -169,9 +169,9 @@ async def test_a_partition_that_opens_while_others_are_asked_for_is_asked_for_ne
     handler = OwnHandler(early, late, verification=verification)
     batch = bytes(produce(0).partitions[0].records or b"")
     parts = (("early", batch), ("late", batch))
-    answer = handler.send(*parts, transactional_id="copier")
+    response = handler.send(*parts, transactional_id="copier")
     replicas.opened["late"] = late
-    codes = [result.error_code for result in await answer.results()]
+    codes = [result.error_code for result in await response.results()]
     assert codes == [ErrorCode.NONE, ErrorCode.NOT_ENOUGH_REPLICAS]
     again = handler.send(parts[1], transactional_id="copier")
     assert [result.error_code for result in await again.results()] == [ErrorCode.NONE]
@@ -208,9 +208,9 @@ async def test_a_long_request_is_verified_in_steps_and_once_for_each_partition()
     handler = OwnHandler(partition, verification=verification)
     for first in (0, 500):  # the second request finds the transaction open
         parts = [("orders", bytes(produce(first + each).partitions[0].records or b"")) for each in range(500)]
-        answer = handler.send(*parts, transactional_id="copier")
+        response = handler.send(*parts, transactional_id="copier")
         assert not partition.log.producers.verifications
-        assert {result.error_code for result in await answer.results()} == {ErrorCode.NONE}
+        assert {result.error_code for result in await response.results()} == {ErrorCode.NONE}
     assert asked == [("orders", 0)]
     assert partition.log.end_offset == 1000
 

@@ -44,26 +44,26 @@ def begin(metadata: MetadataCache, replicas: Any) -> asyncio.Future[Any]:
     return asyncio.ensure_future(AddPartitionsToTxnHandler(context)(request, message))
 
 
-def code_of(answer: Any) -> int:
-    code: int = answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+def code_of(response: Any) -> int:
+    code: int = response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     return code
 
 
 async def test_the_metadata_of_a_new_partition_are_waited_for() -> None:
     metadata, replicas = MetadataCache(), SimpleNamespace(topics=EMPTY_IMAGE.topics)
-    answer = begin(metadata, replicas)
+    response = begin(metadata, replicas)
     await asyncio.sleep(0)
     replicas.topics = TOPICS
     metadata.publish(MetadataImage(topics=TOPICS))
-    assert code_of(await answer) == ErrorCode.NONE
+    assert code_of(await response) == ErrorCode.NONE
 
 
 async def test_a_partition_whose_log_is_not_open_here_exists() -> None:
-    answer = begin(MetadataCache(), SimpleNamespace(topics=TOPICS))
-    assert code_of(await answer) == ErrorCode.NONE
+    response = begin(MetadataCache(), SimpleNamespace(topics=TOPICS))
+    assert code_of(await response) == ErrorCode.NONE
 
 
-async def test_a_partition_that_nobody_hears_of_does_not_exist(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_partition_whose_metadata_never_arrive_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(add_partitions_to_txn, "METADATA_TIMEOUT", 0.01)
-    answer = begin(MetadataCache(), SimpleNamespace(topics=EMPTY_IMAGE.topics))
-    assert code_of(await answer) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    response = begin(MetadataCache(), SimpleNamespace(topics=EMPTY_IMAGE.topics))
+    assert code_of(await response) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

@@ -40,7 +40,7 @@ TIMEOUT = 10.0
 class Hosted:
     """A broker's partitions.
 
-    Those in `leaving` vanish just before their turn, like a topic deleted between loop iterations.
+    Partitions in `leaving` vanish just before they are visited, like a topic deleted between two passes.
     """
 
     def __init__(self, directories: LogDirectories) -> None:
@@ -109,7 +109,7 @@ class WatchedStorage(MemoryStorage):
             self._loop.call_soon_threadsafe(self.removed.set)
 
 
-class Place:
+class Broker:
     """A broker's logs with their sync and retention tasks."""
 
     def __init__(
@@ -156,68 +156,68 @@ class Place:
 
 
 @contextlib.asynccontextmanager
-async def running(place: Place) -> AsyncIterator[None]:
-    task = asyncio.create_task(place.durability.run())
+async def running(broker: Broker) -> AsyncIterator[None]:
+    task = asyncio.create_task(broker.durability.run())
     try:
         async with asyncio.timeout(TIMEOUT):
             yield
     finally:
-        place.directories.may_remove.set()
+        broker.directories.may_remove.set()
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await task
 
 
 async def test_retention_leaves_a_log_alone_that_was_deleted_meanwhile() -> None:
-    place = Place()
-    here, gone = place.host("here", 1), place.host("gone", 2)
-    place.hosted.leaving.append(gone)
-    async with running(place):
-        await place.directories.removing.wait()
-    assert place.failures == []
+    broker = Broker()
+    here, gone = broker.host("here", 1), broker.host("gone", 2)
+    broker.hosted.leaving.append(gone)
+    async with running(broker):
+        await broker.directories.removing.wait()
+    assert broker.failures == []
     assert (here.log.start_offset, gone.log.start_offset) == (9, 0)
 
 
 async def test_many_segments_are_deleted_a_few_at_a_time() -> None:
-    place = Place()
-    log = place.host("here", 1).log
+    broker = Broker()
+    log = broker.host("here", 1).log
     for _ in range(100):
         log.append_as_leader(build_batch([(1_000, None, b"x" * 60)]), 0, 1_000)
-    (partition,) = place.hosted.partitions.values()
+    (partition,) = broker.hosted.partitions.values()
     partition.high_watermark = log.end_offset
     counts = [log.segment_count]
-    async with running(place):
+    async with running(broker):
         while log.start_offset < log.end_offset:
             await asyncio.sleep(0)
             counts.append(log.segment_count)
     assert counts[0] > 3 * SEGMENTS_AT_ONCE
     assert max(before - after for before, after in pairwise(counts)) <= SEGMENTS_AT_ONCE
-    assert place.failures == []
+    assert broker.failures == []
 
 
-async def test_deleted_segments_do_not_wait_for_the_next_look_at_retention() -> None:
-    """Nor do they wait for other work that delays retention, such as removing a deleted topic."""
+async def test_deleted_segments_do_not_wait_for_the_next_retention_check() -> None:
+    """Other work that delays retention, such as removing a deleted topic, does not delay the segments."""
     storage = WatchedStorage(asyncio.get_running_loop())
-    place = Place(storage, removal=0.001)
-    here = place.host("here", 1)
-    async with running(place):
+    broker = Broker(storage, removal=0.001)
+    here = broker.host("here", 1)
+    async with running(broker):
         await storage.removed.wait()
-        assert (here.log.start_offset, place.directories.may_remove.is_set()) == (9, False)
-    assert place.failures == []
+        assert (here.log.start_offset, broker.directories.may_remove.is_set()) == (9, False)
+    assert broker.failures == []
 
 
 async def test_a_log_that_was_removed_while_its_sync_waited_is_not_synced() -> None:
-    place = Place()
-    here, gone = place.host("here", 1), place.host("gone", 2)
-    async with running(place):
-        await place.directories.removing.wait()
-        syncing = asyncio.create_task(place.durability.sync([here, gone]))
+    broker = Broker()
+    here, gone = broker.host("here", 1), broker.host("gone", 2)
+    async with running(broker):
+        await broker.directories.removing.wait()
+        syncing = asyncio.create_task(broker.durability.sync([here, gone]))
         await asyncio.wait({syncing}, timeout=0)
-        place.hosted.leave(gone)
-        place.directories.may_remove.set()
+        broker.hosted.leave(gone)
+        broker.directories.may_remove.set()
         await syncing
     assert here.log.recovery_point == here.log.end_offset
-    assert not place.storage.exists(f"{ROOT}/gone-0")
+    assert not broker.storage.exists(f"{ROOT}/gone-0")
 
 
 async def test_a_sync_that_fails_while_the_broker_stops_is_a_failure_all_the_same() -> None:
@@ -225,13 +225,13 @@ async def test_a_sync_that_fails_while_the_broker_stops_is_a_failure_all_the_sam
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set))
-    place = Place(storage)
+    broker = Broker(storage)
     storage.may_sync.set()
-    partition = place.host("here", 1)
+    partition = broker.host("here", 1)
     storage.may_sync.clear()
     storage.fail_syncs()
     async with asyncio.timeout(TIMEOUT):
-        syncing = asyncio.create_task(place.durability.sync([partition]))
+        syncing = asyncio.create_task(broker.durability.sync([partition]))
         await asked.wait()
         syncing.cancel()
         await asyncio.wait({syncing}, timeout=0)
@@ -239,7 +239,7 @@ async def test_a_sync_that_fails_while_the_broker_stops_is_a_failure_all_the_sam
         storage.may_sync.set()
         await asyncio.wait({syncing})
     assert syncing.cancelled()
-    assert [type(failure) for failure in place.failures] == [StorageError]
+    assert [type(failure) for failure in broker.failures] == [StorageError]
     assert partition.log.recovery_point == 0
 
 
@@ -247,13 +247,13 @@ async def test_a_log_whose_acknowledgements_wait_does_not_queue_behind_others() 
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set), f"{ROOT}/idle")
-    place = Place(storage)
-    others = [place.host(f"idle{number}", number) for number in range(2 * LOGS_PER_SYNC)]
-    awaited = place.host("awaited", 1000, awaited=True)
+    broker = Broker(storage)
+    others = [broker.host(f"idle{number}", number) for number in range(2 * LOGS_PER_SYNC)]
+    awaited = broker.host("awaited", 1000, awaited=True)
     async with asyncio.timeout(TIMEOUT):
-        syncing = asyncio.create_task(place.durability.sync(others))
+        syncing = asyncio.create_task(broker.durability.sync(others))
         await asked.wait()
-        await place.durability.sync([awaited])
+        await broker.durability.sync([awaited])
         assert awaited.log.recovery_point == awaited.log.end_offset
         assert all(each.log.recovery_point == 0 for each in others)
         storage.may_sync.set()
@@ -266,13 +266,13 @@ async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
     loop = asyncio.get_running_loop()
     asked = asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set))
-    place = Place(storage)
-    partition = place.host("t", 1)
+    broker = Broker(storage)
+    partition = broker.host("t", 1)
     async with asyncio.timeout(TIMEOUT):
-        first = asyncio.create_task(place.durability.sync([partition]))
+        first = asyncio.create_task(broker.durability.sync([partition]))
         await asked.wait()
         partition.configure(ReplicationSettings(sync_before_acknowledging=True))
-        second = asyncio.create_task(place.durability.sync([partition]))
+        second = asyncio.create_task(broker.durability.sync([partition]))
         await asyncio.wait({second}, timeout=0)
         assert len(partition.log._content.durability._syncs) == 1
         storage.may_sync.set()
@@ -281,11 +281,11 @@ async def test_a_log_is_synced_by_one_thread_at_a_time() -> None:
 
 
 async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
-    loop, place, resolved = asyncio.get_running_loop(), Place(), threading.Event()
-    partition = place.host("here", 1, awaited=True)
+    loop, broker, resolved = asyncio.get_running_loop(), Broker(), threading.Event()
+    partition = broker.host("here", 1, awaited=True)
     loop.set_default_executor(ThreadPoolExecutor(1))
     lookup = loop.run_in_executor(None, resolved.wait, TIMEOUT)
-    await place.durability.sync([partition])
+    await broker.durability.sync([partition])
     resolved.set()
     assert await lookup, "the lookup timed out before the sync ran"
     assert partition.log.recovery_point == 9
@@ -294,51 +294,51 @@ async def test_syncs_do_not_wait_for_the_threads_that_resolve_names() -> None:
 async def test_the_loop_goes_on_while_a_checkpoint_is_synced() -> None:
     loop, asked = asyncio.get_running_loop(), asyncio.Event()
     storage = SlowStorage(lambda: loop.call_soon_threadsafe(asked.set), f"{ROOT}/{RECOVERY_POINTS}")
-    place = Place(storage, checkpoints=0.001, retention=NEVER)
-    place.host("here", 1)
-    async with running(place):
+    broker = Broker(storage, checkpoints=0.001, retention=NEVER)
+    broker.host("here", 1)
+    async with running(broker):
         await asked.wait()
         storage.may_sync.set()
-    assert place.failures == []
+    assert broker.failures == []
 
 
 @pytest.mark.parametrize("steps_before", range(4))
 async def test_a_truncation_overrides_a_checkpoint_in_progress(steps_before: int) -> None:
-    place = Place()
-    partition = place.host("here", 1)
-    await place.durability.sync([partition])
-    steps = place.directories.recovery_point_steps([partition])
+    broker = Broker()
+    partition = broker.host("here", 1)
+    await broker.durability.sync([partition])
+    steps = broker.directories.recovery_point_steps([partition])
     for step in islice(steps, steps_before):
         step()
     partition.log.truncate_to(4)
-    place.directories.log_truncated(partition)
+    broker.directories.log_truncated(partition)
     run(steps)
-    assert read_offsets(place.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
+    assert read_offsets(broker.storage, ROOT, RECOVERY_POINTS) == {("here", 0): 4}
 
 
 @pytest.mark.parametrize("change", ["truncated", "recreated"])
 async def test_a_checkpoint_that_is_collected_in_steps_vouches_for_no_later_records(change: str) -> None:
-    place = Place()
-    partition = place.host("here", 1)
-    await place.durability.sync([partition])
-    steps = place.directories.recovery_point_steps([partition] * 3000)
+    broker = Broker()
+    partition = broker.host("here", 1)
+    await broker.durability.sync([partition])
+    steps = broker.directories.recovery_point_steps([partition] * 3000)
     assert next(steps) is None
     if change == "truncated":
         partition.log.truncate_to(4)
-        place.directories.log_truncated(partition)
+        broker.directories.log_truncated(partition)
     else:
-        place.hosted.leave(partition)
-        partition = place.host("here", 2)
+        broker.hosted.leave(partition)
+        partition = broker.host("here", 2)
     run(steps)
-    written = read_offsets(place.storage, ROOT, RECOVERY_POINTS) or {}
+    written = read_offsets(broker.storage, ROOT, RECOVERY_POINTS) or {}
     assert written.get(("here", 0), 0) <= partition.log.recovery_point < 9
 
 
-async def test_a_deleted_topic_does_not_wait_for_the_next_look_at_retention() -> None:
-    place = Place(removal=0.001, retention=NEVER)
-    place.hosted.leave(place.host("gone", 1))
-    async with running(place):
-        await place.directories.removing.wait()
+async def test_a_deleted_topic_does_not_wait_for_the_next_retention_check() -> None:
+    broker = Broker(removal=0.001, retention=NEVER)
+    broker.hosted.leave(broker.host("gone", 1))
+    async with running(broker):
+        await broker.directories.removing.wait()
 
 
 async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
@@ -347,11 +347,11 @@ async def test_many_syncs_that_take_long_together_are_no_stall() -> None:
 
         def sync(self, path: str, inode: Any) -> None:
             self.now += 1
-            place.stalls.check(self.now)
+            broker.stalls.check(self.now)
             super().sync(path, inode)
 
     storage = OneSecondEach(random.Random(1))
-    place = Place(storage)
-    await place.durability.sync([place.host("here", 1)])
+    broker = Broker(storage)
+    await broker.durability.sync([broker.host("here", 1)])
     assert storage.now > 2 * STALL
-    assert not place.stalls.in_cooldown(storage.now)
+    assert not broker.stalls.in_cooldown(storage.now)

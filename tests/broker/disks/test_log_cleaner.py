@@ -67,7 +67,7 @@ class WatchedDirectories(LogDirectories):
         self.cleaned.set()
 
 
-class Place:
+class Broker:
     """A broker's logs, and a cleaner for them."""
 
     def __init__(self, settings: CleanerSettings = SETTINGS, clock: Clock | None = None) -> None:
@@ -96,7 +96,7 @@ class Place:
         self.synced()
 
     def host(self, topic: str, count: int = 12, config: LogConfig = CONFIG) -> LocalReplica:
-        """A partition with three keys in turn, all committed."""
+        """A partition with three alternating keys, all committed."""
         topic_id = UUID(int=len(self.hosted.partitions) + 1)
         log, _ = self.directories.open(topic, topic_id, 0, config)
         for number in range(count):
@@ -128,71 +128,71 @@ def offsets(log: Log) -> list[int]:
 
 
 async def test_the_dirtiest_log_comes_first_and_what_is_clean_is_remembered() -> None:
-    place = Place()
-    some = place.host("some")
+    broker = Broker()
+    some = broker.host("some")
     some.log.compaction.cleaned_to = 6
-    all_of_it = place.host("all")
-    deleted = place.host("deleted", config=replace(CONFIG, cleanup_policy="delete"))
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    all_of_it = broker.host("all")
+    deleted = broker.host("deleted", config=replace(CONFIG, cleanup_policy="delete"))
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
         assert (all_of_it.log.compaction.cleaned_to, some.log.compaction.cleaned_to) == (9, 6)
         some.log.config = replace(CONFIG, min_cleanable_dirty_ratio=0.1)
-        await place.cleaned()
+        await broker.cleaned()
     assert some.log.compaction.cleaned_to == 9
     assert offsets(all_of_it.log) == [6, 7, 8, 9, 10, 11]
     assert offsets(deleted.log) == list(range(12))
     expected = {("all", 0): 9, ("some", 0): 9}
-    assert read_offsets(place.storage, ROOT, CLEANED_OFFSETS) == expected
-    again = LogDirectories(place.storage, [ROOT], CountingClock())
+    assert read_offsets(broker.storage, ROOT, CLEANED_OFFSETS) == expected
+    again = LogDirectories(broker.storage, [ROOT], CountingClock())
     log, _ = again.open("all", UUID(bytes=all_of_it.key[0]), 0, CONFIG)
     assert log.compaction.cleaned_to == 9
     assert again.open("all", UUID(int=99), 0, CONFIG)[0].compaction.cleaned_to == 0
-    assert place.failures == []
+    assert broker.failures == []
 
 
 async def test_a_topic_that_is_deleted_meanwhile_leaves_nothing() -> None:
-    place = Place()
-    doomed, other = place.host("doomed"), place.host("other", count=9)
+    broker = Broker()
+    doomed, other = broker.host("doomed"), broker.host("other", count=9)
 
     def delete() -> None:
-        if place.hosted.partitions.pop(doomed.key, None) is not None:
-            place.directories.delete(doomed.log)
+        if broker.hosted.partitions.pop(doomed.key, None) is not None:
+            broker.directories.delete(doomed.log)
 
-    place.synced = delete
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    broker.synced = delete
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
     assert other.log.compaction.cleaned_to == 6
-    place.directories.remove_deleted()
-    assert [name for name in place.storage.list(ROOT) if name.startswith("doomed")] == []
-    assert place.failures == []
+    broker.directories.remove_deleted()
+    assert [name for name in broker.storage.list(ROOT) if name.startswith("doomed")] == []
+    assert broker.failures == []
 
 
 @pytest.mark.parametrize("after", [1, 3, 9, 20])
 async def test_a_topic_that_is_deleted_in_the_middle_is_given_up(after: int) -> None:
-    place = Place()
-    doomed = place.host("doomed")
-    await place.sync([doomed])
+    broker = Broker()
+    doomed = broker.host("doomed")
+    await broker.sync([doomed])
     turns = 0
 
     def by_key(key: tuple[bytes, int]) -> LocalReplica | None:
         nonlocal turns
         turns += 1
-        if turns == after + 1 and place.hosted.partitions.pop(doomed.key, None) is not None:
-            place.directories.delete(doomed.log)
-            place.host("anew")
-        return place.hosted.partitions.get(key)
+        if turns == after + 1 and broker.hosted.partitions.pop(doomed.key, None) is not None:
+            broker.directories.delete(doomed.log)
+            broker.host("anew")
+        return broker.hosted.partitions.get(key)
 
-    place.hosted.by_key = by_key  # type: ignore[method-assign]
-    async with running(place.cleaner.run()):
-        await place.cleaned()
-    place.directories.remove_deleted()
-    names = [name for name in place.storage.list(f"{ROOT}/anew-0") if name.endswith((".cleaned", ".swap"))]
-    assert (names, place.failures) == ([], [])
+    broker.hosted.by_key = by_key  # type: ignore[method-assign]
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
+    broker.directories.remove_deleted()
+    names = [name for name in broker.storage.list(f"{ROOT}/anew-0") if name.endswith((".cleaned", ".swap"))]
+    assert (names, broker.failures) == ([], [])
 
 
 async def test_a_follower_that_truncates_is_cleaned_another_time() -> None:
-    place = Place()
-    partition = place.host("cut")
+    broker = Broker()
+    partition = broker.host("cut")
     cuts = 0
 
     def cut() -> None:
@@ -201,65 +201,65 @@ async def test_a_follower_that_truncates_is_cleaned_another_time() -> None:
         if cuts == 1:
             asyncio.get_running_loop().call_soon(partition.log.truncate_to, 8)
 
-    place.synced = cut
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    broker.synced = cut
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
     assert (partition.log.end_offset, partition.log.compaction.cleaned_to) == (8, 6)
     assert offsets(partition.log) == [3, 4, 5, 6, 7]
-    assert place.failures == []
+    assert broker.failures == []
 
 
-async def test_a_log_whose_cleaning_always_comes_to_nothing_holds_no_other_up() -> None:
-    place = Place()
-    repaired, other = place.host("repaired"), place.host("other", count=6)
+async def test_a_log_whose_cleaning_makes_no_progress_blocks_no_other() -> None:
+    broker = Broker()
+    repaired, other = broker.host("repaired"), broker.host("other", count=6)
     repaired.log.integrity.damaged[0] = 0
     with repairing(repaired.log.integrity, 12, 4096):
-        async with running(place.cleaner.run()):
-            await place.cleaned()
+        async with running(broker.cleaner.run()):
+            await broker.cleaned()
     assert (repaired.log.compaction.cleaned_to, other.log.compaction.cleaned_to) == (0, 3)
 
 
 async def test_a_log_with_a_damaged_batch_is_left_alone_and_others_are_cleaned() -> None:
-    place = Place()
-    damaged, whole = place.host("damaged"), place.host("whole", count=6)
+    broker = Broker()
+    damaged, whole = broker.host("damaged"), broker.host("whole", count=6)
     damaged.log.config = replace(CONFIG, min_cleanable_dirty_ratio=0.1)
-    place.storage.flip_bit(f"{ROOT}/damaged-0/{0:020d}.log", 8 * 70)
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    broker.storage.flip_bit(f"{ROOT}/damaged-0/{0:020d}.log", 8 * 70)
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
     assert (damaged.log.compaction.cleaned_to, whole.log.compaction.cleaned_to) == (0, 3)
     assert damaged.log.failed is None
-    assert place.failures == []
+    assert broker.failures == []
 
 
 async def test_a_full_disk_is_survived_and_a_failing_one_reported() -> None:
-    place = Place()
-    partition = place.host("t")
-    await place.sync([partition])
-    place.storage.capacity = place.storage.used + 10
+    broker = Broker()
+    partition = broker.host("t")
+    await broker.sync([partition])
+    broker.storage.capacity = broker.storage.used + 10
     tries = 0
 
     def again() -> None:
         nonlocal tries
         tries += 1
         if tries == 3:
-            place.storage.capacity = None
+            broker.storage.capacity = None
 
-    place.synced = again
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    broker.synced = again
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
     assert (partition.log.compaction.cleaned_to, tries) == (9, 3)
-    other = place.host("u")
-    await place.sync([other])
-    place.storage.fail_syncs(path=".cleaned")
+    other = broker.host("u")
+    await broker.sync([other])
+    broker.storage.fail_syncs(path=".cleaned")
     async with asyncio.timeout(TIMEOUT):
-        await place.cleaner.run()
-    (failure,) = place.failures
+        await broker.cleaner.run()
+    (failure,) = broker.failures
     assert ".cleaned" in str(failure)
 
 
 async def test_others_have_their_turn_while_a_log_is_cleaned() -> None:
-    place = Place()
-    place.host("large", count=300)
+    broker = Broker()
+    broker.host("large", count=300)
     turns = 0
 
     async def look() -> None:
@@ -269,15 +269,15 @@ async def test_others_have_their_turn_while_a_log_is_cleaned() -> None:
             await asyncio.get_running_loop().run_in_executor(None, lambda: None)
 
     other = asyncio.create_task(look())
-    async with running(place.cleaner.run()):
-        await place.cleaned()
+    async with running(broker.cleaner.run()):
+        await broker.cleaned()
     other.cancel()
-    # The clock advances 1 ms per step, and a time slice is 2 ms.
+    # The clock advances 1 ms per step, and a turn is 2 ms.
     assert turns > 100
 
 
-async def test_what_is_read_and_written_is_bounded_by_the_second() -> None:
-    slow = Place(replace(SETTINGS, bytes_per_second=50_000.0), SystemClock())
+async def test_the_cleaners_io_is_throttled() -> None:
+    slow = Broker(replace(SETTINGS, bytes_per_second=50_000.0), SystemClock())
     slow.host("t", count=60)
     loop = asyncio.get_running_loop()
     began = loop.time()
@@ -287,8 +287,8 @@ async def test_what_is_read_and_written_is_bounded_by_the_second() -> None:
 
 
 async def test_the_cleaner_can_be_switched_off() -> None:
-    place = Place(replace(SETTINGS, enabled=False))
-    partition = place.host("t")
+    broker = Broker(replace(SETTINGS, enabled=False))
+    partition = broker.host("t")
     async with asyncio.timeout(TIMEOUT):
-        await place.cleaner.run()
+        await broker.cleaner.run()
     assert offsets(partition.log) == list(range(12))

@@ -80,7 +80,7 @@ def test_a_log_without_records_leaves_nothing_to_save() -> None:
 
 
 @pytest.mark.parametrize("synced", [2, 3])
-def test_recovery_cuts_off_and_tells_what_was_not_synced(
+def test_recovery_truncates_and_reports_an_unsynced_tail(
     synced: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     storage = storage_with_root()
@@ -95,9 +95,9 @@ def test_recovery_cuts_off_and_tells_what_was_not_synced(
     caplog.clear()
     again = opened(directories(storage))
     assert again.end_offset == synced
-    told = [record for record in caplog.records if record.message == "log.cut"]
-    assert [record.levelname for record in told] == ["WARNING"] * (3 - synced)
-    for record in told:
+    reported = [record for record in caplog.records if record.message == "log.cut"]
+    assert [record.levelname for record in reported] == ["WARNING"] * (3 - synced)
+    for record in reported:
         assert record.kraft_fields == {  # type: ignore[attr-defined]
             "directory": log.directory,
             "offset": 2,
@@ -121,7 +121,7 @@ def test_a_log_that_is_being_synced_may_be_deleted() -> None:
     assert not [name for name in storage.list(ROOT) if name.startswith("orders")]
 
 
-def test_what_an_earlier_process_deleted_is_removed_by_the_next() -> None:
+def test_logs_deleted_by_an_earlier_process_are_removed() -> None:
     storage = storage_with_root()
     place = directories(storage)
     place.delete(opened(place))
@@ -175,7 +175,7 @@ def test_a_topic_created_anew_under_its_name_begins_empty_and_the_old_data_are_k
     assert storage.exists(f"{ROOT}/orders-0.{TOPIC_ID.hex}-stray")
 
 
-def test_what_the_metadata_do_not_know_is_set_aside_and_not_deleted() -> None:
+def test_a_stray_log_is_set_aside_and_not_deleted() -> None:
     storage = storage_with_root()
     append(opened(directories(storage)), 3)
     after = directories(storage)
@@ -200,7 +200,7 @@ def test_the_recovery_point_on_disk_follows_a_cut_at_once() -> None:
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {("orders", 0): 2}
 
 
-def test_what_was_checkpointed_of_an_end_that_was_cut_says_nothing_of_what_takes_its_place() -> None:
+def test_checkpoints_of_a_truncated_tail_do_not_apply_to_new_records() -> None:
     """Otherwise a log that restarts behind its leader would be dropped entirely, or never compacted."""
     storage = storage_with_root()
     place = directories(storage)
@@ -278,7 +278,7 @@ def test_names_of_new_logs_are_synced_once() -> None:
     assert place.take_unsynced_directories() == []
 
 
-def test_of_a_log_that_is_deleted_before_anything_is_synced_nothing_is_kept() -> None:
+def test_a_log_deleted_before_its_first_sync_leaves_no_state() -> None:
     storage = storage_with_root()
     place = directories(storage)
     for number in range(3):
@@ -325,7 +325,7 @@ def old_topic(place: LogDirectories) -> LocalReplica:
     return partition
 
 
-def test_what_was_checkpointed_of_a_deleted_topic_says_nothing_of_one_created_anew() -> None:
+def test_checkpoints_of_a_deleted_topic_do_not_apply_to_a_recreated_topic() -> None:
     """After a kill before the next checkpoint, the log's start offset would exceed its end."""
     storage = storage_with_root()
     place = directories(storage)
@@ -337,7 +337,7 @@ def test_what_was_checkpointed_of_a_deleted_topic_says_nothing_of_one_created_an
     assert (log.recovery_point, log.compaction.cleaned_to) == (0, 0)
 
 
-def test_nor_does_it_when_the_topic_was_created_anew_while_this_broker_was_away() -> None:
+def test_old_checkpoints_do_not_apply_to_a_topic_recreated_during_downtime() -> None:
     storage = storage_with_root()
     old_topic(directories(storage))
     storage.kill()
@@ -348,8 +348,8 @@ def test_nor_does_it_when_the_topic_was_created_anew_while_this_broker_was_away(
     assert (log.recovery_point, log.compaction.cleaned_to) == (0, 0)
 
 
-def test_a_process_that_opened_no_log_says_nothing_of_how_they_were_left() -> None:
-    """For example, it found no controller and stopped cleanly. The earlier power cut still counts."""
+def test_a_process_that_opened_no_log_does_not_hide_an_unclean_stop() -> None:
+    """The process found no controller and stopped cleanly. The earlier power cut still counts."""
     storage = storage_with_root()
     place = directories(storage)
     before = opened(place)
@@ -374,7 +374,7 @@ def test_a_process_without_logs_of_its_own_ends_cleanly() -> None:
 def test_a_process_that_never_registered_leaves_the_epoch_of_the_one_before() -> None:
     """The controller knows the earlier epoch.
 
-    With another epoch the broker would appear to have lost records.
+    Any other epoch would suggest lost records.
     """
     storage = storage_with_root()
     place = directories(storage)
@@ -408,7 +408,7 @@ def test_checkpoints_forget_what_was_set_aside() -> None:
     assert read_offsets(storage, ROOT, RECOVERY_POINTS) == {}
 
 
-def test_a_batch_that_is_none_any_more_keeps_no_log_from_being_opened() -> None:
+def test_a_corrupt_batch_does_not_keep_a_log_from_opening() -> None:
     """The broker must still start: another replica has the batch."""
     storage = storage_with_root()
     place = directories(storage)

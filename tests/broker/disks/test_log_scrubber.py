@@ -62,7 +62,7 @@ class Refusing:
         raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"not within {timeout} seconds, nor later")
 
 
-class Here:
+class DamagedBroker:
     """The replicas and the metadata of a broker with one damaged log."""
 
     def __init__(self) -> None:
@@ -91,12 +91,12 @@ class Here:
         return self._topics.get(name)
 
 
-async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_refused_repairs_back_off(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each attempt copies the data before the damage, up to a whole segment."""
     monkeypatch.setattr(log_scrubber, "POLL_INTERVAL", 0.0)
     clock = Clock()
     peers = {OTHER: Refusing(clock, 8), THIRD: Refusing(clock, 8)}
-    here: Any = Here()
+    here: Any = DamagedBroker()
     peer_of: Any = peers.get
     failures: list[BaseException] = []
     settings = ScrubberSettings(interval=math.inf, bytes_per_second=math.inf)
@@ -115,7 +115,7 @@ async def test_who_refuses_is_asked_less_and_less_often(monkeypatch: pytest.Monk
 async def test_the_search_among_thousands_of_logs_takes_several_turns() -> None:
     visits = itertools.count()
 
-    class Many(Here):
+    class Many(DamagedBroker):
         def __iter__(self) -> Iterator[LocalReplica]:
             while next(visits) < 5000:
                 yield self.partition

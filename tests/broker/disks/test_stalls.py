@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from kraft.broker.disks.stalls import DiskWork, StallDetector
 
-BOUND = 3.0
-REST = 10.0
+THRESHOLD = 3.0
+COOLDOWN = 10.0
 TICK = 0.1
 
 
@@ -18,7 +18,7 @@ class Watched:
         self.now = 100.0
         self.computed = 0.0
         self.stalls: list[float] = []
-        self.detector = StallDetector(BOUND, REST, self.stalls.append, lambda: self.computed)
+        self.detector = StallDetector(THRESHOLD, COOLDOWN, self.stalls.append, lambda: self.computed)
         self.detector.check(self.now)
 
     @property
@@ -42,7 +42,7 @@ def worked(work: DiskWork, operations: int) -> None:
         work.progressed()
 
 
-def test_thousands_of_short_operations_are_none() -> None:
+def test_thousands_of_short_operations_are_no_stall() -> None:
     watched = Watched()
     work = watched.detector.begin()
     for _ in watched.ticks(60.0):
@@ -55,7 +55,7 @@ def test_an_operation_that_hangs_is_noticed_while_it_does() -> None:
     watched = Watched()
     work = watched.detector.begin()
     worked(work, 5)
-    watched.wait(BOUND)
+    watched.wait(THRESHOLD)
     assert not watched.in_cooldown
     watched.wait(3 * TICK)
     assert watched.in_cooldown
@@ -63,14 +63,14 @@ def test_an_operation_that_hangs_is_noticed_while_it_does() -> None:
     assert len(watched.stalls) == 1
     worked(work, 1)
     watched.detector.end(work)
-    watched.wait(REST + TICK)
+    watched.wait(COOLDOWN + TICK)
     assert not watched.in_cooldown
 
 
 def test_one_thread_may_hang_while_another_works() -> None:
     watched = Watched()
     hanging, busy = watched.detector.begin(), watched.detector.begin()
-    for _ in watched.ticks(BOUND + 3 * TICK):
+    for _ in watched.ticks(THRESHOLD + 3 * TICK):
         worked(busy, 1)
     assert watched.in_cooldown
     watched.detector.end(hanging)
@@ -84,16 +84,16 @@ def test_a_process_that_was_paused_does_not_blame_its_disk() -> None:
     assert not watched.in_cooldown
 
 
-def test_a_long_write_on_the_event_loop_is_one_but_not_what_it_computed() -> None:
+def test_a_long_write_on_the_event_loop_is_a_stall_but_computation_is_not() -> None:
     watched = Watched()
     began = watched.now
-    watched.now += BOUND + 1.0
+    watched.now += THRESHOLD + 1.0
     watched.computed += 1.5
     watched.detector.measured(began, watched.now)
     assert not watched.in_cooldown
     watched.detector.check(watched.now)
     began = watched.now
-    watched.now += BOUND + 1.0
+    watched.now += THRESHOLD + 1.0
     watched.computed += 0.5
     watched.detector.measured(began, watched.now)
-    assert (watched.stalls, watched.in_cooldown) == ([BOUND + 0.5], True)
+    assert (watched.stalls, watched.in_cooldown) == ([THRESHOLD + 0.5], True)

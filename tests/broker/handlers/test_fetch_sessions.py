@@ -23,7 +23,7 @@ def request(session_id: int, epoch: int, *, size: int = 1, forgotten: int = 0) -
     return FetchRequest(-1, 0, 1, 1000, 0, session_id, epoch, wanted, gone, "")
 
 
-def test_who_comes_too_late_takes_nobodys_session(sessions: ClientSessions) -> None:
+def test_a_new_session_evicts_no_active_session(sessions: ClientSessions) -> None:
     """With more active readers than session slots, existing sessions are kept."""
     ids = [sessions.open(request(0, 0), now=0.0).session_id for _ in range(KEPT)]
     for turn in range(1, 1000):
@@ -66,7 +66,7 @@ def test_the_smallest_session_makes_room_for_a_larger_one_once_it_is_old(session
     assert len(sessions) == KEPT
 
 
-def test_a_session_without_partitions_is_none(sessions: ClientSessions) -> None:
+def test_a_session_without_partitions_is_dropped(sessions: ClientSessions) -> None:
     session_id = sessions.open(request(0, 0, size=2), now=0.0).session_id
     assert sessions.open(request(session_id, 1, forgotten=2), now=0.0).session_id == 0
     assert len(sessions) == 0
@@ -82,7 +82,7 @@ def test_a_closed_session_makes_room_at_once(sessions: ClientSessions) -> None:
     assert sessions.open(request(ids[0], 0), now=0.0).session_id != 0, "in place of its own"
 
 
-def test_none_are_kept() -> None:
+def test_a_cache_without_slots_keeps_no_session() -> None:
     sessions = ClientSessions(0, first_id=7)
     assert sessions.open(request(0, 0), now=0.0).session_id == 0
     assert len(sessions) == 0

@@ -55,7 +55,7 @@ def fetched(logs: Any, *, min_bytes: int = 20 * BATCH, max_bytes: int = 50 * BAT
     return found
 
 
-def test_an_append_costs_one_look(logs: Logs) -> None:
+def test_an_append_costs_one_read(logs: Logs) -> None:
     waiting = fetched(logs)
     assert logs.looks == COUNT
     for appended in range(1, 21):
@@ -87,7 +87,7 @@ def test_no_more_than_the_bound_is_found_however_it_comes(logs: Logs) -> None:
     assert waiting.is_enough
 
 
-def test_an_error_is_told_at_once(logs: Logs) -> None:
+def test_an_error_ends_the_wait(logs: Logs) -> None:
     waiting = fetched(logs)
     logs.batches[5] = -1
     waiting.read_again(5)

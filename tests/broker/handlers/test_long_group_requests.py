@@ -49,7 +49,7 @@ async def call(tmp_path: Path) -> AsyncIterator[Any]:
 
 
 async def commit(call: Any, group_id: str, count: int) -> set[int]:
-    """Commit so many offsets in an open transaction, and return the error codes."""
+    """Commit the given number of offsets in an open transaction, and return the error codes."""
     producer = await call(ApiKey.INIT_PRODUCER_ID, 4, transactional_id="x", transaction_timeout_ms=60_000)
     topic = request_class(ApiKey.TXN_OFFSET_COMMIT).TxnOffsetCommitRequestTopic
     response = await call(

@@ -183,9 +183,9 @@ async def test_recompression_uses_the_topics_level(codec: str, fast: int, tight:
 async def test_many_small_batches_are_not_decoded_in_one_turn() -> None:
     client = OneConnection(cleanup_policy="compact")
     client.handler.clock.monotonic = lambda: client.log.end_offset / 1000  # a batch takes 1 ms
-    answer = client.handler.send(*[("t", good())] * 100)
+    response = client.handler.send(*[("t", good())] * 100)
     assert client.log.end_offset < 10
-    assert [result.base_offset for result in await answer.results()] == list(range(100))
+    assert [result.base_offset for result in await response.results()] == list(range(100))
 
 
 def test_names_too_long_for_a_topic_are_not_remembered() -> None:
@@ -202,5 +202,5 @@ async def test_a_producer_does_not_wait_for_the_long_checks_of_others(policy: st
     long = build_batch([(NOW_MS, b"", b"")] * count, compression=Compression.LZ4)
     others = [client.handler.send(("t", long), connection=RecordingConnection()) for _ in range(2)]
     own = await client.produce(build_batch([(NOW_MS, b"key", bytes(20_000))]))
-    offsets = [(await answer.results())[0].base_offset for answer in others]
+    offsets = [(await response.results())[0].base_offset for response in others]
     assert 0 <= own.base_offset < offsets[0]

@@ -66,7 +66,7 @@ def batch(count: int, size: int, **options: Any) -> bytes:
     return build_batch([(int(time.time() * 1000), None, bytes(size))] * count, **options)
 
 
-async def most_calls_in_a_turn(port: int, frame: bytes) -> int:
+async def most_calls_in_a_pass(port: int, frame: bytes) -> int:
     """Count the calls of Python and built-in functions between two polls of the event loop."""
     counts = [0]
 
@@ -101,7 +101,7 @@ async def most_calls_in_a_turn(port: int, frame: bytes) -> int:
         (ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, "users", None),
     ],
 )
-async def test_no_turn_visits_every_item(
+async def test_no_pass_visits_every_item(
     port: int, monkeypatch: pytest.MonkeyPatch, key: ApiKey, path: str, version: int | None
 ) -> None:
     for module, name in ((turns, "FIRST_TURN"), (turns, "PASS_BUDGET"), (produce, "TURN")):
@@ -118,7 +118,7 @@ async def test_no_turn_visits_every_item(
         allow_auto_topic_creation=False,
     )
     await exchange(port, frame)  # compiles the codecs
-    assert await most_calls_in_a_turn(port, frame) < ITEMS
+    assert await most_calls_in_a_pass(port, frame) < ITEMS
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ async def test_forwarded_commands_are_coded_in_steps(
     for name in ("FIRST_TURN", "PASS_BUDGET"):
         monkeypatch.setattr(turns, name, 0.00005)
     await exchange(port, frame := long_request(key, path, 2 * ITEMS))  # compiles the codecs
-    assert await most_calls_in_a_turn(port, frame) < 4 * ITEMS
+    assert await most_calls_in_a_pass(port, frame) < 4 * ITEMS
 
 
 async def test_topics_without_overrides_share_the_work_of_describing_their_configs(port: int) -> None:

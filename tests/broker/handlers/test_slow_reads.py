@@ -62,7 +62,7 @@ async def test_slow_reads_are_spread_over_passes_of_the_loop(
         with slow_reads(nodes.disks[node.node_id].clock) as counts:
             fetches = asyncio.gather(*(ask(node.kafka_port, fetch) for _ in range(consumers)))
             if batches == 2:
-                while sum(counts) < consumers:  # noqa: ASYNC110 - it is the loop that has to go round
+                while sum(counts) < consumers:  # noqa: ASYNC110 - polls each pass
                     await asyncio.sleep(0)
                 await ask(node.kafka_port, produce)
             responses = await fetches

@@ -34,7 +34,7 @@ def framed(payload: bytes) -> bytes:
     return struct.pack(">i", len(payload)) + payload
 
 
-class Answers:
+class Responses:
     """Echoes each request. The request's first byte selects when."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class Answers:
         self.waiting[request] = connection.defer(hold=request[:1] == HOLD)
         return None
 
-    def answer(self, request: bytes) -> None:
+    def respond(self, request: bytes) -> None:
         self.waiting.pop(request).send([framed(request)])
 
     async def until_begun(self, count: int) -> None:
@@ -62,13 +62,13 @@ class Answers:
 
 
 @pytest.fixture
-def answers() -> Answers:
-    return Answers()
+def responses() -> Responses:
+    return Responses()
 
 
 @pytest.fixture
-async def listeners(answers: Answers) -> AsyncIterator[Listeners]:
-    each = Listeners(answers, LIMITS)
+async def listeners(responses: Responses) -> AsyncIterator[Listeners]:
+    each = Listeners(responses, LIMITS)
     yield each
     await each.close()
 
@@ -105,11 +105,11 @@ async def receive(reader: asyncio.StreamReader) -> bytes:
         return await reader.readexactly(size)
 
 
-async def quiet(answers: Answers) -> int:
+async def quiet(responses: Responses) -> int:
     """Number of requests started once the loop is idle."""
     before = -1
-    while before != len(answers.begun):
-        before = len(answers.begun)
+    while before != len(responses.begun):
+        before = len(responses.begun)
         for _ in range(200):
             await asyncio.sleep(0)
     return before
@@ -118,105 +118,105 @@ async def quiet(answers: Answers) -> int:
 async def until_left(listeners: Listeners, count: int) -> None:
     """Run the loop until the given number of connections remains."""
     async with asyncio.timeout(10):
-        while len(listeners.connections) > count:  # noqa: ASYNC110 - it is the loop that has to go round
+        while len(listeners.connections) > count:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
 
 
-async def test_answers_keep_the_order_of_requests(connect: Callable, answers: Answers) -> None:
+async def test_responses_keep_the_order_of_requests(connect: Callable, responses: Responses) -> None:
     reader, writer = await connect()
     requests = [b"l0", b"a1", b"l2", b"a3"]
     writer.write(b"".join(map(framed, requests)))
-    await answers.until_begun(4)
-    answers.answer(b"l2")
-    answers.answer(b"l0")
+    await responses.until_begun(4)
+    responses.respond(b"l2")
+    responses.respond(b"l0")
     assert [await receive(reader) for _ in requests] == requests
 
 
-async def test_a_holding_request_is_overtaken_by_none(connect: Callable, answers: Answers) -> None:
+async def test_a_holding_request_is_overtaken_by_none(connect: Callable, responses: Responses) -> None:
     reader, writer = await connect()
     writer.write(framed(b"h0") + framed(b"a1"))
-    await answers.until_begun(1)
-    assert await quiet(answers) == 1
-    answers.answer(b"h0")
+    await responses.until_begun(1)
+    assert await quiet(responses) == 1
+    responses.respond(b"h0")
     assert [await receive(reader), await receive(reader)] == [b"h0", b"a1"]
 
 
-async def test_unanswered_requests_are_bounded(connect: Callable, answers: Answers) -> None:
+async def test_unanswered_requests_are_bounded(connect: Callable, responses: Responses) -> None:
     reader, writer = await connect()
     requests = [b"l%d" % number for number in range(9)]
     writer.write(b"".join(map(framed, requests)))
-    await answers.until_begun(LIMITS.max_in_flight)
-    assert await quiet(answers) == LIMITS.max_in_flight
+    await responses.until_begun(LIMITS.max_in_flight)
+    assert await quiet(responses) == LIMITS.max_in_flight
     for begun, request in enumerate(requests, LIMITS.max_in_flight + 1):
-        answers.answer(request)
+        responses.respond(request)
         assert await receive(reader) == request
-        await answers.until_begun(min(begun, len(requests)))
-        assert await quiet(answers) == min(begun, len(requests))
+        await responses.until_begun(min(begun, len(requests)))
+        assert await quiet(responses) == min(begun, len(requests))
 
 
-async def test_what_a_client_does_not_read_is_not_made(connect: Callable, answers: Answers) -> None:
+async def test_unread_responses_hold_back_later_requests(connect: Callable, responses: Responses) -> None:
     """Socket buffers hold a few megabytes; the client requests a hundred."""
-    answers.padding = MEGABYTE
+    responses.padding = MEGABYTE
     reader, writer = await connect()
     writer.transport.pause_reading()
     requests = [b"a%d" % number for number in range(100)]
     writer.write(b"".join(map(framed, requests)))
-    await answers.until_begun(1)
-    assert await quiet(answers) < 50
+    await responses.until_begun(1)
+    assert await quiet(responses) < 50
     writer.transport.resume_reading()
     for request in requests:
         assert (await receive(reader))[: len(request)] == request
 
 
-async def test_what_cannot_be_begun_is_not_read(
-    connect: Callable, listeners: Listeners, answers: Answers
+async def test_reading_stops_behind_a_blocking_request(
+    connect: Callable, listeners: Listeners, responses: Responses
 ) -> None:
     """Behind a blocking request, the connection fills its buffer and then relies on TCP backpressure."""
     _, writer = await connect()
     writer.write(framed(b"h0"))
-    await answers.until_begun(1)
+    await responses.until_begun(1)
     (connection,) = listeners.connections
     for _ in range(64):
         writer.write(framed(b"a" + MEGABYTE[:-1]))
-    await quiet(answers)
+    await quiet(responses)
     assert writer.transport.get_write_buffer_size() > 32_000_000
     assert connection._frames.buffered <= 1_100_000
-    assert answers.begun == [b"h0"]
+    assert responses.begun == [b"h0"]
 
 
-async def test_who_has_had_a_turn_is_not_read_before_the_next(answers: Answers) -> None:
+async def test_a_connection_is_not_read_between_its_turns(responses: Responses) -> None:
     """Some event loops read a socket again and again in one pass, as long as there is more."""
     seconds = itertools.count()
-    listeners = Listeners(answers, LIMITS, now=lambda: next(seconds))
+    listeners = Listeners(responses, LIMITS, now=lambda: next(seconds))
     port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(framed(b"a0") * 100)
-    await answers.until_begun(1)
+    await responses.until_begun(1)
     (connection,) = listeners.connections
-    assert len(answers.begun) < 100
+    assert len(responses.begun) < 100
     assert not connection._transport.is_reading()
     assert [await receive(reader) for _ in range(100)] == [b"a0"] * 100
-    await quiet(answers)
+    await quiet(responses)
     assert connection._transport.is_reading()
     writer.close()
     accepting.cancel()
     await listeners.close()
 
 
-async def test_many_who_send_much_share_a_turn(answers: Answers) -> None:
+async def test_busy_connections_share_a_turn(responses: Responses) -> None:
     """Other work on the event loop does not wait a full turn per sender."""
     milliseconds = itertools.count()
-    listeners = Listeners(answers, LIMITS, now=lambda: next(milliseconds) / 1000)
+    listeners = Listeners(responses, LIMITS, now=lambda: next(milliseconds) / 1000)
     port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)
     listeners.listen()
     accepting = asyncio.create_task(listeners.accept())
     clients = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
     for number, (_, writer) in enumerate(clients):
         writer.write(framed(b"a%d" % number) * 400)
-    await answers.until_begun(4000)
-    turns = Counter(len(list(turn)) for _, turn in itertools.groupby(answers.begun))
+    await responses.until_begun(4000)
+    turns = Counter(len(list(turn)) for _, turn in itertools.groupby(responses.begun))
     assert turns.most_common(1)[0][0] == 8
     assert not listeners._shared.backlogged
     for _, writer in clients:
@@ -225,17 +225,19 @@ async def test_many_who_send_much_share_a_turn(answers: Answers) -> None:
     await listeners.close()
 
 
-async def test_a_frame_beyond_the_limit_closes(connect: Callable, answers: Answers) -> None:
+async def test_a_frame_beyond_the_limit_closes(connect: Callable, responses: Responses) -> None:
     reader, writer = await connect()
     writer.write(framed(b"a0") + struct.pack(">i", LIMITS.max_frame + 1))
     assert await receive(reader) == b"a0"
     assert await reader.read() == b""
-    assert answers.begun == [b"a0"]
+    assert responses.begun == [b"a0"]
 
 
-async def test_idle_connections_are_closed(connect: Callable, listeners: Listeners, answers: Answers) -> None:
+async def test_idle_connections_are_closed(
+    connect: Callable, listeners: Listeners, responses: Responses
+) -> None:
     """A client that awaits a response is not idle; a client that does not read its responses is."""
-    answers.padding = MEGABYTE
+    responses.padding = MEGABYTE
     waiting_reader, waiting_writer = await connect()
     waiting_writer.write(framed(b"l0"))
     _, slow_writer = await connect()
@@ -246,19 +248,19 @@ async def test_idle_connections_are_closed(connect: Callable, listeners: Listene
     async with asyncio.timeout(10):
         assert await silent_reader.read() == b""
         await until_left(listeners, 1)
-    answers.answer(b"l0")
+    responses.respond(b"l0")
     assert await receive(waiting_reader) == b"l0"
     closing.cancel()
 
 
-async def test_who_takes_a_long_answer_slowly_is_not_idle(
-    connect: Callable, listeners: Listeners, answers: Answers
+async def test_a_slow_reader_of_a_long_response_is_not_idle(
+    connect: Callable, listeners: Listeners, responses: Responses
 ) -> None:
-    answers.padding = MEGABYTE * 50
+    responses.padding = MEGABYTE * 50
     _, writer = await connect()
     writer.transport.pause_reading()
     writer.write(framed(b"a0"))
-    await quiet(answers)
+    await quiet(responses)
     (connection,) = listeners.connections
     connection.idle_since()
     before = connection.idle_since()
@@ -272,25 +274,25 @@ async def test_who_takes_a_long_answer_slowly_is_not_idle(
     assert connection.unread, "the rest is still to be taken"
 
 
-async def test_idle_connections_may_live_for_ever(answers: Answers) -> None:
-    await asyncio.wait_for(Listeners(answers, ConnectionLimits(max_idle=-0.001)).close_idle(), 1)
+async def test_idle_connections_may_live_for_ever(responses: Responses) -> None:
+    await asyncio.wait_for(Listeners(responses, ConnectionLimits(max_idle=-0.001)).close_idle(), 1)
 
 
 async def test_a_lost_connection_forgets_what_it_waited_for(
-    connect: Callable, listeners: Listeners, answers: Answers
+    connect: Callable, listeners: Listeners, responses: Responses
 ) -> None:
     _, writer = await connect()
     writer.write(framed(b"l0"))
-    await answers.until_begun(1)
+    await responses.until_begun(1)
     writer.close()
     await until_left(listeners, 0)
-    answers.answer(b"l0")
+    responses.respond(b"l0")
 
 
 async def test_a_lost_connection_gives_its_memory_back_at_once(
     connect: Callable, listeners: Listeners, uncollected: None
 ) -> None:
-    """Its buffer may be large, and garbage collection is triggered by object count, not size."""
+    """The connection's buffer may be large, and the garbage collector counts objects, not bytes."""
     reader, writer = await connect()
     writer.write(framed(b"a0"))
     assert await receive(reader) == b"a0"
@@ -303,16 +305,16 @@ async def test_a_lost_connection_gives_its_memory_back_at_once(
     assert connection() is None
 
 
-async def test_who_works_on_an_answer_is_told_when_nobody_waits_for_it(
-    connect: Callable, answers: Answers
+async def test_a_handler_is_notified_when_its_client_disconnects(
+    connect: Callable, responses: Responses
 ) -> None:
     _, writer = await connect()
     writer.write(framed(b"l0") + framed(b"h1"))
-    await answers.until_begun(2)
-    told = asyncio.Event()
-    answers.waiting[b"h1"].when_lost = told.set
+    await responses.until_begun(2)
+    notified = asyncio.Event()
+    responses.waiting[b"h1"].when_lost = notified.set
     writer.close()
-    await asyncio.wait_for(told.wait(), 10)
+    await asyncio.wait_for(notified.wait(), 10)
 
 
 # -- how many -------------------------------------------------------------------------------------
@@ -326,7 +328,7 @@ def quota(listeners: Listeners) -> Callable[[int, int], None]:
     return set_quota
 
 
-async def test_who_asks_for_positions_and_never_fetches_is_not_remembered_for_ever(
+async def test_the_listed_partitions_of_a_connection_are_bounded(
     listeners: Listeners,
 ) -> None:
     connection = listeners.connection("PLAINTEXT")
@@ -351,7 +353,7 @@ async def test_connections_beyond_the_limit_wait_for_their_turn(
 
 
 async def test_listeners_share_the_limit(
-    connect: Callable, listeners: Listeners, answers: Answers, quota: Callable
+    connect: Callable, listeners: Listeners, responses: Responses, quota: Callable
 ) -> None:
     quota(1, 100)
     port = await listeners.bind("OTHER", "127.0.0.1", 0)
@@ -372,7 +374,7 @@ async def test_listeners_share_the_limit(
     accepting.cancel()
 
 
-async def test_one_address_has_so_many_connections(connect: Callable, quota: Callable) -> None:
+async def test_connections_per_address_are_limited(connect: Callable, quota: Callable) -> None:
     quota(100, 2)
     first, second, third = [await connect() for _ in range(3)]
     assert await third[0].read() == b""
@@ -397,13 +399,13 @@ def few_files() -> Iterator[int]:
 
 
 async def test_clients_leave_files_to_logs(
-    connect: Callable, listeners: Listeners, answers: Answers, few_files: int
+    connect: Callable, listeners: Listeners, responses: Responses, few_files: int
 ) -> None:
     """Excess clients wait until another client disconnects."""
     clients = [await connect() for _ in range(few_files // 2)]
     for _, writer in clients:
         writer.write(framed(b"a"))
-    await quiet(answers)
+    await quiet(responses)
     served = len(listeners.connections)
     assert 10 < served < len(clients)
     taken_by_the_others = len(clients) - served
@@ -427,11 +429,11 @@ async def test_each_client_takes_one_file(connect: Callable) -> None:
     assert open_files.count() == before + 2 * 20, "the client's end is ours too"
 
 
-async def test_a_name_is_bound_on_each_of_its_addresses(answers: Answers) -> None:
-    listeners = Listeners(answers, LIMITS)
+async def test_a_name_is_bound_on_each_of_its_addresses(responses: Responses) -> None:
+    listeners = Listeners(responses, LIMITS)
     port = await listeners.bind("PLAINTEXT", "", 0)
     listeners.listen()
-    again = Listeners(answers, LIMITS)
+    again = Listeners(responses, LIMITS)
     with pytest.raises(OSError, match="in use"):
         await again.bind("PLAINTEXT", "127.0.0.1", port)
     await again.close()

@@ -81,9 +81,9 @@ def test_received_requests_are_processed_after_a_disconnect(
             assert await server.begun.get() == b"f"
             for response, expected in (([framed(b"f")], b"1p"), ([], b"2")):
                 await settle()
-                connection, reply = server.held.pop()
+                connection, slot = server.held.pop()
                 connection.read_again()
-                reply.send(response)
+                slot.send(response)
                 assert b"".join([await server.begun.get() for _ in expected]) == expected
             await settle()
             assert not server.listeners.connections
@@ -111,9 +111,9 @@ async def test_a_long_produce_counts_as_request_memory_until_it_is_appended() ->
         await server.send(framed(b"2" * LARGE))
         await settle()
         assert server.begun.empty()
-        connection, reply = server.held.pop()
+        connection, slot = server.held.pop()
         connection.read_again()
-        reply.release()
+        slot.release()
         assert await server.begun.get() == b"2"
 
 
@@ -122,9 +122,9 @@ async def test_a_produce_that_outlives_its_connection_leaks_no_memory() -> None:
         await server.send(framed(b"1") * 4000 + framed(b"p") + framed(b"1") * 4000)
         while await server.begun.get() != b"p":
             pass
-        connection, reply = server.held.pop()
+        connection, slot = server.held.pop()
         connection.abort()
         await settle()
-        reply.release()
+        slot.release()
         await settle()
         assert server.listeners._shared.memory.total == 0

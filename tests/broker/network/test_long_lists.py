@@ -11,7 +11,7 @@ from tests.background import running
 
 
 class Client:
-    """Waits for the answer until it is `closed`."""
+    """Waits for the response until it is `closed`."""
 
     closed = False
 

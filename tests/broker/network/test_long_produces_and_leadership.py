@@ -41,25 +41,25 @@ async def test_a_batch_that_the_next_leader_lacks_is_not_acknowledged(
     change: Callable[[LocalReplica], None],
 ) -> None:
     quick, packed = led_partition("quick"), led_partition("packed", compression_type="gzip")
-    answer = OwnHandler(quick, packed).send(("quick", batch(10)), ("packed", batch(500_000)))
+    response = OwnHandler(quick, packed).send(("quick", batch(10)), ("packed", batch(500_000)))
     assert (quick.log.end_offset, packed.log.end_offset) == (1, 0)
     change(quick)
     async with asyncio.timeout(20):
-        while not packed.log.end_offset:  # noqa: ASYNC110 - it is the loop that has to go round
+        while not packed.log.end_offset:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         packed.fetched_by(2, 1, 1, 1, -1, CLOCK.monotonic())
-        results = await answer.results()
+        results = await response.results()
     assert [result.error_code for result in results] == [ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NONE]
 
 
 async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> None:
     async def calls(count: int) -> int:
         partitions = [led_partition(f"t{number}") for number in range(count)]
-        answer = OwnHandler(*partitions).send(*[(each.topic, batch(1)) for each in partitions])
-        while not all(each.acknowledgements for each in partitions):  # noqa: ASYNC110 - the loop must turn
+        response = OwnHandler(*partitions).send(*[(each.topic, batch(1)) for each in partitions])
+        while not all(each.acknowledgements for each in partitions):  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         counts = [calls_of(partial(give_to, each, 2, epoch=2)) for each in partitions]
-        assert {each.error_code for each in await answer.results()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
+        assert {each.error_code for each in await response.results()} == {ErrorCode.NOT_LEADER_OR_FOLLOWER}
         return sorted(counts)[count // 2]
 
     assert await calls(200) == await calls(5)
@@ -68,13 +68,13 @@ async def test_failing_a_partition_costs_the_same_in_a_request_of_any_size() -> 
 async def test_a_duplicate_at_the_end_does_not_acknowledge_the_batches_before_it() -> None:
     partition = led_partition("t")
     repeated = build_batch([(CLOCK.wall_ms(), None, b"")], producer_id=1, producer_epoch=0, base_sequence=0)
-    answer = OwnHandler(partition).send(
+    response = OwnHandler(partition).send(
         ("t", repeated), *[("t", batch(1))] * PARTITIONS_PER_TURN, ("t", repeated)
     )
     async with asyncio.timeout(20):
-        while not partition.acknowledgements:  # noqa: ASYNC110 - it is the loop that has to go round
+        while not partition.acknowledgements:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         partition.fetched_by(2, 1, 1, 1, -1, CLOCK.monotonic())
         give_to(partition, 2, epoch=2)
-        results = await answer.results()
+        results = await response.results()
     assert results[1].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -37,7 +37,7 @@ class Broker:
 
     def __init__(self) -> None:
         self.quiet = QuietConnections(POLL_THRESHOLD)
-        self.listeners = Listeners(self._answer, LIMITS, quiet=self.quiet)
+        self.listeners = Listeners(self._respond, LIMITS, quiet=self.quiet)
         self.waiting: list[tuple[ResponseSlot, bytes]] = []
         self._clients: list[Client] = []
         self.port = 0
@@ -57,7 +57,7 @@ class Broker:
             client.writer.transport.abort()
         await until_open(self, 0)
 
-    def _answer(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
+    def _respond(self, connection: ClientConnection, frame: memoryview) -> Sequence[ResponsePart] | None:
         request = bytes(frame)
         if request.startswith(LATER):
             self.waiting.append((connection.defer(hold=False), request))
@@ -101,7 +101,7 @@ def run(request: pytest.FixtureRequest) -> Iterator[Run]:
 
 async def until_open(broker: Broker, count: int) -> None:
     async with asyncio.timeout(10):
-        while len(broker.listeners.connections) != count:  # noqa: ASYNC110 - it is the loop that goes round
+        while len(broker.listeners.connections) != count:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
 
 
@@ -118,7 +118,9 @@ def leave_no_descriptor() -> Iterator[Callable[[], None]]:
     resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-def test_without_a_descriptor_they_stay_the_loops(run: Run, leave_no_descriptor: Callable[[], None]) -> None:
+def test_without_a_free_descriptor_polling_does_not_start(
+    run: Run, leave_no_descriptor: Callable[[], None]
+) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients(POLL_THRESHOLD - 1)
@@ -133,7 +135,7 @@ def test_without_a_descriptor_they_stay_the_loops(run: Run, leave_no_descriptor:
     run(scenario())
 
 
-def test_few_of_them_are_left_to_the_loop(run: Run) -> None:
+def test_few_quiet_connections_are_left_to_the_loop(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             await broker.quiet_clients(POLL_THRESHOLD - 1)
@@ -142,23 +144,23 @@ def test_few_of_them_are_left_to_the_loop(run: Run) -> None:
     run(scenario())
 
 
-def test_many_of_them_are_read_together(run: Run) -> None:
+def test_many_quiet_connections_are_read_together(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
             assert broker.quiet.is_polling
             for round_number in range(3):
                 beats = [b"b%d-%d" % (round_number, number) for number in range(len(clients))]
-                answers = await asyncio.gather(
+                responses = await asyncio.gather(
                     *(client.ask(beat) for client, beat in zip(clients, beats, strict=True))
                 )
-                assert answers == beats
+                assert responses == beats
             assert broker.quiet.is_polling
 
     run(scenario())
 
 
-def test_one_that_asks_for_something_is_the_loops_again(run: Run) -> None:
+def test_another_request_returns_a_connection_to_the_loop(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
@@ -187,7 +189,7 @@ def test_polls_are_rarer_until_a_connection_leaves(run: Run, monkeypatch: pytest
     run(scenario())
 
 
-def test_when_few_are_left_the_loop_has_them_all(run: Run) -> None:
+def test_polling_ends_when_few_quiet_connections_are_left(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
@@ -200,21 +202,21 @@ def test_when_few_are_left_the_loop_has_them_all(run: Run) -> None:
     run(scenario())
 
 
-def test_one_that_is_answered_later_is_answered(run: Run) -> None:
+def test_a_quiet_connection_gets_its_deferred_response(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
             clients[0].writer.write(framed(b"b7") + framed(b"l8") + framed(b"b9"))
             assert await clients[0].receive() == b"b7"
-            ((reply, request),) = broker.waiting
-            reply.send([framed(request)])
+            ((slot, request),) = broker.waiting
+            slot.send([framed(request)])
             assert [await clients[0].receive() for _ in range(2)] == [b"l8", b"b9"]
 
     run(scenario())
 
 
 @pytest.mark.parametrize("abruptly", [False, True])
-def test_one_that_hangs_up_is_noticed(run: Run, abruptly: bool) -> None:
+def test_the_disconnect_of_a_quiet_connection_is_noticed(run: Run, abruptly: bool) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
@@ -232,7 +234,7 @@ def test_one_that_hangs_up_is_noticed(run: Run, abruptly: bool) -> None:
     run(scenario())
 
 
-def test_one_that_is_closed_is_forgotten(run: Run) -> None:
+def test_a_closed_quiet_connection_is_forgotten(run: Run) -> None:
     async def scenario() -> None:
         async with Broker() as broker:
             clients = await broker.quiet_clients()
@@ -256,7 +258,7 @@ def test_a_frame_beyond_the_limit_closes_it(run: Run) -> None:
 
 
 def test_heartbeats_in_parts_and_in_floods_are_answered(run: Run) -> None:
-    """More than the connection's buffer holds, and a byte at a time."""
+    """Floods exceed the connection's buffer, and parts arrive a byte at a time."""
 
     async def scenario() -> None:
         async with Broker() as broker:
@@ -272,7 +274,7 @@ def test_heartbeats_in_parts_and_in_floods_are_answered(run: Run) -> None:
     run(scenario())
 
 
-def test_what_has_to_wait_is_not_read(run: Run) -> None:
+def test_reading_stops_behind_pending_requests(run: Run) -> None:
     """Behind unanswered requests, a quiet connection reads only until its buffer is full.
 
     The first flood grows the buffer, so one read of the second flood fills it.
@@ -290,12 +292,12 @@ def test_what_has_to_wait_is_not_read(run: Run) -> None:
             clients[0].writer.write(framed(b"b") + slow + flood)
             assert await clients[0].receive() == b"b"
             async with asyncio.timeout(10):
-                while not connection._frames.full:  # noqa: ASYNC110 - it is the loop that goes round
+                while not connection._frames.full:  # noqa: ASYNC110 - polls each pass
                     await asyncio.sleep(0)
             assert await clients[1].ask(b"b") == b"b"
             assert connection._frames.buffered <= 300_000
-            for reply, request in broker.waiting:
-                reply.send([framed(request)])
+            for slot, request in broker.waiting:
+                slot.send([framed(request)])
             assert [await clients[0].receive() for _ in range(4)] == [b"l0", b"l1", b"l2", b"l3"]
             for _ in range(3000):
                 assert (await clients[0].receive())[:1] == b"b"

@@ -28,54 +28,54 @@ class LonelyLeader:
     def needs(self, replicas: int) -> None:
         self.partition.configure(ReplicationSettings(min_insync_replicas=replicas))
 
-    async def answer(self, *batches: bytes) -> list[int]:
+    async def produce(self, *batches: bytes) -> list[int]:
         """The error codes of one request for each batch."""
-        answers = [self.handler.send(("orders", each)) for each in batches]
-        return [result.error_code for answer in answers for result in await answer.results()]
+        responses = [self.handler.send(("orders", each)) for each in batches]
+        return [result.error_code for response in responses for result in await response.results()]
 
 
-async def test_no_batch_takes_the_place_of_one_that_was_refused() -> None:
+async def test_no_batch_overtakes_a_refused_batch() -> None:
     leader = LonelyLeader()
     leader.needs(2)
-    assert await leader.answer(batch(0), batch(1)) == [REFUSED] * 2
+    assert await leader.produce(batch(0), batch(1)) == [REFUSED] * 2
     leader.needs(1)
-    assert await leader.answer(batch(2), batch(3)) == [REFUSED] * 2
-    assert await leader.answer(batch(0, producer=8), batch(0, epoch=1)) == [ErrorCode.NONE] * 2
+    assert await leader.produce(batch(2), batch(3)) == [REFUSED] * 2
+    assert await leader.produce(batch(0, producer=8), batch(0, epoch=1)) == [ErrorCode.NONE] * 2
 
 
-async def test_all_go_on_once_the_refused_batch_has_come_again() -> None:
+async def test_later_batches_pass_after_the_refused_batch_is_retried() -> None:
     leader = LonelyLeader()
     leader.needs(2)
-    assert await leader.answer(batch(LAST), batch(0)) == [REFUSED] * 2
+    assert await leader.produce(batch(LAST), batch(0)) == [REFUSED] * 2
     leader.needs(1)
-    assert await leader.answer(batch(0)) == [REFUSED]
-    assert await leader.answer(batch(LAST), batch(0), batch(1)) == [ErrorCode.NONE] * 3
+    assert await leader.produce(batch(0)) == [REFUSED]
+    assert await leader.produce(batch(LAST), batch(0), batch(1)) == [ErrorCode.NONE] * 3
 
 
-async def test_a_client_that_gives_a_batch_up_can_go_on_behind_it() -> None:
+async def test_a_client_that_drops_a_refused_batch_can_continue() -> None:
     leader = LonelyLeader()
     leader.needs(2)
-    assert await leader.answer(batch(0)) == [REFUSED]
+    assert await leader.produce(batch(0)) == [REFUSED]
     leader.needs(1)
-    assert await leader.answer(batch(1)) == [REFUSED]
+    assert await leader.produce(batch(1)) == [REFUSED]
     leader.handler.clock.ahead += BLOCK_TIMEOUT
-    assert await leader.answer(batch(1)) == [ErrorCode.NONE]
+    assert await leader.produce(batch(1)) == [ErrorCode.NONE]
 
 
 async def test_a_producer_goes_on_here_after_another_leader_has_taken_the_batch() -> None:
     leader = LonelyLeader()
     leader.needs(2)
-    assert await leader.answer(batch(0)) == [REFUSED]
+    assert await leader.produce(batch(0)) == [REFUSED]
     give_to(leader.partition, 2, epoch=2)
     stored = bytearray(batch(0))
     stamp(stored, 0, 0, 2)
     leader.partition.replicate(memoryview(stored), 1, 0)
     give_to(leader.partition, 1, epoch=3, isr=(1,))
     leader.needs(1)
-    assert await leader.answer(batch(1)) == [ErrorCode.NONE]
+    assert await leader.produce(batch(1)) == [ErrorCode.NONE]
 
 
-def test_what_is_remembered_is_bounded() -> None:
+def test_remembered_refusals_are_bounded() -> None:
     refused = RefusedBatches()
     for producer in range(MAX_REMEMBERED + 5):
         part = ProducePartition("orders", producer % 100, memoryview(batch(0, producer)))

@@ -93,7 +93,7 @@ async def test_requests_that_do_not_end_are_bounded(connect: Connect, listeners:
         assert await receive(reader) == b"%d" % LARGE
 
 
-async def test_who_stops_in_the_middle_makes_room_for_those_who_wait(
+async def test_a_stalled_client_makes_room_for_waiting_clients(
     connect: Connect, listeners: Listeners
 ) -> None:
     stopped = [await connect() for _ in range(8)]
@@ -121,7 +121,7 @@ async def test_a_kept_buffer_makes_room_for_others(connect: Connect, listeners: 
     for _, writer in clients:
         writer.close()
     async with asyncio.timeout(10):
-        while listeners.connections:  # noqa: ASYNC110 - it is the loop that has to go round
+        while listeners.connections:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
     assert listeners._shared.memory.total == 0
 
@@ -161,7 +161,7 @@ async def test_progress_is_measured_by_the_size() -> None:
     assert [each.aborted for each in (trickles, flows, small)] == [True, False, False]
 
 
-async def test_who_waits_is_not_taken_for_one_who_has_stopped(connect: Connect, listeners: Listeners) -> None:
+async def test_a_client_that_waits_for_memory_is_not_stalled(connect: Connect, listeners: Listeners) -> None:
     """A client whose large request follows small requests already holds memory when it must wait."""
     small = framed(bytes(100)) * 1000
     clients = [await connect() for _ in range(12)]
@@ -177,7 +177,7 @@ async def test_who_waits_is_not_taken_for_one_who_has_stopped(connect: Connect, 
     assert all(not each.closed for each in waiting)
 
 
-async def test_who_waits_for_each_other_goes_on() -> None:
+async def test_connections_that_wait_for_each_other_do_not_deadlock() -> None:
     """Connections that need more memory hold all of it; one of them must be allowed to proceed."""
     memory = RequestMemory(1_000_000)
     receivers = [Slow(900_000) for _ in range(4)]

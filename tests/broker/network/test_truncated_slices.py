@@ -1,5 +1,7 @@
-"""If a log is truncated under a pending response, the client is disconnected instead of getting wrong bytes.
-Tests every send path over real sockets."""
+"""A truncation under a pending response disconnects the client, which never gets wrong bytes.
+
+Tests every send path over real sockets.
+"""
 
 from __future__ import annotations
 
@@ -45,11 +47,11 @@ def slices(way_out: str, directory: Path, missing: int) -> list[LogSlice]:
 
 
 @contextlib.asynccontextmanager
-async def asked(answer: Sequence[ResponsePart]) -> AsyncIterator[asyncio.StreamReader]:
-    """The bytes that a client receives when the response is `answer`."""
+async def asked(response: Sequence[ResponsePart]) -> AsyncIterator[asyncio.StreamReader]:
+    """The bytes that a client receives when the response is `response`."""
 
     def dispatch(_connection: ClientConnection, _frame: memoryview) -> Sequence[ResponsePart]:
-        return answer
+        return response
 
     listeners = Listeners(dispatch, ConnectionLimits())
     port = await listeners.bind("PLAINTEXT", "127.0.0.1", 0)

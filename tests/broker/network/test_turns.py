@@ -13,7 +13,7 @@ STEP = 0.001
 
 
 class Work:
-    """Steps that take STEP seconds each of a clock of their own."""
+    """Steps that each advance their own clock by STEP seconds."""
 
     def __init__(self) -> None:
         self.time = 0.0
@@ -42,7 +42,7 @@ async def test_short_work_ends_at_once(work: Work) -> None:
     assert await work.turns.finish(work.steps("short", 1)) == "short"
 
 
-async def test_all_long_requests_together_take_one_slice_of_a_pass(work: Work) -> None:
+async def test_all_long_requests_share_the_budget_of_a_pass(work: Work) -> None:
     """The loop works on only one long request between two socket polls."""
     begun = [work.turns.begin(work.steps(str(each), 40)) for each in range(20)]
     assert all(isinstance(each, asyncio.Future) for each in begun)
@@ -67,7 +67,7 @@ async def test_short_requests_that_arrive_together_do_not_add_up(work: Work) -> 
     while len(work.turns):
         await asyncio.sleep(0)
         passes += 1
-    assert passes <= work.time / PASS_BUDGET, "a pass finishes as many requests as fit into its slice"
+    assert passes <= work.time / PASS_BUDGET, "a pass finishes as many requests as fit into its budget"
     assert work.turns.begin(short()) is None
 
 
@@ -103,7 +103,7 @@ async def test_work_for_a_client_that_left_is_given_up(work: Work) -> None:
     assert len(work.turns) == 0
 
 
-async def test_a_failure_is_its_callers(work: Work) -> None:
+async def test_a_failure_reaches_the_caller(work: Work) -> None:
     def fails(after: int) -> Steps[str]:
         yield from work.steps("fails", after)
         raise ValueError(after)

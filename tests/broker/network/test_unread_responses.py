@@ -1,5 +1,7 @@
-"""Clients that do not read cost no memory: records stay in files, and all other answers together are bounded.
-Over real sockets."""
+"""Clients that do not read take bounded memory.
+
+Records stay in files, and all other responses share a limit. Uses real sockets.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +78,7 @@ async def connect(listeners: Listeners) -> AsyncIterator[Connect]:
 async def until_stuck(listeners: Listeners, count: int) -> None:
     """Wait until the given number of connections is blocked on unread responses."""
     async with asyncio.timeout(20):
-        while sum(each._outgoing.busy for each in listeners.connections) < count:  # noqa: ASYNC110 - it is the loop that has to go round
+        while sum(each._outgoing.busy for each in listeners.connections) < count:  # noqa: ASYNC110 - polls each pass
             await asyncio.sleep(0)
         for _ in range(100):
             await asyncio.sleep(0)
@@ -126,7 +128,7 @@ class Slow:
         self.aborted = True
 
 
-async def test_all_unread_answers_together_are_bounded() -> None:
+async def test_all_unread_responses_together_are_bounded() -> None:
     unread = UnreadResponses(limit=10_000_000)
     reads, stuck, smaller, last = Slow(6_000_000), Slow(5_000_000), Slow(4_000_000), Slow(1_000_000)
     for each in (reads, stuck, smaller, last):

@@ -30,12 +30,12 @@ class NewLeader:
         (11, ErrorCode.OFFSET_NOT_AVAILABLE),
     ],
 )
-def test_old_clients_hear_a_code_that_they_know(version: int, code: ErrorCode) -> None:
+def test_old_clients_get_a_code_that_they_know(version: int, code: ErrorCode) -> None:
     make = request_class(ApiKey.LIST_OFFSETS)
     topic = make.ListOffsetsTopic
     asked = topic.ListOffsetsPartition(partition_index=0, timestamp=-1, current_leader_epoch=-1)
     message = make(isolation_level=0, topics=[topic(name="t", partitions=[asked])])
     context: Any = SimpleNamespace(replicas=NewLeader(), turns=Turns(lambda: 0.0))
     request: Any = SimpleNamespace(body=b"", version=version)
-    answer: Any = context.turns.begin(ListOffsetsHandler(context)(request, message))
-    assert answer.topics[0].partitions[0].error_code == code
+    response: Any = context.turns.begin(ListOffsetsHandler(context)(request, message))
+    assert response.topics[0].partitions[0].error_code == code

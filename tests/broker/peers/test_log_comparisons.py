@@ -22,7 +22,7 @@ LEADER, FOLLOWER = 1, 2
 
 async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: None) -> None:
     """Run one comparison and one fetch of the follower, without a socket or a backoff."""
-    clock: Any = SimpleNamespace(monotonic=count().__next__)  # every step uses up its slice
+    clock: Any = SimpleNamespace(monotonic=count().__next__)  # every step uses up its turn
     failures: list[BaseException] = []
     server: Any = FetchServer(bench.brokers[LEADER].replicas, clock, 1, failures.append)
 
@@ -45,7 +45,7 @@ async def exchange(bench: Bench, before_fetch: Callable[[], object] = lambda: No
     assert not failures
 
 
-def with_another_history() -> Bench:
+def with_a_diverged_log() -> Bench:
     """The follower restarts with a batch of epoch 0 that the leader never wrote."""
     bench = Bench()
     bench.create((LEADER, FOLLOWER))
@@ -66,7 +66,7 @@ async def assert_joins_only_with_the_leaders_log(bench: Bench) -> None:
 
 
 async def test_the_leader_opens_its_log_between_comparison_and_fetch() -> None:
-    bench = with_another_history()
+    bench = with_a_diverged_log()
     bench.produce(LEADER)
     bench.restart(LEADER, clean=True)
     bench.hear()
@@ -78,13 +78,13 @@ async def test_the_leader_opens_its_log_between_comparison_and_fetch() -> None:
 
 
 async def test_the_leader_appends_between_comparison_and_fetch() -> None:
-    bench = with_another_history()
+    bench = with_a_diverged_log()
     await exchange(bench, lambda: bench.produce(LEADER))
     await assert_joins_only_with_the_leaders_log(bench)
 
 
 async def test_the_followers_reused_epoch_has_no_records() -> None:
-    bench = with_another_history()
+    bench = with_a_diverged_log()
     bench.restart(LEADER, clean=True)
     bench.hear()
     bench.partition(FOLLOWER).log.assign_epoch(bench.state().leader_epoch)
@@ -93,7 +93,7 @@ async def test_the_followers_reused_epoch_has_no_records() -> None:
 
 
 async def test_a_former_leader_does_not_make_the_follower_truncate() -> None:
-    bench = with_another_history()
+    bench = with_a_diverged_log()
     bench.produce(LEADER)
     bench.fence(LEADER)
     bench.hear(LEADER)
@@ -102,7 +102,7 @@ async def test_a_former_leader_does_not_make_the_follower_truncate() -> None:
 
 
 async def test_a_leader_of_an_older_epoch_does_not_make_the_follower_truncate() -> None:
-    bench = with_another_history()
+    bench = with_a_diverged_log()
     bench.produce(LEADER)
     bench.fence(LEADER)
     bench.unfence(LEADER)

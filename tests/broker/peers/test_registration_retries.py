@@ -15,7 +15,7 @@ from metadata.records import Endpoint, PeerEndpoint
 from metadata.serde import to_wire
 
 
-async def test_a_registration_is_sent_again_after_a_controllers_mistake() -> None:
+async def test_a_registration_is_retried_after_a_controller_error() -> None:
     mistakes: list[BaseException] = []
 
     def register(link: object, value: Any) -> CallResult:

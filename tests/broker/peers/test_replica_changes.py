@@ -57,7 +57,7 @@ def topic(name: str, number: int, partitions: int, leader: int = 1, epoch: int =
     return TopicImage(name, UUID(int=number), (each,) * partitions)
 
 
-class Place:
+class Broker:
     """The replicas of broker 1, and the metadata visible to clients."""
 
     def __init__(self, storage: SlowStorage | None = None) -> None:
@@ -67,13 +67,13 @@ class Place:
         directories = LogDirectories(self.storage, [ROOT], clock)
         outbox = PendingWork(lambda: None, directories.log_truncated)
         self.replicas = Replicas(1, directories, BrokerConfiguration(1, {}), outbox, lambda _: None)
-        self.shown: list[MetadataImage] = []
-        self.changes = ReplicaChanges(self.replicas, clock, self._show, lambda: None)
+        self.published: list[MetadataImage] = []
+        self.changes = ReplicaChanges(self.replicas, clock, self._publish, lambda: None)
         self._new = asyncio.Event()
         self._offset = 0
 
-    def _show(self, image: MetadataImage) -> None:
-        self.shown.append(image)
+    def _publish(self, image: MetadataImage) -> None:
+        self.published.append(image)
         self._new.set()
 
     def take(self, *topics: TopicImage) -> None:
@@ -81,92 +81,92 @@ class Place:
         found = TopicsImage({each.name: each for each in topics}, {each.topic_id: each for each in topics})
         self.changes.take(MetadataImage(offset=self._offset, topics=found))
 
-    async def until_all_is_shown(self) -> None:
-        while not self.shown or self.shown[-1].offset < self._offset:
+    async def until_all_is_published(self) -> None:
+        while not self.published or self.published[-1].offset < self._offset:
             self._new.clear()
             await self._new.wait()
 
 
 @contextlib.asynccontextmanager
-async def running(place: Place) -> AsyncIterator[None]:
-    task = asyncio.create_task(place.changes.run())
+async def running(broker: Broker) -> AsyncIterator[None]:
+    task = asyncio.create_task(broker.changes.run())
     try:
         async with asyncio.timeout(TIMEOUT):
             yield
     finally:
-        place.storage.may_open.set()
+        broker.storage.may_open.set()
         task.cancel()
         await asyncio.wait({task})
 
 
 async def test_others_have_their_turn_while_roles_change() -> None:
-    place = Place()
-    async with running(place):
-        place.take(topic("many", 1, MANY))
-        await place.until_all_is_shown()
-        place.take(topic("many", 1, MANY, leader=2, epoch=1))
+    broker = Broker()
+    async with running(broker):
+        broker.take(topic("many", 1, MANY))
+        await broker.until_all_is_published()
+        broker.take(topic("many", 1, MANY, leader=2, epoch=1))
         turns = 0
-        while any(partition.leader_epoch == 0 for partition in place.replicas):
+        while any(partition.leader_epoch == 0 for partition in broker.replicas):
             turns += 1
             await asyncio.sleep(0)
-    # A slice has five milliseconds, and each change takes one.
+    # A turn has five milliseconds, and each change takes one.
     assert turns > MANY / 10
 
 
 async def test_a_topic_whose_logs_are_opened_holds_up_no_other() -> None:
-    place = Place()
-    async with running(place):
-        place.take(topic("t", 1, 1, leader=2))
-        await place.until_all_is_shown()
-        place.storage.slow = f"{ROOT}/many"
-        place.take(topic("t", 1, 1, leader=2), topic("many", 2, MANY))
-        place.take(topic("t", 1, 1, leader=1, epoch=1), topic("many", 2, MANY))
-        assert isinstance(place.replicas.find("t", 0).role, LeaderRole)
-        assert [(each.name, each.partitions[0].leader) for each in place.shown[-1].topics] == [("t", 1)]
-        place.storage.may_open.set()
-        await place.until_all_is_shown()
-    assert len(place.shown[-1].topics) == 2
-    assert len(place.replicas) == MANY + 1
+    broker = Broker()
+    async with running(broker):
+        broker.take(topic("t", 1, 1, leader=2))
+        await broker.until_all_is_published()
+        broker.storage.slow = f"{ROOT}/many"
+        broker.take(topic("t", 1, 1, leader=2), topic("many", 2, MANY))
+        broker.take(topic("t", 1, 1, leader=1, epoch=1), topic("many", 2, MANY))
+        assert isinstance(broker.replicas.find("t", 0).role, LeaderRole)
+        assert [(each.name, each.partitions[0].leader) for each in broker.published[-1].topics] == [("t", 1)]
+        broker.storage.may_open.set()
+        await broker.until_all_is_published()
+    assert len(broker.published[-1].topics) == 2
+    assert len(broker.replicas) == MANY + 1
 
 
 async def test_new_logs_do_not_fight_for_the_interpreter_while_the_disk_answers() -> None:
-    place = Place()
-    async with running(place):
-        place.take(topic("many", 1, MANY))
-        await place.until_all_is_shown()
-    here = place.storage.opened_by[threading.get_ident()]
-    assert here > place.storage.opened_by.total() / 2
+    broker = Broker()
+    async with running(broker):
+        broker.take(topic("many", 1, MANY))
+        await broker.until_all_is_published()
+    here = broker.storage.opened_by[threading.get_ident()]
+    assert here > broker.storage.opened_by.total() / 2
 
 
 async def test_a_broker_that_starts_shows_nothing_before_its_logs_are_open() -> None:
-    place = Place()
-    async with running(place):
-        place.take(topic("many", 1, MANY))
-        place.take(topic("many", 1, MANY), topic("t", 2, 1))
-        assert place.shown == []
-        await place.until_all_is_shown()
-        assert len(place.replicas) == MANY + 1
+    broker = Broker()
+    async with running(broker):
+        broker.take(topic("many", 1, MANY))
+        broker.take(topic("many", 1, MANY), topic("t", 2, 1))
+        assert broker.published == []
+        await broker.until_all_is_published()
+        assert len(broker.replicas) == MANY + 1
 
 
 async def test_a_broker_may_stop_while_it_opens_logs() -> None:
-    place = Place()
-    async with running(place):
-        place.storage.slow = ROOT
-        place.take(topic("many", 1, MANY))
+    broker = Broker()
+    async with running(broker):
+        broker.storage.slow = ROOT
+        broker.take(topic("many", 1, MANY))
         await asyncio.sleep(0)
-    assert len(place.replicas) < MANY
-    place.storage.slow = "nothing"
-    after = Place(place.storage)
+    assert len(broker.replicas) < MANY
+    broker.storage.slow = "nothing"
+    after = Broker(broker.storage)
     async with running(after):
         after.take(topic("many", 1, MANY))
-        await after.until_all_is_shown()
+        await after.until_all_is_published()
     assert len(after.replicas) == MANY
 
 
 async def test_heartbeats_have_their_turn_while_logs_are_opened() -> None:
-    place = Place()
-    async with running(place):
-        place.take(topic("many", 1, MANY))
-        while (opened := len(place.replicas)) < MANY:
+    broker = Broker()
+    async with running(broker):
+        broker.take(topic("many", 1, MANY))
+        while (opened := len(broker.replicas)) < MANY:
             await asyncio.sleep(0)
-            assert len(place.replicas) - opened <= OPENED_TOGETHER
+            assert len(broker.replicas) - opened <= OPENED_TOGETHER

@@ -58,9 +58,9 @@ def test_all_that_is_committed_is_given_piece_by_piece(serving: Fixture) -> None
         reply = serving.ask(*KEY, offset, COMMITTED)
         (part,) = reply.payload
         found += [header.base_offset for _, header in headers(part.bytes())]
-        told = CopyReply.from_wire(reply.value)
-        assert told.next_offset > offset
-        offset = told.next_offset
+        copied = CopyReply.from_wire(reply.value)
+        assert copied.next_offset > offset
+        offset = copied.next_offset
     assert found == list(range(COMMITTED))
 
 
@@ -81,14 +81,16 @@ def test_where_nothing_is_left_the_reply_goes_on_behind_it(serving: Fixture) -> 
         ((*KEY, "0", 1), ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_what_cannot_be_given_is_refused(serving: Fixture, asked: tuple[Any, ...], code: ErrorCode) -> None:
+def test_a_request_that_cannot_be_served_is_refused(
+    serving: Fixture, asked: tuple[Any, ...], code: ErrorCode
+) -> None:
     with pytest.raises(KafkaError) as refused:
         serving.ask(*asked)
     assert refused.value.code == code
     assert not serving.failures
 
 
-def test_what_is_damaged_here_as_well_is_not_handed_on(serving: Fixture) -> None:
+def test_a_corrupt_batch_is_not_copied(serving: Fixture) -> None:
     serving.storage.flip_bit(f"data/t-0/{0:020d}.log", 8 * 80)
     serving.log.integrity.mark_all_unverified()
     with pytest.raises(KafkaError) as refused:
@@ -106,13 +108,13 @@ def test_a_batch_that_claims_to_go_on_past_the_end_is_not_passed_over(serving: F
 
 
 @pytest.mark.parametrize("value", [4, [4], ["4", []], [4, [[1, 2, 3]]], [4, [1]]])
-def test_an_answer_of_another_form_is_refused(value: Any) -> None:
+def test_a_malformed_reply_is_refused(value: Any) -> None:
     with pytest.raises(KafkaError) as refused:
         CopyReply.from_wire(value)
     assert refused.value.code == ErrorCode.CORRUPT_MESSAGE
 
 
-def test_a_disk_that_fails_is_told_of(serving: Fixture) -> None:
+def test_a_disk_failure_is_reported(serving: Fixture) -> None:
     serving.log.integrity.mark_all_unverified()
     serving.storage.fail_reads()
     with pytest.raises(StorageError):

@@ -1,4 +1,4 @@
-"""A leader's responses to followers when its disk fails."""
+"""A leader's replies to followers when its disk fails."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def test_a_leader_that_can_not_read_its_log_says_so_and_fails() -> None:
     assert [type(failure) for failure in leading.failures] == [StorageError]
 
 
-async def test_so_does_one_whose_disk_fails_while_a_follower_waits() -> None:
+async def test_a_leader_fails_if_its_disk_fails_while_a_follower_waits() -> None:
     leading = Leading()
     waiting = leading.fetch(RECORDS)
     assert isinstance(waiting, asyncio.Future)
@@ -82,14 +82,14 @@ async def test_so_does_one_whose_disk_fails_while_a_follower_waits() -> None:
     assert [type(failure) for failure in leading.failures] == [StorageError]
 
 
-async def test_what_can_be_read_is_sent_at_once_or_when_it_comes() -> None:
+async def test_records_are_sent_at_once_or_when_they_arrive() -> None:
     leading = Leading()
-    answer = leading.fetch(0)
-    assert isinstance(answer, CallResult)
+    immediate = leading.fetch(0)
+    assert isinstance(immediate, CallResult)
     waiting = leading.fetch(RECORDS)
     assert isinstance(waiting, asyncio.Future)
     leading.append(1)
-    for reply in (answer, await waiting):
+    for reply in (immediate, await waiting):
         assert sum(records.size for records in reply.payload if isinstance(records, LogSlice)) > 0
     assert leading.failures == []
 

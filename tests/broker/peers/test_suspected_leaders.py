@@ -23,7 +23,7 @@ from metadata.replay import replay
 CLUSTER, SECRET = "cluster", b"a secret of thirty-two bytes ...."
 LIBRDKAFKA = ("confluent-kafka-python", "2.16.1-rdkafka-2.16.0")
 JAVA = ("apache-kafka-java", "4.2.0")
-PATIENCE = 10.0
+TIMEOUT = 10.0
 
 
 def known_as(software: tuple[str, str]) -> ClientConnection:
@@ -59,7 +59,7 @@ class Cluster:
         return Peer(1, CLUSTER, SECRET, broker_id, address, on_up=is_up, on_down=is_down)
 
     async def until_link(self, is_up: bool) -> None:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while await self._links.get() != is_up:
                 pass
 
@@ -103,7 +103,7 @@ async def cluster() -> AsyncIterator[Cluster]:
 
 
 async def in_time(task: asyncio.Task[None]) -> None:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         await task
 
 
@@ -114,7 +114,7 @@ async def undecided(task: asyncio.Task[None]) -> bool:
 
 
 @pytest.mark.parametrize("client", [JAVA, ("unknown", "unknown"), None])
-async def test_an_answer_waits_for_the_successor(cluster: Cluster, client: tuple[str, str] | None) -> None:
+async def test_a_response_waits_for_the_successor(cluster: Cluster, client: tuple[str, str] | None) -> None:
     connection = None if client is None else known_as(client)
     await in_time(cluster.asks(connection))
     await cluster.kill()
@@ -124,7 +124,7 @@ async def test_an_answer_waits_for_the_successor(cluster: Cluster, client: tuple
     await in_time(asked)
 
 
-async def test_librdkafka_hears_of_the_loss_once_and_then_of_the_successor(cluster: Cluster) -> None:
+async def test_librdkafka_is_notified_of_the_loss_once_and_then_of_the_successor(cluster: Cluster) -> None:
     """Notified of both at once, librdkafka may leave the partition leaderless until its timer fires."""
     connection, other = known_as(LIBRDKAFKA), known_as(LIBRDKAFKA)
     await in_time(cluster.asks(connection))
@@ -138,7 +138,7 @@ async def test_librdkafka_hears_of_the_loss_once_and_then_of_the_successor(clust
     await in_time(asked)
 
 
-async def test_librdkafka_hears_of_the_next_loss_too(cluster: Cluster) -> None:
+async def test_librdkafka_is_notified_of_the_next_loss_too(cluster: Cluster) -> None:
     connection = known_as(LIBRDKAFKA)
     await cluster.kill()
     await in_time(cluster.asks(connection))

@@ -20,7 +20,7 @@ def topic(name: str, number: int, partitions: int, leader: int = 1) -> TopicImag
     return TopicImage(name, UUID(int=number), (each,) * partitions)
 
 
-def test_what_is_not_open_is_left_out_and_what_was_known_goes_on() -> None:
+def test_unopened_partitions_are_hidden_and_published_partitions_stay() -> None:
     whole = image(WHOLE, topic("grows", 1, 2), topic("moves", 2, 1), topic("again", 3, 1))
     newer = image(
         20, topic("grows", 1, 5, 2), topic("moves", 2, 1, 2), topic("again", 4, 1), topic("new", 5, 1)
@@ -33,7 +33,7 @@ def test_what_is_not_open_is_left_out_and_what_was_known_goes_on() -> None:
     assert {each.topic_id for each in shown.topics} == shown.topics.by_id.keys()
 
 
-def test_an_image_with_something_left_out_is_as_new_as_the_last_whole_one() -> None:
+def test_a_partial_image_has_the_offset_of_the_last_complete_image() -> None:
     """A caller that waits for all committed metadata must not mistake a new topic for a deleted topic."""
     whole = image(WHOLE)
     shown = without_unopened(image(20, topic("new", 1, 1)), ["new"], whole, whole)

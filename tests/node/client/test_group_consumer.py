@@ -80,22 +80,22 @@ async def test_a_member_reads_everything_and_the_next_one_goes_on_where_it_commi
 ) -> None:
     topic = await make_topic(3)
     await write(cluster, topic, 60, partitions=3)
-    heard: list[tuple[str, tuple[TopicPartition, ...]]] = []
+    callbacks: list[tuple[str, tuple[TopicPartition, ...]]] = []
     everything = tuple(TopicPartition(topic, index) for index in range(3))
     async with GroupConsumer(
         cluster,
         [topic],
         options("resumed"),
         QUICK,
-        on_assigned=lambda partitions: heard.append(("assigned", partitions)),
-        on_revoked=lambda partitions: heard.append(("revoked", partitions)),
+        on_assigned=lambda partitions: callbacks.append(("assigned", partitions)),
+        on_revoked=lambda partitions: callbacks.append(("revoked", partitions)),
     ) as first:
         assert sorted(await read(first, 60)) == list(range(60))
         await first.commit({everything[0]: 5, everything[1]: 20})
         assert first.positions == dict.fromkeys(everything, 20)
         offsets = {each: found.offset for each, found in (await first.committed(everything)).items()}
         assert offsets == {everything[0]: 5, everything[1]: 20}
-    assert heard == [("assigned", everything), ("revoked", everything)]
+    assert callbacks == [("assigned", everything), ("revoked", everything)]
     async with member(cluster, topic, "resumed") as second:
         # Partition 0 from where it was committed, 2 from its beginning.
         wanted = [*range(15, 60, 3), *range(2, 60, 3)]
@@ -119,7 +119,7 @@ async def test_two_members_share_and_one_that_leaves_is_replaced_at_once(
         await until_assigned([first], 4)
 
 
-async def test_a_member_that_is_gone_without_a_word_is_replaced_after_its_session(
+async def test_a_crashed_member_is_replaced_after_its_session(
     cluster: ClusterClient, make_topic: Any, real_node: str
 ) -> None:
     topic = await make_topic(2)
@@ -173,7 +173,7 @@ async def test_a_static_member_comes_back_to_its_partitions(cluster: ClusterClie
 
 
 @pytest.mark.parametrize(("instance_id", "stays"), [(None, False), ("a", True)])
-async def test_who_does_not_poll_leaves_unless_its_place_is_kept(
+async def test_a_member_that_does_not_poll_leaves_unless_it_is_static(
     cluster: ClusterClient, make_topic: Any, instance_id: str | None, stays: bool
 ) -> None:
     group = f"polls too late {instance_id}"
@@ -208,7 +208,7 @@ async def test_polls_hand_out_no_more_than_asked_and_positions_follow(
         assert await read(consumer, 2) == [18, 19]
 
 
-async def test_without_a_committed_offset_it_begins_where_it_is_told_to(
+async def test_without_a_committed_offset_the_reset_policy_applies(
     cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic()
@@ -233,7 +233,7 @@ async def test_partitions_that_are_added_are_found(cluster: ClusterClient, make_
             await consumer.poll(0.1)
 
 
-async def test_who_is_no_member_commits_nothing(cluster: ClusterClient, make_topic: Any) -> None:
+async def test_a_non_member_commits_nothing(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with member(cluster, topic, "nobody") as consumer:
         with pytest.raises(KafkaError) as refused:

@@ -52,7 +52,7 @@ async def send(producer: TransactionalProducer, topic: str, numbers: Sequence[in
 
 
 @LEVELS
-async def test_what_is_committed_is_seen_and_what_is_aborted_is_not(
+async def test_committed_records_are_visible_and_aborted_records_are_not(
     cluster: ClusterClient, make_topic: Any, level: int
 ) -> None:
     topic = await make_topic()
@@ -194,7 +194,7 @@ async def test_a_record_that_is_refused_breaks_one_transaction_alone(
     assert await values(cluster, topic) == [b"5", b"6", b"7"]
 
 
-async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
+async def test_a_commit_without_a_response_has_an_unknown_outcome(
     real_node: str, cluster: ClusterClient, make_topic: Any
 ) -> None:
     topic = await make_topic()
@@ -213,7 +213,7 @@ async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
         assert await (await producer.send(topic, b"perhaps", partition=0)) == 0
         producer.transactions = TransactionOptions(step_timeout=0.2)
         committing = asyncio.create_task(producer.commit())
-        await asyncio.sleep(0)  # the request has left; no answer is read before the connections are gone
+        await asyncio.sleep(0)  # the request has left; no response is read before the connections are gone
         reachable = False
         await fragile.close()
         with pytest.raises(OutcomeUnknownError):
@@ -229,7 +229,7 @@ async def test_a_commit_without_an_answer_is_neither_done_nor_undone(
     assert await values(cluster, topic) in ([b"surely"], [b"perhaps", b"surely"])
 
 
-async def test_calls_out_of_turn_are_refused(cluster: ClusterClient, make_topic: Any) -> None:
+async def test_calls_out_of_order_are_refused(cluster: ClusterClient, make_topic: Any) -> None:
     topic = await make_topic()
     async with await started(cluster, "turns") as producer:
         for call in (producer.commit(), producer.abort(), producer.send(topic, b"")):

@@ -138,7 +138,7 @@ class Wire:
         return decode_response(key, version, frame)
 
     def call(self, key: int, version: int, **values: Any) -> Any:
-        """Ask and wait for the answer."""
+        """Send a request, and wait for the response."""
         return self.response(key, version, self.request(key, version, **values))
 
     def is_closed(self) -> bool:
@@ -151,7 +151,7 @@ class Wire:
     # -- Produce and Fetch ------------------------------------------------------------------------
 
     def topic_id(self, name: str) -> bytes:
-        """The id of a topic, as Produce and Fetch from 13 on want it."""
+        """The id of a topic, in the format of Produce and Fetch from version 13."""
         (topic,) = self.call(ApiKey.METADATA, 13, topics=[{"name": name, "topic_id": None}]).topics
         assert topic.error_code == ErrorCode.NONE
         return bytes(topic.topic_id.bytes)
@@ -225,7 +225,7 @@ class Wire:
         return decode_fetch_response(version, memoryview(frame))
 
     def fetch(self, *parts: tuple[str | bytes, int, int], **options: Any) -> FetchResponse:
-        """Fetch and wait for the answer."""
+        """Fetch, and wait for the response."""
         return self.fetched(self.send_fetch(parts, **options), options.get("version", 12))
 
     def fetch_one(self, topic: str | bytes, offset: int, **options: Any) -> FetchResult:

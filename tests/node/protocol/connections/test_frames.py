@@ -34,7 +34,7 @@ MAX_FRAME = 2_000_000
         pytest.param(struct.pack(">ihhih", 10, 3, 9, 1, -1), id="metadata without a body"),
     ],
 )
-def test_what_is_no_request_closes_the_connection(connect: Any, unharmed: str, data: bytes) -> None:
+def test_garbage_closes_the_connection(connect: Any, unharmed: str, data: bytes) -> None:
     wire = connect()
     wire.send(data)
     assert wire.is_closed()
@@ -135,12 +135,12 @@ def test_client_software_is_checked(
 
 def test_api_versions_says_what_the_table_says(wire: Any) -> None:
     for version in range(APIS[ApiKey.API_VERSIONS].max_version + 1):
-        told = wire.call(
+        reported = wire.call(
             ApiKey.API_VERSIONS,
             version,
             **({"client_software_name": "a", "client_software_version": "1"} if version > 2 else {}),
         )
-        ranges = {each.api_key: (each.min_version, each.max_version) for each in told.api_keys}
+        ranges = {each.api_key: (each.min_version, each.max_version) for each in reported.api_keys}
         unsubscribed = [api for api in APIS.values() if api.subject != "telemetry"]
         assert ranges == {api.key: (api.advertised_min, api.max_version) for api in unsubscribed}
 

@@ -50,7 +50,7 @@ def test_a_producers_batches_stay_in_order(connect: Any, make_topic: Any) -> Non
     assert {header.compression for _, header in headers(stored)} == {Compression.GZIP}
 
 
-def test_what_came_before_a_client_left_is_stored(connect: Any, make_topic: Any) -> None:
+def test_records_sent_before_a_disconnect_are_stored(connect: Any, make_topic: Any) -> None:
     """With acks=0 a client may send and leave at once."""
     topic = make_topic(cleanup_policy="compact")
     leaving, reader = connect(), connect()
@@ -62,7 +62,7 @@ def test_what_came_before_a_client_left_is_stored(connect: Any, make_topic: Any)
         assert fetched.records.size > 0, f"nothing came at {offset}"
 
 
-def test_what_a_batch_unpacks_to_is_bounded(connect: Any, make_topic: Any, batch: Batch) -> None:
+def test_the_decompressed_size_of_a_batch_is_bounded(connect: Any, make_topic: Any, batch: Batch) -> None:
     wire = connect()
     topic = make_topic(compression_type="lz4")
     parts = [idempotent(0, 129 * MEBIBYTE), batch(b"small")]

@@ -84,11 +84,11 @@ def test_others_are_answered_while_a_long_request_is_worked_on(connect: Callable
     long.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["makes the topic"])
     number = long.request(key, version, **values)
     assert answered_meanwhile(long, other) >= OTHERS
-    answer = long.response(key, version, number)
+    response = long.response(key, version, number)
     (items,) = [
-        getattr(answer, name)
+        getattr(response, name)
         for name in ("topics", "coordinators", "results")
-        if getattr(answer, name, None) is not None
+        if getattr(response, name, None) is not None
     ]
     assert len(items) in (MANY, 300, 1)
 
@@ -108,9 +108,9 @@ async def auto_create(nodes: OwnNodes, names: list[str]) -> list[int]:
     """The error code of each name in a Metadata request that may create topics."""
     topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
     request = MetadataRequest(topics=topics, allow_auto_topic_creation=True)
-    answer = await ask(nodes.plan.nodes[-1].kafka_port, ApiKey.METADATA, 9, request)
-    assert [topic.name for topic in answer.topics] == names
-    return [topic.error_code for topic in answer.topics]
+    response = await ask(nodes.plan.nodes[-1].kafka_port, ApiKey.METADATA, 9, request)
+    assert [topic.name for topic in response.topics] == names
+    return [topic.error_code for topic in response.topics]
 
 
 async def test_long_names_that_no_topic_may_have_are_refused_by_the_broker(
@@ -152,10 +152,10 @@ def test_more_names_than_are_created_together_are_created(connect: Callable[[], 
     wire = connect()
     missing = set(names)
     while missing:  # a busy machine takes its time
-        answer = wire.call(
+        response = wire.call(
             ApiKey.METADATA, 9, topics=[{"name": name} for name in missing], allow_auto_topic_creation=True
         )
-        codes = {topic.name: topic.error_code for topic in answer.topics}
+        codes = {topic.name: topic.error_code for topic in response.topics}
         assert set(codes) == missing
         assert set(codes.values()) <= {ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE}
         missing = {name for name, code in codes.items() if code}

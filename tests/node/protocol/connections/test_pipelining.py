@@ -14,11 +14,11 @@ PAGE = 4096
 
 
 def resident_bytes(pid: int) -> int:
-    """Memory that a process has now."""
+    """The resident memory of a process."""
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * PAGE
 
 
-def test_answers_keep_the_order_of_requests(wire: Any, make_topic: Any, batch: Batch) -> None:
+def test_responses_keep_the_order_of_requests(wire: Any, make_topic: Any, batch: Batch) -> None:
     """With flush.messages=1 an acks=all request waits for the disk, and nothing overtakes it."""
     synced, plain = make_topic(flush_messages="1"), make_topic()
     sent = []
@@ -61,7 +61,7 @@ def test_more_requests_than_may_wait_are_all_answered(wire: Any, make_topic: Any
 def test_a_reader_that_does_not_read_costs_no_memory(
     connect: Any, broker: Any, topic: str, batch: Batch
 ) -> None:
-    """Large answers go by sendfile, small ones through memory; neither piles up."""
+    """Large responses go by sendfile, small ones through memory; neither piles up."""
     other = connect()
     for _ in range(4):
         other.produce(topic, batch(bytes(900_000)))

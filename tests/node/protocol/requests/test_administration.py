@@ -61,10 +61,10 @@ def test_partitions_are_deleted_from_each_on_its_own(
 ) -> None:
     wire.produce(topic, batch(b"a"))
     compacted = make_topic(cleanup_policy="compact")
-    answers = delete(
+    responses = delete(
         wire, (topic, 0, 1), (topic, 7, 0), ("never-made", 0, 0), (compacted, 0, 0), (topic, -1, 0)
     )
-    assert sorted(answers) == [
+    assert sorted(responses) == [
         (ErrorCode.NONE, 1),
         (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, -1),
         (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, -1),
@@ -130,7 +130,7 @@ def test_configs_are_replaced_as_a_whole(wire: Any, make_topic: Callable[..., st
         (77, "x", [], ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_what_configs_cannot_be(
+def test_invalid_configs_are_refused(
     wire: Any,
     make_topic: Callable[..., str],
     kind: int,
@@ -170,7 +170,7 @@ def test_resources_with_configs_are_listed(wire: Any, topic: str) -> None:
 
 
 @pytest.mark.parametrize("kind", [0, 3, 64, -1, 127])
-def test_a_kind_of_resource_that_there_is_not(wire: Any, kind: int) -> None:
+def test_an_unknown_resource_type(wire: Any, kind: int) -> None:
     response = wire.call(ApiKey.LIST_CONFIG_RESOURCES, 1, resource_types=[TOPIC, kind])
     assert (response.error_code, response.config_resources) == (ErrorCode.UNSUPPORTED_VERSION, [])
 

@@ -15,11 +15,11 @@ from kafkawire.errors import ErrorCode
 def test_of_topics_and_the_cluster(wire: Any, topic: str, asked: bool) -> None:
     wanted = {"include_topic_authorized_operations": asked, "include_cluster_authorized_operations": asked}
     for version in (8, 10):
-        answer = wire.call(ApiKey.METADATA, version, topics=[{"name": topic}], **wanted)
-        assert answer.authorized_operations == (ON_CLUSTER if asked else None)
-        assert answer.topics[0].authorized_operations == (ON_TOPIC if asked else None)
-    answer = wire.call(ApiKey.DESCRIBE_CLUSTER, 1, include_cluster_authorized_operations=asked)
-    assert answer.authorized_operations == (ON_CLUSTER if asked else None)
+        response = wire.call(ApiKey.METADATA, version, topics=[{"name": topic}], **wanted)
+        assert response.authorized_operations == (ON_CLUSTER if asked else None)
+        assert response.topics[0].authorized_operations == (ON_TOPIC if asked else None)
+    response = wire.call(ApiKey.DESCRIBE_CLUSTER, 1, include_cluster_authorized_operations=asked)
+    assert response.authorized_operations == (ON_CLUSTER if asked else None)
 
 
 @pytest.fixture

@@ -55,7 +55,7 @@ def test_the_claimed_leader_epoch_is_checked(wire: Any, unharmed: str, epoch: in
 
 
 @pytest.mark.parametrize("replica_id", [0, 1, 5, 2**31 - 1])
-def test_who_pretends_to_be_a_replica_is_refused(
+def test_a_client_that_claims_to_be_a_replica_is_refused(
     connect: Any, unharmed: str, batch: Batch, replica_id: int
 ) -> None:
     """A replica fetch would move the high watermark."""
@@ -128,7 +128,7 @@ def test_a_fetch_of_some_of_the_partitions_looked_up_does_not_hold_up_the_others
 ) -> None:
     topic = make_topic(partitions=2)
     look_up_both(wire, topic)
-    # The client has its answer for partition 0 first; nothing is ever written there.
+    # The client has its response for partition 0 first; nothing is ever written there.
     assert wire.fetch_one(topic, 0, max_wait_ms=60_000).records.size == 0
     began = time.monotonic()
     assert wire.fetch_one(topic, 0, max_wait_ms=300).records.size == 0, "it is said once"
@@ -173,7 +173,7 @@ def test_min_bytes_gives_up_after_max_wait(wire: Any, topic: str, batch: Batch) 
     ],
 )
 @pytest.mark.parametrize("isolation_level", [0, 1])
-def test_nobody_waits_for_more_than_may_be_answered(
+def test_a_fetch_waits_for_no_more_than_fits_into_its_response(
     wire: Any, topic: str, batch: Batch, limits: dict[str, int], isolation_level: int
 ) -> None:
     """Batches of 700,000 bytes never fill a limit of 1,000,000, or the 4,000,000 of the broker under test."""
@@ -219,7 +219,7 @@ def test_a_reader_that_goes_away_while_it_waits(connect: Any, unharmed: str, bat
 # -- sessions (KIP-227) ---------------------------------------------------------------------------
 
 
-def test_a_session_tells_only_what_is_new(connect: Any, make_topic: Any, batch: Batch) -> None:
+def test_a_session_reports_only_changes(connect: Any, make_topic: Any, batch: Batch) -> None:
     wire, writer = connect(), connect()
     topic = make_topic(partitions=3)
     first = wire.fetch(*[(topic, partition, 0) for partition in range(3)], session=NEW_SESSION)
@@ -234,17 +234,17 @@ def test_a_session_tells_only_what_is_new(connect: Any, make_topic: Any, batch: 
     assert wire.fetch((topic, 1, 1), session=(first.session_id, 4)).results == []
 
 
-def test_forgotten_partitions_are_not_told_of(connect: Any, make_topic: Any, batch: Batch) -> None:
+def test_forgotten_partitions_are_not_reported(connect: Any, make_topic: Any, batch: Batch) -> None:
     wire, writer = connect(), connect()
     topic = make_topic(partitions=2)
     opened = wire.fetch((topic, 0, 0), (topic, 1, 0), session=NEW_SESSION)
     for partition in (0, 1):
         writer.produce(topic, batch(b"x"), partition=partition)
-    told = wire.fetch(session=(opened.session_id, 1), forgotten=[(topic, 0)])
-    assert [result.partition for result in told.results] == [1]
+    reported = wire.fetch(session=(opened.session_id, 1), forgotten=[(topic, 0)])
+    assert [result.partition for result in reported.results] == [1]
 
 
-def test_a_wrong_epoch_or_id_is_told(wire: Any, unharmed: str) -> None:
+def test_a_wrong_session_epoch_or_id_is_an_error(wire: Any, unharmed: str) -> None:
     opened = wire.fetch((unharmed, 0, 0), session=NEW_SESSION)
     wrong = wire.fetch(session=(opened.session_id, 5))
     assert (wrong.error_code, wrong.results) == (ErrorCode.INVALID_FETCH_SESSION_EPOCH, [])
@@ -261,10 +261,10 @@ def test_a_closed_session_is_gone(wire: Any, unharmed: str) -> None:
     assert after.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_without_a_session_everything_is_told(wire: Any, unharmed: str) -> None:
+def test_without_a_session_every_partition_is_reported(wire: Any, unharmed: str) -> None:
     for _ in range(2):
-        told = wire.fetch((unharmed, 0, 1))
-        assert (told.session_id, len(told.results)) == (0, 1)
+        reported = wire.fetch((unharmed, 0, 1))
+        assert (reported.session_id, len(reported.results)) == (0, 1)
 
 
 def test_a_topic_stores_what_its_compression_type_says(wire: Any, make_topic: Any, batch: Batch) -> None:

@@ -70,14 +70,14 @@ def test_a_group_has_values_of_its_own(wire: Any) -> None:
     assert "own" not in listed(wire)
 
 
-def test_what_a_group_cannot_be_given(wire: Any) -> None:
+def test_invalid_group_configs_are_refused(wire: Any) -> None:
     assert alter(wire, "g", (SESSION, SET, "1000")) is ErrorCode.INVALID_CONFIG
     assert alter(wire, "g", ("session.timeout.ms", SET, "50000")) is ErrorCode.INVALID_CONFIG
     assert alter(wire, "", (SESSION, SET, "50000")) is ErrorCode.INVALID_REQUEST
     assert described(wire, "").error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_members_are_told_of_their_groups_heartbeat_interval(wire: Any) -> None:
+def test_members_get_their_groups_heartbeat_interval(wire: Any) -> None:
     found = wire.call(ApiKey.FIND_COORDINATOR, 4, key_type=0, coordinator_keys=["told"])
     assert found.coordinators[0].error_code == ErrorCode.NONE
     assert beat(wire, "told").heartbeat_interval_ms == 5000

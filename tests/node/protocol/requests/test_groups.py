@@ -69,21 +69,21 @@ def commit(wire: Any, group: str, topic: str, offset: int, *, version: int = 9, 
     }
     values = {"generation_id_or_member_epoch": -1, "member_id": "", **fields}
     topics = [{**named(wire, topic, version), "partitions": [part]}]
-    answer = wire.call(ApiKey.OFFSET_COMMIT, version, group_id=group, topics=topics, **values)
-    return int(answer.topics[0].partitions[0].error_code)
+    response = wire.call(ApiKey.OFFSET_COMMIT, version, group_id=group, topics=topics, **values)
+    return int(response.topics[0].partitions[0].error_code)
 
 
 def committed(wire: Any, group: str, topic: str, version: int = 9) -> int:
     if version >= 8:
         asked = [{"group_id": group, "topics": [{**named(wire, topic, version), "partition_indexes": [0]}]}]
-        answer = wire.call(ApiKey.OFFSET_FETCH, version, groups=asked)
-        (found,) = answer.groups
+        response = wire.call(ApiKey.OFFSET_FETCH, version, groups=asked)
+        (found,) = response.groups
         assert found.error_code == ErrorCode.NONE
         return int(found.topics[0].partitions[0].committed_offset)
     asked = [{"name": topic, "partition_indexes": [0]}]
-    answer = wire.call(ApiKey.OFFSET_FETCH, version, group_id=group, topics=asked)
-    assert answer.topics[0].partitions[0].error_code == ErrorCode.NONE
-    return int(answer.topics[0].partitions[0].committed_offset)
+    response = wire.call(ApiKey.OFFSET_FETCH, version, group_id=group, topics=asked)
+    assert response.topics[0].partitions[0].error_code == ErrorCode.NONE
+    return int(response.topics[0].partitions[0].committed_offset)
 
 
 # -- every version --------------------------------------------------------------------------------
@@ -91,13 +91,17 @@ def committed(wire: Any, group: str, topic: str, version: int = 9) -> int:
 
 @pytest.mark.parametrize("version", versions(ApiKey.JOIN_GROUP))
 def test_joining_in_every_version(wire: Any, group: str, version: int) -> None:
-    answer = join(wire, group, version=version)
+    response = join(wire, group, version=version)
     if version >= 4:
-        assert answer.error_code == ErrorCode.MEMBER_ID_REQUIRED
-        answer = join(wire, group, answer.member_id, version=version)
-    assert answer.error_code == ErrorCode.NONE
-    assert (answer.generation_id, answer.protocol_name, answer.leader) == (1, "range", answer.member_id)
-    assert [bytes(each.metadata) for each in answer.members] == [b"meta"]
+        assert response.error_code == ErrorCode.MEMBER_ID_REQUIRED
+        response = join(wire, group, response.member_id, version=version)
+    assert response.error_code == ErrorCode.NONE
+    assert (response.generation_id, response.protocol_name, response.leader) == (
+        1,
+        "range",
+        response.member_id,
+    )
+    assert [bytes(each.metadata) for each in response.members] == [b"meta"]
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.SYNC_GROUP))
@@ -105,21 +109,21 @@ def test_syncing_in_every_version(wire: Any, group: str, version: int) -> None:
     member_id = settle(wire, group)
     asked = {"group_id": group, "generation_id": 1, "member_id": member_id, "assignments": []}
     named = {"protocol_type": "consumer", "protocol_name": "range"} if version >= 5 else {}
-    answer = wire.call(ApiKey.SYNC_GROUP, version, **asked, **named)
-    assert (answer.error_code, bytes(answer.assignment)) == (ErrorCode.NONE, b"mine")
+    response = wire.call(ApiKey.SYNC_GROUP, version, **asked, **named)
+    assert (response.error_code, bytes(response.assignment)) == (ErrorCode.NONE, b"mine")
     for missing in named:
-        answer = wire.call(ApiKey.SYNC_GROUP, version, **asked, **{**named, missing: None})
-        assert answer.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+        response = wire.call(ApiKey.SYNC_GROUP, version, **asked, **{**named, missing: None})
+        assert response.error_code == ErrorCode.INCONSISTENT_GROUP_PROTOCOL
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.HEARTBEAT))
 def test_heartbeats_in_every_version(wire: Any, group: str, version: int) -> None:
     member_id = settle(wire, group)
     for generation, expected in ((1, ErrorCode.NONE), (0, ErrorCode.ILLEGAL_GENERATION)):
-        answer = wire.call(
+        response = wire.call(
             ApiKey.HEARTBEAT, version, group_id=group, generation_id=generation, member_id=member_id
         )
-        assert answer.error_code == expected
+        assert response.error_code == expected
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.LEAVE_GROUP))
@@ -127,27 +131,27 @@ def test_leaving_in_every_version(wire: Any, group: str, version: int) -> None:
     member_id = settle(wire, group)
     for expected in (ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID):
         if version < 3:
-            answer = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, member_id=member_id)
-            assert answer.error_code == expected
+            response = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, member_id=member_id)
+            assert response.error_code == expected
         else:
             members = [{"member_id": member_id, "group_instance_id": None}]
-            answer = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, members=members)
-            assert answer.error_code == ErrorCode.NONE
-            assert answer.members[0].error_code == expected
+            response = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, members=members)
+            assert response.error_code == ErrorCode.NONE
+            assert response.members[0].error_code == expected
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.LEAVE_GROUP))
 def test_nobody_is_a_member_of_a_group_that_is_not_there(wire: Any, group: str, version: int) -> None:
     if version < 3:
-        answer = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, member_id="a")
-        assert answer.error_code == ErrorCode.UNKNOWN_MEMBER_ID
+        response = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, member_id="a")
+        assert response.error_code == ErrorCode.UNKNOWN_MEMBER_ID
         return
     identities = [("a", None), ("", "instance")]
     members = [{"member_id": member, "group_instance_id": instance} for member, instance in identities]
-    answer = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, members=members)
-    assert answer.error_code == ErrorCode.NONE
-    told = [(each.member_id, each.group_instance_id, each.error_code) for each in answer.members]
-    assert told == [(*each, ErrorCode.UNKNOWN_MEMBER_ID) for each in identities]
+    response = wire.call(ApiKey.LEAVE_GROUP, version, group_id=group, members=members)
+    assert response.error_code == ErrorCode.NONE
+    reported = [(each.member_id, each.group_instance_id, each.error_code) for each in response.members]
+    assert reported == [(*each, ErrorCode.UNKNOWN_MEMBER_ID) for each in identities]
 
 
 def test_very_many_offsets_are_committed_in_their_order(wire: Any, group: str, topic: str) -> None:
@@ -184,7 +188,7 @@ def test_commits_in_every_version(wire: Any, group: str, topic: str, version: in
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_FETCH))
-def test_offsets_are_told_in_every_version(wire: Any, group: str, topic: str, version: int) -> None:
+def test_offsets_are_fetched_in_every_version(wire: Any, group: str, topic: str, version: int) -> None:
     assert committed(wire, group, topic, version) == -1
     commit(wire, group, topic, 9)
     assert committed(wire, group, topic, version) == 9
@@ -193,22 +197,22 @@ def test_offsets_are_told_in_every_version(wire: Any, group: str, topic: str, ve
 @pytest.mark.parametrize("version", versions(ApiKey.DESCRIBE_GROUPS))
 def test_descriptions_in_every_version(wire: Any, group: str, version: int) -> None:
     member_id = settle(wire, group)
-    answer = wire.call(ApiKey.DESCRIBE_GROUPS, version, groups=[group, "group-never"])
-    stable, dead = answer.groups
+    response = wire.call(ApiKey.DESCRIBE_GROUPS, version, groups=[group, "group-never"])
+    stable, dead = response.groups
     assert (stable.group_state, stable.protocol_type, stable.protocol_data) == ("Stable", "consumer", "range")
     (member,) = stable.members
     assert (member.member_id, bytes(member.member_assignment)) == (member_id, b"mine")
     assert (member.client_id, member.client_host) == ("test", "/127.0.0.1")
-    told = ErrorCode.GROUP_ID_NOT_FOUND if version >= 6 else ErrorCode.NONE
-    assert (dead.group_state, dead.error_code, bool(dead.error_message)) == ("Dead", told, version >= 6)
+    reported = ErrorCode.GROUP_ID_NOT_FOUND if version >= 6 else ErrorCode.NONE
+    assert (dead.group_state, dead.error_code, bool(dead.error_message)) == ("Dead", reported, version >= 6)
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.LIST_GROUPS))
 def test_lists_in_every_version(wire: Any, group: str, version: int) -> None:
     settle(wire, group)
-    answer = wire.call(ApiKey.LIST_GROUPS, version)
-    assert answer.error_code == ErrorCode.NONE
-    assert (group, "consumer") in [(each.group_id, each.protocol_type) for each in answer.groups]
+    response = wire.call(ApiKey.LIST_GROUPS, version)
+    assert response.error_code == ErrorCode.NONE
+    assert (group, "consumer") in [(each.group_id, each.protocol_type) for each in response.groups]
 
 
 def test_lists_can_be_narrowed(wire: Any, group: str) -> None:
@@ -225,8 +229,8 @@ def test_deleting_in_every_version(wire: Any, group: str, topic: str, version: i
     commit(wire, group, topic, 3, generation_id_or_member_epoch=1, member_id=member_id)
 
     def delete() -> list[int]:
-        answer = wire.call(ApiKey.DELETE_GROUPS, version, groups_names=[group, "group-never"])
-        return [int(each.error_code) for each in answer.results]
+        response = wire.call(ApiKey.DELETE_GROUPS, version, groups_names=[group, "group-never"])
+        return [int(each.error_code) for each in response.results]
 
     assert delete() == [ErrorCode.NON_EMPTY_GROUP, ErrorCode.GROUP_ID_NOT_FOUND]
     wire.call(ApiKey.LEAVE_GROUP, 0, group_id=group, member_id=member_id)
@@ -240,8 +244,8 @@ def test_offsets_can_be_deleted(wire: Any, group: str, topic: str) -> None:
         {"name": topic, "partitions": [{"partition_index": each} for each in (0, 7, -1)]},
         {"name": "never-made", "partitions": [{"partition_index": 0}]},
     ]
-    answer = wire.call(ApiKey.OFFSET_DELETE, 0, group_id=group, topics=topics)
-    codes = [part.error_code for each in answer.topics for part in each.partitions]
+    response = wire.call(ApiKey.OFFSET_DELETE, 0, group_id=group, topics=topics)
+    codes = [part.error_code for each in response.topics for part in each.partitions]
     assert codes == [ErrorCode.NONE] + [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION] * 3
     assert committed(wire, group, topic) == -1
     unknown = wire.call(ApiKey.OFFSET_DELETE, 0, group_id="group-never", topics=topics)
@@ -255,8 +259,8 @@ def test_offsets_can_be_deleted(wire: Any, group: str, topic: str) -> None:
 
 def test_an_empty_group_id_is_refused(wire: Any, group: str) -> None:
     assert join(wire, "").error_code == ErrorCode.INVALID_GROUP_ID
-    answer = wire.call(ApiKey.HEARTBEAT, 4, group_id="", generation_id=1, member_id="m")
-    assert answer.error_code == ErrorCode.INVALID_GROUP_ID
+    response = wire.call(ApiKey.HEARTBEAT, 4, group_id="", generation_id=1, member_id="m")
+    assert response.error_code == ErrorCode.INVALID_GROUP_ID
     settle(wire, group)
 
 
@@ -283,8 +287,8 @@ def test_a_subscription_that_does_not_parse_is_the_members_own_affair(
     code = commit(wire, group, topic, 3, generation_id_or_member_epoch=1, member_id=member_id)
     assert code == ErrorCode.NONE
     topics = [{"name": topic, "partitions": [{"partition_index": 0}]}]
-    answer = wire.call(ApiKey.OFFSET_DELETE, 0, group_id=group, topics=topics)
-    assert answer.topics[0].partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
+    response = wire.call(ApiKey.OFFSET_DELETE, 0, group_id=group, topics=topics)
+    assert response.topics[0].partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
 
 
 def test_a_stale_generation_and_an_unknown_member_commit_nothing(wire: Any, group: str, topic: str) -> None:
@@ -301,7 +305,7 @@ def test_a_stale_generation_and_an_unknown_member_commit_nothing(wire: Any, grou
 
 
 def beat(wire: Any, group: str, member_id: str, generation: int, instance: str | None = None) -> int:
-    answer = wire.call(
+    response = wire.call(
         ApiKey.HEARTBEAT,
         4,
         group_id=group,
@@ -309,7 +313,7 @@ def beat(wire: Any, group: str, member_id: str, generation: int, instance: str |
         member_id=member_id,
         group_instance_id=instance,
     )
-    return int(answer.error_code)
+    return int(response.error_code)
 
 
 def sync(wire: Any, group: str, member_id: str, generation: int, instance: str | None = None) -> Any:
@@ -326,7 +330,7 @@ def sync(wire: Any, group: str, member_id: str, generation: int, instance: str |
     )
 
 
-def test_whoever_is_no_member_or_late_gets_nowhere_and_the_group_goes_on(
+def test_unknown_and_stale_members_are_refused_without_harm_to_the_group(
     wire: Any, group: str, topic: str
 ) -> None:
     member_id = settle(wire, group)
@@ -393,8 +397,8 @@ def test_a_commit_for_a_partition_that_is_not_there_is_refused(
     ]
     values = {"generation_id_or_member_epoch": -1, "member_id": ""}
     topics = [{**named(wire, topic, version), "partitions": parts}]
-    answer = wire.call(ApiKey.OFFSET_COMMIT, version, group_id=group, topics=topics, **values)
-    codes = {each.partition_index: each.error_code for each in answer.topics[0].partitions}
+    response = wire.call(ApiKey.OFFSET_COMMIT, version, group_id=group, topics=topics, **values)
+    codes = {each.partition_index: each.error_code for each in response.topics[0].partitions}
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert codes == {1: unknown, 0: ErrorCode.NONE, -1: unknown}
     (found,) = wire.call(ApiKey.OFFSET_FETCH, 9, groups=[{"group_id": group, "topics": None}]).groups
@@ -414,8 +418,8 @@ def test_metadata_that_is_too_long_is_refused(wire: Any, group: str, topic: str)
 
 
 def test_share_groups_are_not_coordinated(wire: Any) -> None:
-    answer = wire.call(ApiKey.FIND_COORDINATOR, 6, key_type=2, coordinator_keys=["g:x:0"])
-    assert answer.coordinators[0].error_code == ErrorCode.INVALID_REQUEST
+    response = wire.call(ApiKey.FIND_COORDINATOR, 6, key_type=2, coordinator_keys=["g:x:0"])
+    assert response.coordinators[0].error_code == ErrorCode.INVALID_REQUEST
 
 
 def test_clients_do_not_write_to_internal_topics(
@@ -438,18 +442,18 @@ def test_a_join_waits_while_other_connections_go_on(connect: Callable[[], Any], 
         "protocols": [{"name": "range", "metadata": b"meta"}],
     }
     number = second.request(ApiKey.JOIN_GROUP, 9, group_id=group, member_id=given, **values)
-    told = ErrorCode.NONE
-    while told == ErrorCode.NONE:
+    reported = ErrorCode.NONE
+    while reported == ErrorCode.NONE:
         beat = first.call(ApiKey.HEARTBEAT, 4, group_id=group, generation_id=1, member_id=member_id)
-        told = beat.error_code
-    assert told == ErrorCode.REBALANCE_IN_PROGRESS
+        reported = beat.error_code
+    assert reported == ErrorCode.REBALANCE_IN_PROGRESS
     assert join(first, group, member_id).generation_id == 2
     assert second.response(ApiKey.JOIN_GROUP, 9, number).generation_id == 2
 
 
 def test_the_internal_topic_is_as_in_kafka(wire: Any, group: str) -> None:
-    answer = wire.call(ApiKey.METADATA, 9, topics=[{"name": "__consumer_offsets"}])
-    (found,) = answer.topics
+    response = wire.call(ApiKey.METADATA, 9, topics=[{"name": "__consumer_offsets"}])
+    (found,) = response.topics
     assert (found.is_internal, len(found.partitions)) == (True, 50)
     assert {len(each.replica_nodes) for each in found.partitions} == {1}, "as many as there are brokers"
     resources = [{"resource_type": 2, "resource_name": "__consumer_offsets", "configuration_keys": None}]
@@ -459,11 +463,11 @@ def test_the_internal_topic_is_as_in_kafka(wire: Any, group: str) -> None:
     assert configs["segment.bytes"] == "104857600"
 
 
-def test_a_group_that_is_not_there_is_told_from_one_of_the_classic_kind(wire: Any, group: str) -> None:
+def test_an_unknown_group_is_distinguished_from_a_classic_group(wire: Any, group: str) -> None:
     settle(wire, group)
     asked = {"group_ids": [group, "never-made"], "include_authorized_operations": False}
-    answer = wire.call(ApiKey.CONSUMER_GROUP_DESCRIBE, 1, **asked)
-    assert [(each.error_code, each.error_message) for each in answer.groups] == [
+    response = wire.call(ApiKey.CONSUMER_GROUP_DESCRIBE, 1, **asked)
+    assert [(each.error_code, each.error_message) for each in response.groups] == [
         (ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group} is not a consumer group."),
         (ErrorCode.GROUP_ID_NOT_FOUND, "Group never-made not found."),
     ]

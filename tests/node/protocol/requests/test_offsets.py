@@ -76,7 +76,7 @@ def test_the_largest_timestamp(wire: Any, topic: str) -> None:
     assert (found.offset, found.timestamp) == (1, START + 99)
 
 
-def test_tiers_there_are_none(wire: Any, filled: str) -> None:
+def test_tiered_positions_without_tiered_storage(wire: Any, filled: str) -> None:
     assert list_offset(wire, filled, -4).offset == 0
     for timestamp in (-5, -6):
         nothing = list_offset(wire, filled, timestamp)
@@ -108,9 +108,9 @@ def test_offsets_of_what_is_not_there(wire: Any, filled: str) -> None:
 def test_a_partition_that_is_named_twice_is_refused(wire: Any, filled: str) -> None:
     asked = {"name": filled, "partitions": [{"partition_index": 0, "timestamp": each} for each in (-1, -2)]}
     for topics in ([asked], [asked | {"partitions": [each]} for each in asked["partitions"]]):
-        answer = wire.call(ApiKey.LIST_OFFSETS, 11, replica_id=-1, isolation_level=0, topics=topics)
-        told = [(topic.name, part) for topic in answer.topics for part in topic.partitions]
-        assert [(name, part.partition_index, part.error_code, part.offset) for name, part in told] == [
+        response = wire.call(ApiKey.LIST_OFFSETS, 11, replica_id=-1, isolation_level=0, topics=topics)
+        reported = [(topic.name, part) for topic in response.topics for part in topic.partitions]
+        assert [(name, part.partition_index, part.error_code, part.offset) for name, part in reported] == [
             (filled, 0, ErrorCode.INVALID_REQUEST, -1)
         ]
 

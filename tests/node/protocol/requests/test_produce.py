@@ -110,7 +110,7 @@ def test_records_come_back_as_they_went(wire: Any, topic: str, compression: Comp
 
 
 @pytest.mark.parametrize("version", [3, 6])
-def test_zstd_is_refused_from_producers_of_before_it(wire: Any, unharmed: str, version: int) -> None:
+def test_zstd_is_refused_in_old_produce_versions(wire: Any, unharmed: str, version: int) -> None:
     """These producer versions cannot have written zstd (KIP-110)."""
     batch = build_batch([(1_700_000_000_000, None, b"value" * 50)], compression=Compression.ZSTD)
     refused = wire.produce(unharmed, batch, version=version)
@@ -132,7 +132,7 @@ def test_other_acks_are_refused(wire: Any, unharmed: str, batch: Batch, acks: in
     assert wire.fetch_one(unharmed, 0).high_watermark == 1
 
 
-def test_acks_0_gets_no_answer_and_keeps_its_place(wire: Any, topic: str, batch: Batch) -> None:
+def test_acks_0_gets_no_response_and_keeps_the_order(wire: Any, topic: str, batch: Batch) -> None:
     for index in range(20):
         wire.send_produce([(topic, 0, batch(b"%d" % index))], acks=0 if index % 2 else 1)
     number = wire.request(ApiKey.API_VERSIONS, 1)
@@ -197,7 +197,7 @@ def test_producer_ids_are_given_once(connect: Any) -> None:
 
 
 @pytest.mark.parametrize("half", [{"producer_id": 5}, {"producer_epoch": 5}])
-def test_half_a_producer_is_none(wire: Any, half: dict[str, int]) -> None:
+def test_a_producer_id_and_its_epoch_are_given_together(wire: Any, half: dict[str, int]) -> None:
     asked = {"transactional_id": None, "transaction_timeout_ms": 60_000}
     refused = wire.call(ApiKey.INIT_PRODUCER_ID, 4, **asked, **half)
     assert (refused.error_code, refused.producer_id) == (ErrorCode.INVALID_REQUEST, -1)
@@ -238,7 +238,7 @@ def test_sequences_out_of_order_are_refused(wire: Any, unharmed: str, batch: Bat
     assert wire.produce(unharmed, following).base_offset == 2
 
 
-def test_sequences_go_round(wire: Any, topic: str, batch: Batch) -> None:
+def test_sequences_wrap_around(wire: Any, topic: str, batch: Batch) -> None:
     """After 2^31-1 comes 0."""
     producer_id = init_producer(wire)
     last = 2**31 - 1

@@ -51,7 +51,7 @@ def test_an_unclean_election_needs_a_partition_without_a_leader(wire: Any, topic
 
 
 @pytest.mark.parametrize("kind", [2, -1, 127])
-def test_an_election_of_no_kind(wire: Any, topic: str, kind: int) -> None:
+def test_an_unknown_election_type(wire: Any, topic: str, kind: int) -> None:
     response = elect(wire, (topic, 0), kind=kind)
     assert response.error_code == ErrorCode.INVALID_REQUEST
     (result,) = response.replica_election_results[0].partition_result
@@ -89,7 +89,7 @@ def reassign(
         (None, -1, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
     ],
 )
-def test_what_a_partition_can_be_moved_to(
+def test_target_replicas_are_validated(
     wire: Any, unharmed: str, replicas: list[int] | None, index: int, code: ErrorCode, version: int
 ) -> None:
     result = reassign(wire, unharmed, replicas, index=index, version=version)
@@ -124,8 +124,8 @@ def throttle(wire: Any, op: AlterConfigOp, value: str | None) -> Any:
     configs = [{"name": name, "config_operation": op, "value": value} for name in THROTTLES]
     resource = {"resource_type": ConfigResourceType.BROKER, "resource_name": "1", "configs": configs}
     asked = {"resources": [resource], "validate_only": False}
-    (answer,) = wire.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, **asked).responses
-    return answer.error_code
+    (response,) = wire.call(ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, **asked).responses
+    return response.error_code
 
 
 def throttles(wire: Any) -> list[str]:

@@ -99,7 +99,7 @@ def test_quotas_are_found_by_what_they_belong_to(wire: Any) -> None:
         ([("user", "a")], ("producer_byte_rate", 1.5)),
     ],
 )
-def test_what_no_quota_can_be(wire: Any, entity: Entity, op: tuple[str, float]) -> None:
+def test_invalid_quotas_are_refused(wire: Any, entity: Entity, op: tuple[str, float]) -> None:
     before = quotas(wire)
     assert alter(wire, entity, op) is ErrorCode.INVALID_REQUEST
     assert quotas(wire) == before
@@ -123,7 +123,7 @@ def test_a_quota_is_named_once(wire: Any) -> None:
         ([("user", ANY, None), ("ip", ANY, None)], ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_what_quotas_cannot_be_asked_by(wire: Any, components: Any, code: ErrorCode) -> None:
+def test_invalid_quota_filters_are_refused(wire: Any, components: Any, code: ErrorCode) -> None:
     response = describe(wire, *components)
     assert (response.error_code, response.entries) == (code, None)
     assert response.error_message
@@ -196,7 +196,7 @@ def test_users_that_are_not_there(wire: Any) -> None:
         ({"name": "", "mechanism": SHA_256}, ErrorCode.UNACCEPTABLE_CREDENTIAL),
     ],
 )
-def test_what_no_credential_can_be(wire: Any, change: dict[str, Any], code: ErrorCode) -> None:
+def test_invalid_credentials_are_refused(wire: Any, change: dict[str, Any], code: ErrorCode) -> None:
     assert credentials(wire, change, upsert("carol")) == {change["name"]: code, "carol": ErrorCode.NONE}
     assert described(wire, "bob") == {"bob": ErrorCode.RESOURCE_NOT_FOUND}
 

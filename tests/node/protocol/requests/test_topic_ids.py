@@ -23,8 +23,8 @@ def recreate(connect: Any, delete_topic: Callable[[str], None]) -> Callable[[str
     def again(name: str) -> None:
         delete_topic(name)
         new = [{"name": name, "num_partitions": 1, "replication_factor": 1}]
-        answer = connect().call(ApiKey.CREATE_TOPICS, 7, topics=new, timeout_ms=5000)
-        assert answer.topics[0].error_code == ErrorCode.NONE, answer
+        response = connect().call(ApiKey.CREATE_TOPICS, 7, topics=new, timeout_ms=5000)
+        assert response.topics[0].error_code == ErrorCode.NONE, response
 
     return again
 
@@ -57,8 +57,8 @@ def test_a_session_ends_for_a_topic_that_is_replaced(
     assert [result.error_code for result in elsewhere.results] == [ErrorCode.UNKNOWN_TOPIC_ID]
     recreate(topic)
     assert wire.produce(topic, batch(b"new")).error_code == ErrorCode.NONE
-    told = wire.fetch(version=17, session=(opened.session_id, 1))
-    assert [(r.topic, r.error_code, r.records.size) for r in told.results] == [
+    reported = wire.fetch(version=17, session=(opened.session_id, 1))
+    assert [(r.topic, r.error_code, r.records.size) for r in reported.results] == [
         (old, ErrorCode.INCONSISTENT_TOPIC_ID, 0)
     ]
     new = wire.topic_id(topic)
@@ -70,7 +70,7 @@ def test_a_session_ends_for_a_topic_that_is_replaced(
     assert [(r.topic, r.error_code) for r in gone.results] == [(new, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)]
 
 
-def test_a_waiting_fetch_is_told_when_its_topic_is_deleted(
+def test_a_waiting_fetch_gets_an_error_when_its_topic_is_deleted(
     connect: Any, topic: str, delete_topic: Callable[[str], None]
 ) -> None:
     reader = connect()
@@ -99,14 +99,16 @@ def test_an_id_that_no_topic_has(wire: Any, unharmed: str, batch: Batch, nobody:
         ErrorCode.UNKNOWN_TOPIC_ID,
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ]
-    told = wire.fetch((nobody, 0, 0), (known, -1, 0), (known, 0, 0), version=18, max_wait_ms=60_000)
-    assert [result.error_code for result in told.results] == [
+    reported = wire.fetch((nobody, 0, 0), (known, -1, 0), (known, 0, 0), version=18, max_wait_ms=60_000)
+    assert [result.error_code for result in reported.results] == [
         ErrorCode.UNKNOWN_TOPIC_ID,
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         ErrorCode.NONE,
     ]
-    (answer,) = wire.call(ApiKey.METADATA, 13, topics=[{"topic_id": UUID(bytes=nobody), "name": None}]).topics
-    assert answer.error_code == ErrorCode.UNKNOWN_TOPIC_ID
+    (response,) = wire.call(
+        ApiKey.METADATA, 13, topics=[{"topic_id": UUID(bytes=nobody), "name": None}]
+    ).topics
+    assert response.error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
 
 def test_internal_topics_are_closed_under_their_id_as_well(wire: Any, batch: Batch) -> None:
@@ -132,7 +134,7 @@ def test_offsets_belong_to_the_topic_of_the_id(
 
     def commit(topic_id: bytes, offset: int) -> int:
         part = {"partition_index": 0, "committed_offset": offset, "committed_metadata": ""}
-        answer = wire.call(
+        response = wire.call(
             ApiKey.OFFSET_COMMIT,
             10,
             group_id=group,
@@ -140,8 +142,8 @@ def test_offsets_belong_to_the_topic_of_the_id(
             member_id="",
             topics=[{"topic_id": UUID(bytes=topic_id), "partitions": [part]}],
         )
-        assert answer.topics[0].topic_id == UUID(bytes=topic_id)
-        return int(answer.topics[0].partitions[0].error_code)
+        assert response.topics[0].topic_id == UUID(bytes=topic_id)
+        return int(response.topics[0].partitions[0].error_code)
 
     def committed(*topic_ids: bytes) -> list[tuple[bytes, int, int]]:
         asked = [{"topic_id": UUID(bytes=each), "partition_indexes": [0]} for each in topic_ids]

@@ -39,14 +39,14 @@ def test_metadata_by_id_is_refused_by_versions_without_it(wire: Any, topic: str,
     """These versions have the request field, but their responses require a topic name."""
     topic_id = metadata(wire, topic).topics[0].topic_id
     for asked in ({"name": None, "topic_id": topic_id}, {"name": topic, "topic_id": topic_id}):
-        answer = wire.call(ApiKey.METADATA, version, topics=[asked], allow_auto_topic_creation=False)
-        (told,) = answer.topics
-        assert (told.name, told.error_code) == (asked["name"] or "", ErrorCode.INVALID_REQUEST)
+        response = wire.call(ApiKey.METADATA, version, topics=[asked], allow_auto_topic_creation=False)
+        (reported,) = response.topics
+        assert (reported.name, reported.error_code) == (asked["name"] or "", ErrorCode.INVALID_REQUEST)
 
 
-def test_a_topic_that_is_asked_for_twice_is_told_once(wire: Any, topic: str) -> None:
-    told = metadata(wire, topic, "never-made", topic, "never-made").topics
-    assert [each.name for each in told] == [topic, "never-made"]
+def test_a_repeated_topic_is_described_once(wire: Any, topic: str) -> None:
+    reported = metadata(wire, topic, "never-made", topic, "never-made").topics
+    assert [each.name for each in reported] == [topic, "never-made"]
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_names_that_differ_by_dot_and_underscore_collide(wire: Any) -> None:
         ({"num_partitions": -1, "replication_factor": -1}, ErrorCode.NONE),
     ],
 )
-def test_what_a_topic_may_be(wire: Any, asked: dict[str, Any], code: ErrorCode) -> None:
+def test_new_topics_are_validated(wire: Any, asked: dict[str, Any], code: ErrorCode) -> None:
     name = f"asked-{uuid4()}"
     result = create(wire, name, **asked)
     assert ErrorCode(result.error_code) == code, result
@@ -215,7 +215,7 @@ def test_deleting_by_name_and_by_id(wire: Any, make_topic: Any, batch: Any) -> N
 @pytest.mark.parametrize(
     "asked", [("nothing",), ("name", "name"), ("id", "id"), ("both",), ("name", "id"), ("both", "nothing")]
 )
-def test_what_does_not_say_which_topic_to_delete(wire: Any, topic: str, asked: tuple[str, ...]) -> None:
+def test_an_ambiguous_deletion_is_refused(wire: Any, topic: str, asked: tuple[str, ...]) -> None:
     topic_id = metadata(wire, topic).topics[0].topic_id
     ways = {
         "nothing": {"name": None, "topic_id": None},
@@ -255,9 +255,9 @@ def grow(wire: Any, topic: str, count: int, **asked: Any) -> int:
 def test_a_topic_that_is_to_grow_twice_does_not_grow(wire: Any, topic: str) -> None:
     asked = [{"name": topic, "count": count, "assignments": None} for count in (2, 3)]
     options = {"timeout_ms": 5000, "validate_only": False}
-    answer = wire.call(ApiKey.CREATE_PARTITIONS, 3, topics=asked, **options)
-    told = [(each.name, each.error_code) for each in answer.results]
-    assert told == [(topic, ErrorCode.INVALID_REQUEST)]
+    response = wire.call(ApiKey.CREATE_PARTITIONS, 3, topics=asked, **options)
+    reported = [(each.name, each.error_code) for each in response.results]
+    assert reported == [(topic, ErrorCode.INVALID_REQUEST)]
     assert len(metadata(wire, topic).topics[0].partitions) == 1
 
 
@@ -323,13 +323,13 @@ def test_a_changed_topic_configuration_takes_effect(wire: Any, topic: str, batch
     assert wire.produce(topic, batch(bytes(3000))).error_code == ErrorCode.NONE
 
 
-def test_what_all_brokers_were_given_is_told_by_one_that_has_its_own(wire: Any) -> None:
+def test_a_broker_with_an_override_still_describes_the_cluster_default(wire: Any) -> None:
     key = "log.retention.ms"
     for broker, value in (("1", "5000"), ("", "7000")):
         assert alter(wire, BROKER, broker, (key, SET, value)).error_code == ErrorCode.NONE
-    told = {config.name: config for config in described(wire, BROKER, "").configs}
-    assert (told[key].value, told[key].config_source) == ("7000", DYNAMIC_DEFAULT)
-    assert [synonym.value for synonym in told[key].synonyms] == ["7000"]
+    reported = {config.name: config for config in described(wire, BROKER, "").configs}
+    assert (reported[key].value, reported[key].config_source) == ("7000", DYNAMIC_DEFAULT)
+    assert [synonym.value for synonym in reported[key].synonyms] == ["7000"]
     (own,) = described(wire, BROKER, "1", key).configs
     assert [synonym.value for synonym in own.synonyms] == ["5000", "7000"], "null is no value"
     for broker in ("1", ""):
@@ -372,8 +372,10 @@ def test_a_bad_configuration_changes_nothing(
 def test_a_key_that_nobody_knows_can_be_removed(
     wire: Any, topic: str, kind: int, name: str | None, known: str
 ) -> None:
-    """As in Kafka. MirrorMaker removes every topic config that is at its default in the other cluster, which
-    may know more keys."""
+    """As in Kafka. MirrorMaker removes every topic config that is at its default in the other cluster.
+
+    That cluster may know more keys.
+    """
     of = name or topic
     removed = alter(wire, kind, of, ("remote.storage.enable", DELETE, None), (known, SET, "50000"))
     assert removed.error_code == ErrorCode.NONE
@@ -507,7 +509,7 @@ def test_an_unknown_topic_is_described_as_such(wire: Any) -> None:
 
 
 @pytest.mark.parametrize("name", ["a b", "", ".", "x" * 250])
-def test_what_no_topic_can_be_called(wire: Any, name: str) -> None:
+def test_invalid_topic_names_are_reported(wire: Any, name: str) -> None:
     pages = wire.call(
         ApiKey.DESCRIBE_TOPIC_PARTITIONS,
         0,
@@ -525,24 +527,24 @@ def test_what_no_topic_can_be_called(wire: Any, name: str) -> None:
 @pytest.mark.parametrize("cursor", [("{topic}", -1), ("zzz", 0)])
 def test_a_cursor_that_points_nowhere_is_refused(wire: Any, topic: str, cursor: tuple[str, int]) -> None:
     name, index = cursor
-    answer = wire.call(
+    response = wire.call(
         ApiKey.DESCRIBE_TOPIC_PARTITIONS,
         0,
         topics=[{"name": topic}],
         response_partition_limit=1,
         cursor={"topic_name": name.format(topic=topic), "partition_index": index},
     )
-    told = [(each.name, each.error_code) for each in answer.topics]
-    assert told == [(topic, ErrorCode.INVALID_REQUEST)]
-    assert answer.next_cursor is None
+    reported = [(each.name, each.error_code) for each in response.topics]
+    assert reported == [(topic, ErrorCode.INVALID_REQUEST)]
+    assert response.next_cursor is None
 
 
 @pytest.mark.parametrize("version", range(7))
 def test_the_coordinator_of_a_group_is_found(wire: Any, broker: Any, version: int) -> None:
     response = wire.call(ApiKey.FIND_COORDINATOR, version, key_type=0, coordinator_keys=["group"])
-    (answer,) = response.coordinators
-    assert answer.error_code == ErrorCode.NONE
-    assert (answer.host, answer.port) == broker.address
+    (found,) = response.coordinators
+    assert found.error_code == ErrorCode.NONE
+    assert (found.host, found.port) == broker.address
 
 
 def test_the_topic_of_transactions_has_no_unclean_elections_whatever_the_default_is(wire: Any) -> None:

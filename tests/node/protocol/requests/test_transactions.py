@@ -122,7 +122,7 @@ class Client:
         ).transaction_states
         return str(described.transaction_state)
 
-    def over(self) -> None:
+    def until_complete(self) -> None:
         """Wait until every partition knows how the last transaction ended."""
         until(lambda: self.state().startswith("Complete"))
 
@@ -131,9 +131,9 @@ def until(satisfied: Callable[[], Any]) -> Any:
     """Poll the broker until the condition is true."""
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
-        answer = satisfied()
-        if answer:
-            return answer
+        response = satisfied()
+        if response:
+            return response
     raise AssertionError("not in time")
 
 
@@ -191,20 +191,20 @@ def test_committed_records_are_seen_when_their_transaction_is_over(client: Clien
     assert (before.last_stable_offset, before.high_watermark, before.records.size) == (0, 2, 0)
     assert [each.value for each in client.wire.read(topic)] == [b"a", b"b"]
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     after = committed(client.wire, topic)
     assert (after.last_stable_offset, after.high_watermark) == (3, 3)
     assert after.aborted == []
     assert data_of(client.wire, after) == [b"a", b"b"]
 
 
-def test_aborted_records_are_named_to_whoever_reads_committed_ones(client: Client, topic: str) -> None:
+def test_aborted_transactions_are_listed_for_read_committed(client: Client, topic: str) -> None:
     client.write(topic, b"a")
     assert client.end(commit=False) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     client.write(topic, b"b")
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     result = committed(client.wire, topic)
     assert result.aborted == [(client.producer_id, 0)]
     assert data_of(client.wire, result) == [b"b"]
@@ -217,7 +217,7 @@ def test_another_producers_records_wait_behind_an_open_transaction(
     client.write(topic, b"open")
     other.write(topic, b"done")
     assert other.end(commit=True) == ErrorCode.NONE
-    other.over()
+    other.until_complete()
     assert committed(client.wire, topic).records.size == 0
     offsets = client.wire.call(
         ApiKey.LIST_OFFSETS,
@@ -233,11 +233,11 @@ def test_another_producers_records_wait_behind_an_open_transaction(
     )
     assert offsets.topics[0].partitions[0].offset == 0
     assert client.end(commit=False) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     assert data_of(client.wire, committed(client.wire, topic)) == [b"done"]
 
 
-def test_whoever_starts_anew_aborts_what_was_left_open(client: Client, topic: str) -> None:
+def test_a_restarted_producer_aborts_its_open_transaction(client: Client, topic: str) -> None:
     client.write(topic, b"left")
     before = client.producer_id, client.epoch
     first = client.init()
@@ -253,7 +253,7 @@ def test_a_transaction_that_takes_too_long_is_aborted(client: Client, topic: str
     reply = client.init(transaction_timeout_ms=300)
     client.epoch = reply.producer_epoch
     client.write(topic, b"slow")
-    client.over()
+    client.until_complete()
     assert client.state() == "CompleteAbort"
     assert client.end(commit=True) == ErrorCode.PRODUCER_FENCED
     assert client.produce(topic, b"late").error_code == ErrorCode.INVALID_PRODUCER_EPOCH
@@ -268,7 +268,7 @@ def test_a_deleted_topic_does_not_keep_a_transaction_open(
     client.write(other, b"b")
     delete_topic(doomed)
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     assert data_of(client.wire, committed(client.wire, other)) == [b"b"]
 
 
@@ -332,7 +332,7 @@ def test_offsets_count_when_their_transaction_does(
     assert commit_offset(client, group, topic) == ErrorCode.NONE
     assert offset_of(client, group, topic) == (-1, ErrorCode.UNSTABLE_OFFSET_COMMIT)
     assert client.end(commit=commit) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     assert offset_of(client, group, topic) == (expected, ErrorCode.NONE)
 
 
@@ -379,7 +379,7 @@ def test_a_partition_that_was_not_added_takes_nothing(client: Client, unharmed: 
     assert client.produce(unharmed, b"x", version=version).error_code == ErrorCode.INVALID_TXN_STATE
 
 
-def test_newer_producers_are_told_to_abort(client: Client, unharmed: str) -> None:
+def test_newer_producers_get_transaction_abortable(client: Client, unharmed: str) -> None:
     assert client.produce(unharmed, b"x", version=11).error_code == ErrorCode.TRANSACTION_ABORTABLE
 
 
@@ -428,7 +428,7 @@ def test_a_fenced_producer_succeeds_nowhere(client: Client, topic: str) -> None:
     client.epoch += 1
     assert client.state() == "Ongoing"
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     assert data_of(client.wire, committed(client.wire, topic)) == [b"a"]
 
 
@@ -436,7 +436,7 @@ def test_a_second_end_has_no_effect(client: Client, topic: str) -> None:
     assert client.end(commit=True) == ErrorCode.INVALID_TXN_STATE, "nothing has begun"
     client.write(topic, b"a")
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
     assert client.end(commit=True) == ErrorCode.NONE
     assert client.end(commit=False) == ErrorCode.INVALID_TXN_STATE
     assert committed(client.wire, topic).high_watermark == 2
@@ -466,7 +466,9 @@ def test_ids_that_nobody_has(client: Client, topic: str) -> None:
         ({"transaction_timeout_ms": 900_001}, ErrorCode.INVALID_TRANSACTION_TIMEOUT),
     ],
 )
-def test_what_no_producer_can_be_made_of(client: Client, values: dict[str, Any], code: ErrorCode) -> None:
+def test_invalid_init_producer_id_requests_are_refused(
+    client: Client, values: dict[str, Any], code: ErrorCode
+) -> None:
     reply = client.init(**values)
     assert (reply.error_code, reply.producer_id, reply.producer_epoch) == (code, -1, -1)
 
@@ -531,7 +533,7 @@ def test_the_longest_id_is_that_of_a_string(connect: Callable[[], Any], client: 
         Client(connect(), "x" * 32_768).init()
 
 
-# -- looking --------------------------------------------------------------------------------------
+# -- describing -----------------------------------------------------------------------------------
 
 
 def listed(wire: Any, **filters: Any) -> Any:
@@ -608,7 +610,7 @@ class NewClient(Client):
     def finish(self, *, commit: bool, **changes: Any) -> Any:
         return self.wire.call(ApiKey.END_TXN, 5, committed=commit, **self.identity(**changes))
 
-    def go_on(self, *, commit: bool) -> tuple[int, int]:
+    def end_and_adopt(self, *, commit: bool) -> tuple[int, int]:
         """End the transaction and adopt the returned producer id and epoch; return the previous identity."""
         before = (self.producer_id, self.epoch)
         reply = until(lambda: self._ready(self.finish(commit=commit)))
@@ -628,13 +630,13 @@ def new_client(connect: Callable[[], Any]) -> NewClient:
 FEATURES = {"eligible.leader.replicas.version": 1, "group.version": 1, "transaction.version": 2}
 
 
-def test_clients_are_told_of_version_2(wire: Any) -> None:
+def test_transaction_version_2_is_advertised(wire: Any) -> None:
     software = {"client_software_name": "test", "client_software_version": "1"}
     for version, supported in ((3, {}), (4, FEATURES)):
-        told = wire.call(ApiKey.API_VERSIONS, version, **software)
-        assert {f.name: f.max_version for f in told.supported_features} == supported
-        assert {f.name: f.max_version_level for f in told.finalized_features} == FEATURES
-        assert told.finalized_features_epoch == 0
+        reported = wire.call(ApiKey.API_VERSIONS, version, **software)
+        assert {f.name: f.max_version for f in reported.supported_features} == supported
+        assert {f.name: f.max_version_level for f in reported.finalized_features} == FEATURES
+        assert reported.finalized_features_epoch == 0
 
 
 def test_transactions_follow_each_other_without_a_pause(
@@ -643,7 +645,7 @@ def test_transactions_follow_each_other_without_a_pause(
     topic = make_topic(partitions=1)
     for number in range(12):
         new_client.put(topic, b"%d" % number, b"%d again" % number)
-        new_client.go_on(commit=number % 3 != 2)
+        new_client.end_and_adopt(commit=number % 3 != 2)
     until(lambda: committed(new_client.wire, topic).last_stable_offset == 36)
     kept = [number for number in range(12) if number % 3 != 2]
     expected = [value for number in kept for value in (b"%d" % number, b"%d again" % number)]
@@ -653,28 +655,28 @@ def test_transactions_follow_each_other_without_a_pause(
 def test_a_topic_id_does_as_well(new_client: NewClient, topic: str) -> None:
     topic_id = new_client.wire.topic_id(topic)
     new_client.put(topic_id, b"1", b"2", version=13)
-    new_client.go_on(commit=True)
+    new_client.end_and_adopt(commit=True)
     until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"1", b"2"])
 
 
-def test_an_end_that_is_asked_for_again_has_the_same_answer(new_client: NewClient, topic: str) -> None:
+def test_an_end_that_is_asked_for_again_has_the_same_response(new_client: NewClient, topic: str) -> None:
     new_client.put(topic, b"x")
-    producer_id, epoch = new_client.go_on(commit=True)
+    producer_id, epoch = new_client.end_and_adopt(commit=True)
     was = {"producer_id": producer_id, "producer_epoch": epoch}
     again = until(lambda: new_client._ready(new_client.finish(commit=True, **was)))
     assert (again.producer_id, again.producer_epoch) == (producer_id, epoch + 1)
     assert new_client.finish(commit=False, **was).error_code == ErrorCode.INVALID_TXN_STATE
     new_client.put(topic, b"y")
     assert new_client.finish(commit=True, **was).error_code == ErrorCode.PRODUCER_FENCED
-    new_client.go_on(commit=True)
+    new_client.end_and_adopt(commit=True)
     until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x", b"y"])
 
 
 def test_a_record_that_comes_after_the_end_opens_nothing(new_client: NewClient, topic: str) -> None:
     """The hanging transaction case: a record sent before EndTxn arrives after the marker."""
     new_client.put(topic, b"x")
-    _, epoch = new_client.go_on(commit=True)
-    new_client.over()
+    _, epoch = new_client.end_and_adopt(commit=True)
+    new_client.until_complete()
     late = NewClient(new_client.wire, new_client.transactional_id)
     late.producer_id, late.epoch = new_client.producer_id, epoch
     for sequence in (0, 1):
@@ -686,11 +688,11 @@ def test_a_record_that_comes_after_the_end_opens_nothing(new_client: NewClient, 
 
 def test_a_transaction_to_which_nothing_was_added(new_client: NewClient, topic: str) -> None:
     assert new_client.finish(commit=True).error_code == ErrorCode.INVALID_TXN_STATE
-    new_client.go_on(commit=False)
-    new_client.over()
-    new_client.go_on(commit=False)
+    new_client.end_and_adopt(commit=False)
+    new_client.until_complete()
+    new_client.end_and_adopt(commit=False)
     new_client.put(topic, b"x")
-    new_client.go_on(commit=True)
+    new_client.end_and_adopt(commit=True)
     until(lambda: data_of(new_client.wire, committed(new_client.wire, topic)) == [b"x"])
 
 
@@ -705,7 +707,7 @@ def test_a_transaction_of_version_2_that_takes_too_long_can_only_be_aborted(
     assert refused.error_code == ErrorCode.INVALID_PRODUCER_EPOCH
     assert new_client.finish(commit=True).error_code == ErrorCode.PRODUCER_FENCED
     assert data_of(new_client.wire, committed(new_client.wire, topic)) == []
-    new_client.go_on(commit=False)
+    new_client.end_and_adopt(commit=False)
     new_client.put(topic, b"of the next transaction")
 
 
@@ -722,8 +724,8 @@ def test_offsets_are_added_as_they_are_committed(
                 or (code != ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and pytest.fail(f"{code}"))
             )
         )
-        new_client.go_on(commit=commit)
-    new_client.over()
+        new_client.end_and_adopt(commit=commit)
+    new_client.until_complete()
     assert offset_of(new_client, group, topic) == (expected, ErrorCode.NONE)
 
 
@@ -735,8 +737,8 @@ def test_offsets_are_committed_by_topic_id(new_client: NewClient, topic: str) ->
     assert commit(UUID(int=1)) == ErrorCode.UNKNOWN_TOPIC_ID
     assert commit(topic_id, partition=9) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert commit(topic_id) == ErrorCode.NONE
-    new_client.go_on(commit=True)
-    new_client.over()
+    new_client.end_and_adopt(commit=True)
+    new_client.until_complete()
     assert offset_of(new_client, group, topic) == (7, ErrorCode.NONE)
 
 
@@ -752,7 +754,7 @@ def test_a_stranger_adds_nothing(new_client: NewClient, unharmed: str) -> None:
 
 
 def markers(client: Client, topic: str, *, version: int = 2, partition: int = 0, **changes: Any) -> int:
-    """Write an abort marker as an admin client does; the error code."""
+    """Write an abort marker as an admin client does. Returns the error code."""
     marker = {
         "producer_id": client.producer_id,
         "producer_epoch": client.epoch,
@@ -762,9 +764,9 @@ def markers(client: Client, topic: str, *, version: int = 2, partition: int = 0,
         "transaction_version": 0,
         **changes,
     }
-    (told,) = client.wire.call(ApiKey.WRITE_TXN_MARKERS, version, markers=[marker]).markers
-    assert told.producer_id == marker["producer_id"]
-    ((part,),) = [each.partitions for each in told.topics]
+    (reported,) = client.wire.call(ApiKey.WRITE_TXN_MARKERS, version, markers=[marker]).markers
+    assert reported.producer_id == marker["producer_id"]
+    ((part,),) = [each.partitions for each in reported.topics]
     assert part.partition_index == partition
     return int(part.error_code)
 
@@ -792,7 +794,7 @@ def test_markers_that_are_refused(client: Client, topic: str) -> None:
 
 
 @pytest.mark.parametrize("nobody", [{"producer_id": -1}, {"producer_epoch": -1}])
-def test_there_are_no_markers_of_nobody(client: Client, topic: str, nobody: dict[str, int]) -> None:
+def test_markers_without_a_producer_are_refused(client: Client, topic: str, nobody: dict[str, int]) -> None:
     end = committed(client.wire, topic).high_watermark
     for name in (topic, "__consumer_offsets"):
         assert markers(client, name, **nobody) == ErrorCode.UNKNOWN_SERVER_ERROR
@@ -806,4 +808,4 @@ def test_no_marker_comes_between_the_states_of_transactions(client: Client, topi
         assert code == ErrorCode.INVALID_TOPIC_EXCEPTION
     client.write(topic, b"goes on")
     assert client.end(commit=True) == ErrorCode.NONE
-    client.over()
+    client.until_complete()
