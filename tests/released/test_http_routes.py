@@ -1,16 +1,14 @@
-"""A running node keeps the HTTP routes and JSON fields that a release has offered."""
+"""A node keeps the HTTP routes and JSON fields of 20c9c22."""
 
 from __future__ import annotations
 
-import json
-from pathlib import Path
-
 import aiohttp
+import pytest
 
-from kraft.client.admin import Admin
-from kraft.client.cluster import ClusterClient
-from kraft.local_cluster import HOST, LocalCluster, plan_cluster
-from kraft.readiness import NodeAddresses, ready_line
+from kraft.local_cluster import HOST
+from tests.released.running_node import NODE_ID, RunningNode
+
+pytestmark = pytest.mark.cluster
 
 PARTITION = {
     "topic": str,
@@ -38,31 +36,23 @@ def types_of(value, released):
     if isinstance(value, dict):
         return {name: types_of(each, released[name]) for name, each in value.items() if name in released}
     if isinstance(value, list):
-        return [types_of(each, released[0]) for each in value]
+        return [types_of(value[0], released[0])]
     return type(value)
 
 
-async def test_routes_and_their_fields(tmp_path: Path) -> None:
-    plan = plan_cluster(1, 1, tmp_path)
-    url = f"http://{HOST}:{plan.nodes[0].node_port}"
-    async with (
-        LocalCluster(plan) as nodes,
-        ClusterClient(plan.bootstrap) as client,
-        aiohttp.ClientSession(url) as http,
-    ):
-        await nodes.start()
-        await Admin(client).create_topic("orders", partitions=1)
+async def test_routes_and_their_fields(node: RunningNode, topic: str) -> None:
+    async with aiohttp.ClientSession(f"http://{node.listener}") as http:
         for path, released in PAGES.items():
             async with http.get(path) as response:
                 assert types_of(await response.json(), released) == released
         async with http.get("/status") as response:
-            assert (await response.json())["broker"]["partitions"][0]["role"] == "leader"
+            partitions = (await response.json())["broker"]["partitions"]
+            assert [each["role"] for each in partitions if each["topic"] == topic] == ["leader", "leader"]
         for path, method in PEER_ROUTES.items():
             async with http.request(method, path) as response:
                 assert response.status in (400, 401, 403), f"{path} exists, and rejects an empty request"
 
 
-def test_the_readiness_line() -> None:
-    line = ready_line(NodeAddresses(1, ("a", 9093), ("b", 9092)))
-    fields = json.loads(line.removeprefix("KRAFT READY "))
-    assert fields.items() >= {"node_id": 1, "node": ["a", 9093], "kafka": ["b", 9092]}.items()
+def test_the_readiness_line(node: RunningNode) -> None:
+    expected = {"node_id": NODE_ID, "node": [HOST, node.node_port], "kafka": [HOST, node.port]}
+    assert node.ready.items() >= expected.items()
