@@ -260,6 +260,12 @@ def describe(bootstrap: str) -> dict[str, Any]:
     }
 
 
+def group_protocols(bootstrap: str) -> dict[str, str]:
+    """The protocol of each group, as its coordinator has loaded the group."""
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    return {group: done(admin.describe_consumer_groups([group])).type.name.lower() for group in GROUPS}
+
+
 def _describe_topic(admin: AdminClient, name: str) -> dict[str, Any]:
     described = done(admin.describe_topics(TopicCollection([name])))
     return {

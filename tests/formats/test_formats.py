@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from kafkawire.compression import Compression
+from kafkawire.records import BatchHeader, headers
 from kraft.clock import SystemClock
 from kraft.local_cluster import plan_cluster
 from tests.formats import sample_cluster, stored_state
@@ -21,13 +23,28 @@ SETTINGS = {**sample_cluster.NODE_SETTINGS, "log.message.timestamp.after.max.ms"
 SAMPLES = sorted(Path(__file__).parent.glob("format-*.tar.xz"))
 
 
-@pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.name.removesuffix(".tar.xz"))
-async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> None:
-    """The nodes' clocks are set to the sample's time, so nothing has expired."""
-    with tarfile.open(sample) as packed:
+@pytest.fixture(autouse=True, params=SAMPLES, ids=lambda path: path.name.removesuffix(".tar.xz"))
+def unpacked_sample(request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    with tarfile.open(request.param) as packed:
         # missing in some Python 3.11 releases, expected since 3.12
         packed.extraction_filter = lambda member, _: member
         packed.extractall(tmp_path)
+
+
+def test_a_sample_has_every_codec_and_kind_of_file(tmp_path: Path) -> None:
+    def batches(logs: str) -> list[BatchHeader]:
+        return [each for path in tmp_path.glob(f"{logs}/*.log") for _, each in headers(path.read_bytes())]
+
+    assert {each.compression for each in batches("broker-1/codecs-*")} == set(Compression)
+    compacted = batches("broker-1/compacted-0")
+    assert sum(each.record_count for each in compacted) < max(each.next_offset for each in compacted)
+    assert batches("controller-101/__cluster_metadata-0")
+    for pattern in ("*/*/*.txnindex", "*/*/*.checkpoint", "*/*/quorum-state", "*/meta.properties"):
+        assert any(path.stat().st_size for path in tmp_path.glob(pattern)), pattern
+
+
+async def test_a_released_format_opens_whole(tmp_path: Path) -> None:
+    """The nodes' clocks are set to the sample's time, so nothing has expired."""
     expected = json.loads((tmp_path / "expected.json").read_text())
     ahead = expected.pop("taken at") - SystemClock().wall_ms()
     if "stored" in expected:  # since format 2
@@ -40,6 +57,7 @@ async def test_a_released_format_opens_whole(sample: Path, tmp_path: Path) -> No
         found = await asyncio.to_thread(sample_cluster.describe, bootstrap)
         found["quotas"] = await sample_cluster.describe_quotas(bootstrap)
         assert found == expected
+        assert await asyncio.to_thread(sample_cluster.group_protocols, bootstrap) == sample_cluster.GROUPS
         assert sample_cluster.count_by_topic(found)["transactions"] == 10
 
         # The open transaction survived: taking over its id aborts it and unblocks readers.

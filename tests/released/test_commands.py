@@ -25,6 +25,15 @@ from tests.released.running_node import OFFERED, PATIENCE, RunningNode
 pytestmark = pytest.mark.cluster
 
 
+@pytest.fixture(autouse=True)
+def plain_environment(
+    no_settings_from_outside: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.delenv("FORCE_COLOR", raising=False)
+    monkeypatch.setenv("KRAFT_TIMEOUT", f"{PATIENCE}")
+
+
 def output_of(line: str, status: int = 0) -> str:
     """Run a line of `kraft` in this process."""
     result = CliRunner().invoke(app, line.split()[1:], catch_exceptions=False)
@@ -41,13 +50,11 @@ def in_bash(line: str, home: Path, status: int = 0) -> str:
     return done.stdout + done.stderr
 
 
-def test_topics_and_the_cluster(node: RunningNode, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_topics_and_the_cluster(node: RunningNode, monkeypatch: pytest.MonkeyPatch) -> None:
     async def create_an_internal_topic() -> None:
         async with Cluster(address) as cluster:
             await Coordinator(cluster, CoordinatorType.GROUP, "billing").connection()
 
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.delenv("FORCE_COLOR", raising=False)
     address = node.bootstrap
     asyncio.run(create_an_internal_topic())
     created = output_of(

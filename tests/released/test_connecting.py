@@ -94,7 +94,8 @@ async def test_administration(cluster: Cluster, topic: str) -> None:
     assert {each.name for each in state.topics} & {name, METADATA_TOPIC} == {name}
     quorum = await admin.quorum()
     (voter,) = quorum.voters
-    assert voter == Voter(NODE_ID, voter.log_end_offset, voter.last_caught_up_ms)
+    assert voter.log_end_offset > 0
+    assert voter.last_caught_up_ms > Voter(NODE_ID, -1, -1).last_caught_up_ms
     assert quorum == Quorum(voter.node_id, quorum.epoch, quorum.high_watermark, (voter,), quorum.observers)
     assert quorum.leader_id == state.quorum.leader_id
 

@@ -57,6 +57,7 @@ async def partition(cluster: Cluster, topic: str) -> TopicPartition:
 
 
 async def test_a_consumer(cluster: Cluster, partition: TopicPartition) -> None:
+    """`kraft.client.consumer` also exports these four names of other modules."""
     from kraft.client.consumer import EARLIEST, LATEST, Fetched, TopicPartition
 
     options = ConsumerOptions(stall=PATIENCE)

@@ -30,8 +30,8 @@ from kafkawire.messages import request_class, response_class
 from kraft.metrics.catalogue import SECTIONS, metrics_of
 from metadata.configs.keys import BROKER_KEYS, GROUP_KEYS, TOPIC_KEYS
 from metadata.records import RECORD_TYPES
-from tests.released.command_outputs import command_fields
-from tests.released.json_fields import console_routes
+from tests.repository.command_outputs import command_fields
+from tests.repository.json_fields import console_routes
 from tests.sdk.api.reference_page import CONSTRUCTED
 
 RELEASED = Path(__file__).with_name("public_surface.json")

@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 
 from tests.docs.command_lines import all_commands
-from tests.released.command_outputs import ACL_COMMANDS, LINES
-from tests.released.json_fields import value_fields
+from tests.repository.command_outputs import ACL_COMMANDS, LINES
+from tests.repository.json_fields import value_fields
 from tests.repository.public_surface import surface, taken_away
 
 RELEASED = json.loads(Path(__file__).with_name("public_surface.json").read_text())

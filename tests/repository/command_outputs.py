@@ -19,7 +19,7 @@ from kraft.operations.access.acls import list_acls
 from tests.admin.support import PATIENCE, isolate
 from tests.docs.command_lines import need_of
 from tests.docs.stage import new_stage
-from tests.released.json_fields import type_fields, value_fields
+from tests.repository.json_fields import type_fields, value_fields
 from tests.sdk.servers.entering import entered
 
 LINES = """\
