@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import gc
 import os
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+from tests.started_processes import noting_processes
 
 settings.register_profile(
     "suite", deadline=None, max_examples=60, suppress_health_check=[HealthCheck.too_slow]
@@ -17,7 +17,7 @@ settings.register_profile(
 settings.register_profile("thorough", parent=settings.get_profile("suite"), max_examples=2000)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "suite"))
 
-PROCESS_FOLDERS = [Path(__file__).with_name(name) for name in ("node", "interop", "cluster")]
+PROCESS_FOLDERS = tuple(f"{Path(__file__).with_name(name)}/" for name in ("node", "interop", "cluster"))
 """Folders whose tests all have the `cluster` marker."""
 
 
@@ -65,32 +65,19 @@ def pytest_configure() -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     needs_programs = item.get_closest_marker("tools") or item.get_closest_marker("apache")
-    if needs_programs or any(item.path.is_relative_to(folder) for folder in PROCESS_FOLDERS):
+    if needs_programs or str(item.path).startswith(PROCESS_FOLDERS):
         item.add_marker(pytest.mark.cluster)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item):
-    """Fail a test that forks or starts Python without the `cluster` marker."""
-    started = []
-    popen, fork = subprocess.Popen.__init__, os.fork
-
-    def noted_popen(process, args, *more, **options):
-        if args[0] == sys.executable:
-            started.append(args)
-        popen(process, args, *more, **options)
-
-    def noted_fork():
-        started.append("fork")
-        return fork()
-
-    with pytest.MonkeyPatch.context() as patch:
-        if item.get_closest_marker("cluster") is None:
-            patch.setattr(subprocess.Popen, "__init__", noted_popen)
-            patch.setattr(os, "fork", noted_fork)
+    """Fail a test that starts a process without the `cluster` marker, also in its fixtures."""
+    if item.get_closest_marker("cluster"):
+        return (yield)
+    with noting_processes() as started:
         result = yield
-    assert not started, "a test that starts processes needs the `cluster` marker"
+    assert not started, f"a test that starts processes needs the `cluster` marker: {started}"
     return result
 
 
-pytest_runtest_setup = pytest_runtest_call
+pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call

@@ -124,6 +124,7 @@ READ_BACK = [
         ({}, READ_BACK[:2] + READ_BACK[3:], Verdict.BROKEN, "THE CLUSTER VIOLATED ITS GUARANTEES"),
     ],
 )
+@pytest.mark.cluster  # the report asks git for the commit
 def test_report_and_last_line_say_held_only_for_a_checked_run(
     how: dict[str, Any], events: list[Event], verdict: Verdict, said: str, tmp_path: Path
 ) -> None:

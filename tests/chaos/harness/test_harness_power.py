@@ -201,9 +201,10 @@ asyncio.run(main(Path(sys.argv[1])))
 """
 
 
-@pytest.mark.skipif(refusal() is not None, reason=str(refusal()))
 @pytest.mark.cluster
 def test_a_real_mount_forgets_what_was_not_synced(tmp_path: object) -> None:
+    if (reason := refusal()) is not None:
+        pytest.skip(reason)
     done = subprocess.run(
         [sys.executable, "-c", MOUNTED, str(tmp_path)],
         capture_output=True,
@@ -216,6 +217,7 @@ def test_a_real_mount_forgets_what_was_not_synced(tmp_path: object) -> None:
         assert str(tmp_path) not in mounts.read()
 
 
+@pytest.mark.cluster
 def test_without_fuse_the_power_cut_is_refused_in_one_line() -> None:
     reason = refusal()
     assert reason is None or (reason.startswith("needs FUSE") and "\n" not in reason)
