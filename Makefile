@@ -22,12 +22,12 @@ $(RUNTIME): pyproject.toml $(LOCK)
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL) --upgrade pip
 	$(INSTALL) --group build
-	$(INSTALL) --no-build-isolation --editable ".[uvloop]"
+	$(INSTALL) --no-compile --no-build-isolation --editable ".[uvloop]"
 	touch $@
 
 # One test runs the wheel beside kafka-python 2, which gets its own folder: the other tests need version 3.
 $(TOOLS): $(RUNTIME)
-	$(INSTALL) --no-build-isolation --group dev
+	$(INSTALL) --no-compile --no-build-isolation --group dev
 	$(PIP) --upgrade --no-deps --target $(VENV)/kafka-python-2 kafka-python==2.2.15
 	touch $@
 
@@ -43,9 +43,11 @@ lock: $(RUNTIME)
 	$(RESOLVE) --group dev --constraints $(VENV)/lowest.txt --output-file $(LOWEST_LOCK)
 
 # For the many processes that are started below, which would each compile everything where
-# PYTHONDONTWRITEBYTECODE is set.
+# PYTHONDONTWRITEBYTECODE is set. The libraries are compiled here and not by pip, so that mypy can run meanwhile.
+# As in pip, a library's file that does not compile is no error.
 bytecode: $(RUNTIME)
 	@$(BIN)/python -m compileall -q $(SOURCES)
+	@$(BIN)/python -W ignore -m compileall -qq -x /tests/ $(VENV)/lib || true
 
 demo: bytecode
 	$(BIN)/python -m chaos demo $(ARGS)
@@ -60,7 +62,9 @@ lint: $(TOOLS)
 lint-console: $(TOOLS)
 	$(BIN)/python -m tests.admin.console.lint $(filter --write,$(ARGS))
 
-test: lint pytest
+test: $(TOOLS)
+	$(MAKE) -j2 lint bytecode
+	$(MAKE) pytest
 
 pytest: $(TOOLS) bytecode
 	$(BIN)/python -m pytest -n auto $(SELECTED) $(ARGS)
