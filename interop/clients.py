@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from interop.jvm import SHORT_LIVED
 from interop.targets import Unavailable
 
 FOLDER = Path(__file__).parent
@@ -31,7 +32,9 @@ _VERSION = re.compile(r"(?:librdkafka |\bgo|[vV ]|\")(\d+(?:\.\d+)*)")
 _TAIL = 40
 _LOCK = Path(tempfile.gettempdir()) / f"kraft-interop-{os.geteuid()}.lock"
 _ENVIRONMENT = {
-    "MAVEN_OPTS": "-Xmx512m -Dmaven.wagon.http.retryHandler.count=3 -Dmaven.wagon.rto=60000",
+    "MAVEN_OPTS": " ".join(
+        ("-Xmx512m", "-Dmaven.wagon.http.retryHandler.count=3", "-Dmaven.wagon.rto=60000", *SHORT_LIVED)
+    ),
 }
 """Default environment for `install`.
 

@@ -160,7 +160,7 @@ async def read_all(bootstrap: str, topic: str, partitions: int) -> list[tuple[To
     return found
 
 
-@pytest_asyncio.fixture(scope="session", loop_scope="session")
+@pytest_asyncio.fixture(scope="package", loop_scope="session")
 async def running(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[World]:
     """One cluster shared by these tests. Killed nodes are restarted before the next test."""
     plan = plan_cluster(3, 3, tmp_path_factory.mktemp("cluster"))

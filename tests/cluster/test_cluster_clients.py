@@ -19,6 +19,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer
 from confluent_kafka import TopicPartition as ConfluentPartition
 
 from interop.clients import FetchError, every_client, prepare
+from interop.jvm import SHORT_LIVED
 from interop.targets import Unavailable
 
 pytestmark = [
@@ -208,7 +209,7 @@ def why_not_java() -> str:
 
 async def with_java(bootstrap: str, topic: str, rounds: Rounds) -> Read:
     built = JAVA.home / "target"
-    lines = ["java", "-Xmx192m", "-XX:+UseSerialGC", "-cp", f"{built}/classes:{built}/jars/*", "Lines"]
+    lines = ["java", "-Xmx192m", *SHORT_LIVED, "-cp", f"{built}/classes:{built}/jars/*", "Lines"]
     writer = [*lines, "write", bootstrap, topic]
     return await with_children(writer, [*lines, "read", bootstrap, topic, str(RECORDS)], rounds)
 

@@ -309,6 +309,7 @@ def _read(bootstrap: str, name: str, partition: int) -> list[list[Any]]:
             "enable.auto.commit": False,
         }
     )
+    consumer.list_topics(name, 30)  # without a known leader, librdkafka backs off for half a second
     consumer.assign([TopicPartition(name, partition, OFFSET_BEGINNING)])
     records = []
     while (message := consumer.poll(30)) is not None and not message.error():

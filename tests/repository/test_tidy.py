@@ -13,6 +13,8 @@ import pytest
 
 from metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS
 
+pytestmark = pytest.mark.xdist_group("sources")  # only one worker parses the repository
+
 ROOT = Path(__file__).resolve().parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]
 PACKAGES = tuple(PROJECT["hatch"]["build"]["targets"]["wheel"]["packages"])

@@ -6,10 +6,14 @@ import ast
 import re
 from collections import defaultdict
 
+import pytest
+
 import kraft.sync
 from tests.repository.test_tidy import PACKAGES, functions, parsed, sources
 
 TYPE_NAME = re.compile(r"[A-Z]\w*[a-z]")
+pytestmark = pytest.mark.xdist_group("sources")  # only one worker parses the repository
+
 RIDDLE = re.compile(r"\s*(What|Who|Whom|Whose|How|Where|Which|Whoever|Whatever|See the module)\b")
 
 
