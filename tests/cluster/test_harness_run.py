@@ -172,7 +172,7 @@ async def test_ctrl_c_ends_a_run_with_a_line_and_a_report_of_what_was_seen(tmp_p
     terminal = Terminal()
     with contextlib.closing(terminal):
         process = await terminal.run(*command(*SMALL, "--out", str(out)), TMPDIR=str(scratch))
-        await terminal.until("undone")
+        await terminal.until("healed after")
         await terminal.until("acknowledged [1-9]")
         assert processes_in(scratch) != []
         terminal.press(b"\x03")
