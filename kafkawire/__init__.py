@@ -1,6 +1,6 @@
 """Kafka's wire protocol and record batches, without I/O."""
 
-from kafkawire.moved_modules import keep_importable
+from kafkawire.moved_modules import keep_importable, keep_names
 
 _MOVED = {
     "batch_builder": "batches.builder",
@@ -32,4 +32,8 @@ _MOVED = {
 }
 """Released module names, and the modules that they import."""
 
+_RENAMED = {"Reader": "FieldReader", "Record": "DecodedRecord"}
+"""Deprecated names, and the names that replace them."""
+
+keep_names(__name__, _RENAMED)
 keep_importable({f"{__name__}.{old}": f"{__name__}.{new}" for old, new in _MOVED.items()})

@@ -29,3 +29,17 @@ def test_classes_are_the_same_under_both_names() -> None:
 def test_an_unknown_module_is_still_missing() -> None:
     with pytest.raises(ModuleNotFoundError, match=r"kraft\.client\.nothing"):
         importlib.import_module("kraft.client.nothing")
+
+
+@pytest.mark.parametrize(
+    ("module", "old", "new"),
+    [
+        ("control_records", "Record", "DecodedRecord"),
+        ("consumer_protocol", "Reader", "FieldReader"),
+        ("fetch_client", "Reader", "FieldReader"),
+        ("frequent.group_traffic", "Reader", "FieldReader"),
+    ],
+)
+def test_a_module_that_uses_a_renamed_class_keeps_the_old_name(module: str, old: str, new: str) -> None:
+    names = vars(importlib.import_module(f"kafkawire.{module}"))
+    assert names[old] is names[new]
